@@ -1,4 +1,5 @@
-//! Tells the program which wasmtime is compiled into it: wasmtime itself says only its major version.
+//! Reads the full version of wasmtime from Cargo.lock, since wasmtime itself reports only its major
+//! version.
 
 use std::fs;
 

@@ -1,7 +1,7 @@
 //! outboxd: a transactional-outbox relay whose delivery logic is a sandboxed WebAssembly component.
 //!
-//! This crate provides the commands.
-//! `ARCHITECTURE.md` describes the crates.
+//! This crate contains the commands, in [`cli`], and re-exports the other crates. `ARCHITECTURE.md`
+//! describes them.
 
 pub mod cli;
 

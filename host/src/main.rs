@@ -1,4 +1,4 @@
-//! Parse, run, exit code: see `outboxd::cli`.
+//! The `outboxd` binary. Everything that it does is in `outboxd::cli`.
 
 mod allocator;
 

@@ -8,7 +8,7 @@ use outboxd::admin::{Admin, Prefix, router};
 use outboxd_store::{MemoryStore, TopicStats};
 use tower::ServiceExt as _;
 
-use crate::router::{Answer, admin, send};
+use crate::router::{TestResponse, admin, send};
 
 /// "ada:s3cret" and "bob:look".
 const ADA: &str = "Basic YWRhOnMzY3JldA==";
@@ -23,12 +23,12 @@ fn with_tokens() -> Admin {
     admin
 }
 
-async fn get(admin: &Admin, login: &str, path: &str) -> Answer {
+async fn get(admin: &Admin, login: &str, path: &str) -> TestResponse {
     let request = Request::get(path).header("host", "127.0.0.1:8787").header("authorization", login);
     send(admin, request.body(Body::empty()).expect("a request")).await
 }
 
-async fn post(admin: &Admin, path: &str, headers: [&str; 3], body: &str) -> Answer {
+async fn post(admin: &Admin, path: &str, headers: [&str; 3], body: &str) -> TestResponse {
     let named = ["authorization", "origin", "content-type"].into_iter().zip(headers);
     let request = named.fold(Request::post(path), |request, (name, value)| request.header(name, value));
     send(admin, request.header("host", "127.0.0.1:8787").body(body.to_owned().into()).expect("a request")).await

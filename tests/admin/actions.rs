@@ -1,4 +1,4 @@
-//! Actions on messages and topics, by the page and by the API.
+//! Actions on messages and topics, in the admin UI and the API.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,7 +29,7 @@ async fn state_of(store: &MemoryStore, id: MessageId) -> String {
 }
 
 #[tokio::test]
-async fn a_form_acts_on_the_chosen_messages_and_leads_back() {
+async fn a_form_acts_on_the_chosen_messages_and_redirects_back() {
     let store = Arc::new(MemoryStore::default());
     let (first, second, third) =
         (dead(&store, "orders").await, dead(&store, "orders").await, dead(&store, "orders").await);
@@ -85,7 +85,7 @@ async fn a_filter_takes_every_match_and_nothing_else() {
     let other = dead(&store, "invoices").await;
     let admin = admin(store.clone(), vec![], vec![]);
 
-    // A person discarded them, so a redrive must name that reason.
+    // An operator discarded these messages, so a redrive must name that reason.
     let put_away = json!({ "topic": "orders", "reason": "discarded" });
     let redriven = post_json(&admin, "/api/messages/actions/redrive", put_away).await;
     let discarded = post_json(&admin, "/api/messages/actions/discard", json!({ "topic": "orders" })).await;
@@ -137,7 +137,7 @@ async fn unknown_paths_of_the_api_are_errors_as_json() {
     assert_eq!(send(&admin, elsewhere).await.status, StatusCode::FORBIDDEN, "it is guarded as all the rest");
 }
 
-/// The error text in an answer of the API.
+/// The error text in a response of the API.
 fn error_of(text: &str) -> String {
     let answer: Value = serde_json::from_str(text).unwrap_or_else(|error| panic!("{error}: {text}"));
     answer["error"].as_str().unwrap_or_else(|| panic!("no error: {text}")).to_owned()
@@ -249,7 +249,7 @@ async fn pages_of_a_list_show_each_message_once() {
 }
 
 #[tokio::test]
-async fn stats_tell_unrouted_and_parked_topics() {
+async fn stats_mark_unrouted_and_parked_topics() {
     let store = Arc::new(MemoryStore::default());
     put(&store, "orders");
     let admin = admin(store.clone(), store.stats().await.expect("in memory"), vec![]);
@@ -297,7 +297,7 @@ async fn a_listing_of_the_api_has_a_thousand_messages_at_most() {
 }
 
 #[tokio::test]
-async fn a_request_of_another_site_changes_nothing() {
+async fn a_cross_site_request_changes_nothing() {
     let store = Arc::new(MemoryStore::default());
     let id = dead(&store, "orders").await;
     let admin = admin(store.clone(), vec![], vec![]);
@@ -329,7 +329,7 @@ async fn a_request_of_another_site_changes_nothing() {
 }
 
 #[tokio::test]
-async fn a_form_never_leads_to_another_site() {
+async fn a_form_never_redirects_to_another_site() {
     let admin = admin(Arc::new(MemoryStore::default()), vec![], vec![]);
 
     for back in

@@ -9,9 +9,9 @@ use outboxd_core::{Reason, Transition};
 use outboxd_store::{OutboxAdmin as _, Selection};
 use serde_json::{Value, json};
 
-use crate::fanned::{Fanned, dead};
+use crate::fan_out::{FanOutFixture, dead};
 use crate::router::{get, post_json, send, submit};
-use crate::xss::{CORPUS, shape, urls_are_own};
+use crate::xss::{CORPUS, shape, all_urls_are_local};
 
 const TOKEN: &str = "canaryCANARY0123456789";
 
@@ -37,7 +37,7 @@ pub async fn requests(admin: &Admin) -> Vec<(String, Option<Value>)> {
 
 #[tokio::test]
 async fn every_change_is_audited_and_no_later_response_has_a_secret() {
-    let outbox = Fanned::new();
+    let outbox = FanOutFixture::new();
     let url = format!("https://a.example/{TOKEN}?api_key={TOKEN}");
     let added = outbox.post("endpoints", json!({ "tenant": "acme", "url": url, "headers": { "x-key": TOKEN } })).await;
     let id = added["id"].as_str().unwrap();
@@ -73,7 +73,7 @@ async fn every_change_is_audited_and_no_later_response_has_a_secret() {
 
 #[tokio::test]
 async fn neither_the_read_only_token_nor_another_tenant_changes_an_endpoint() {
-    let outbox = Fanned::new();
+    let outbox = FanOutFixture::new();
     let id = outbox.add_endpoint("acme").await;
     let paths = ["update", "rotate", "disable", "enable", "delete", "test"]
         .map(|action| format!("/api/endpoints/{id}/{action}"));
@@ -94,7 +94,7 @@ async fn neither_the_read_only_token_nor_another_tenant_changes_an_endpoint() {
 
 #[tokio::test]
 async fn invalid_input_is_refused_without_quoting_it_and_leaves_no_audit_entry() {
-    let outbox = Fanned::new();
+    let outbox = FanOutFixture::new();
     let id = outbox.add_endpoint("acme").await;
     let own = |action: &str| format!("/api/endpoints/{id}/{action}");
     for (path, body, words) in [
@@ -118,7 +118,7 @@ async fn invalid_input_is_refused_without_quoting_it_and_leaves_no_audit_entry()
 
 #[tokio::test]
 async fn pages_of_the_list_cover_each_match_once() {
-    let outbox = Fanned::new();
+    let outbox = FanOutFixture::new();
     let mut ours = BTreeSet::new();
     for _ in 0..6 {
         ours.insert(outbox.add_endpoint("acme").await);
@@ -140,7 +140,7 @@ async fn pages_of_the_list_cover_each_match_once() {
 
 #[tokio::test]
 async fn enabling_resends_only_that_endpoints_dead_letters() {
-    let outbox = Fanned::new();
+    let outbox = FanOutFixture::new();
     let (id, other) = (outbox.add_endpoint("acme").await, outbox.add_endpoint("acme").await);
     let (order, gone) = (outbox.order("acme").await, dead(Reason::Cancelled));
     outbox.endpoint_copy(&id, "acme", order, Transition::Delivered).await;
@@ -163,7 +163,7 @@ async fn enabling_resends_only_that_endpoints_dead_letters() {
 
 #[tokio::test]
 async fn the_forms_add_edit_and_rotate() {
-    let outbox = Fanned::new();
+    let outbox = FanOutFixture::new();
     let form = "tenant=acme&url=https%3A%2F%2Fa.example%2F&topics=a.*%0D%0Ab%0D%0A&headers=x-key%3Da%3Db&secret=";
     let added = submit(&outbox.admin, "/do/endpoints/add", form).await;
     let id = added.link(".question a").replace("/endpoints/", "");
@@ -187,7 +187,7 @@ async fn the_forms_add_edit_and_rotate() {
 
 /// Renders the pages of an endpoint whose tenant, URL, topics, reason and last error contain `text`.
 async fn pages(text: &str) -> Vec<String> {
-    let outbox = Fanned::new();
+    let outbox = FanOutFixture::new();
     let only = |keeps: fn(&char) -> bool| -> String { text.chars().filter(keeps).take(60).collect() };
     let name = format!("a{}", only(|char| !char.is_control() && *char != '*'));
     let url = format!("https://a.example/{}", only(|char| char.is_ascii_graphic() && *char != '#'));
@@ -209,7 +209,7 @@ async fn a_customers_text_adds_no_element_attribute_or_link() {
     let expected: Vec<Vec<String>> = pages("harmless").await.iter().map(|page| shape(page)).collect();
     for text in CORPUS.lines() {
         for (page, expected) in pages(text).await.iter().zip(&expected) {
-            assert!(shape(page) == *expected && urls_are_own(page), "{text}: {page}");
+            assert!(shape(page) == *expected && all_urls_are_local(page), "{text}: {page}");
         }
     }
 }

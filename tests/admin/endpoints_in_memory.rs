@@ -1,7 +1,7 @@
 //! Gives a test's own store the endpoints of a memory store.
 
 macro_rules! endpoints_in_memory {
-    ($store:ty, |$this:ident| $memory:expr) => {
+    ($store:ty, $this:ident => $memory:expr) => {
         const _: () = {
             use outboxd_core::{Draft, MessageId};
             use outboxd_store::{

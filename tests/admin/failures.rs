@@ -1,4 +1,5 @@
-//! From the failures of a fleet to a redrive that is counted, spread, stopped and kept.
+//! The pages for failures: from a cause to its messages, and then to a redrive that is counted,
+//! spread over time, stopped and audited.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,8 +13,9 @@ use serde_json::json;
 
 use crate::router::{admin, get, post_json, send, submit};
 
-/// Lets a relay of its own settle `count` messages, whose target answers `status`.
-async fn answered(store: &Arc<MemoryStore>, count: u32, status: u16) {
+/// Publishes `count` messages, and settles them through a separate relay as if their target had
+/// responded with `status`.
+async fn settle_with_status(store: &Arc<MemoryStore>, count: u32, status: u16) {
     let recent = Arc::new(Recent::default());
     let relay = Metered::new(store.clone(), recent.clone());
     for _ in 0..count {
@@ -31,18 +33,18 @@ async fn answered(store: &Arc<MemoryStore>, count: u32, status: u16) {
     recent.tallying.share(&**store).await;
 }
 
-async fn a_bad_night() -> Admin {
+async fn admin_with_failures() -> Admin {
     let store = Arc::new(MemoryStore::default());
     for (count, status) in [(4, 200), (30, 503), (6, 503), (2, 400), (1, 200)] {
         store.advance(Duration::from_secs(120));
-        answered(&store, count, status).await;
+        settle_with_status(&store, count, status).await;
     }
     admin(store, vec![], vec![])
 }
 
 #[tokio::test(start_paused = true)]
 async fn failures_of_all_relays_lead_from_their_cause_to_a_message_and_its_request() {
-    let admin = a_bad_night().await;
+    let admin = admin_with_failures().await;
 
     let groups = get(&admin, "/failures").await;
     let messages = get(&admin, &groups.link(".group .title")).await;
@@ -59,7 +61,7 @@ async fn failures_of_all_relays_lead_from_their_cause_to_a_message_and_its_reque
 
 #[tokio::test(start_paused = true)]
 async fn a_bar_of_the_chart_leads_to_its_own_messages() {
-    let admin = a_bad_night().await;
+    let admin = admin_with_failures().await;
 
     let overview = get(&admin, "/").await;
 
@@ -69,8 +71,8 @@ async fn a_bar_of_the_chart_leads_to_its_own_messages() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_redrive_of_one_cause_is_counted_spread_stopped_and_kept() {
-    let admin = a_bad_night().await;
+async fn a_redrive_of_one_cause_is_counted_spread_stopped_and_audited() {
+    let admin = admin_with_failures().await;
     let question = get(&admin, &get(&admin, "/failures").await.link(".group .primary")).await;
     let dry = post_json(&admin, "/api/messages/actions/redrive", json!({ "all": true, "dry_run": true })).await;
     assert_eq!(question.texts("h1"), ["Redrive 36 dead letters?"]);
@@ -97,7 +99,7 @@ async fn a_redrive_of_one_cause_is_counted_spread_stopped_and_kept() {
 }
 
 #[tokio::test]
-async fn a_change_is_kept_under_the_name_of_the_login_and_never_under_the_token() {
+async fn the_audit_log_records_the_user_name_and_never_the_token() {
     let admin = admin(Arc::new(MemoryStore::default()), vec![], vec![]);
     admin.token.store(Some(Arc::new("s3cret".into())));
 
@@ -116,7 +118,7 @@ async fn a_change_is_kept_under_the_name_of_the_login_and_never_under_the_token(
 }
 
 #[tokio::test]
-async fn countless_topics_and_causes_make_few_tallies_and_lose_no_attempt() {
+async fn thousands_of_topics_and_causes_make_few_rollup_rows_and_lose_no_attempt() {
     let (store, recent) = (MemoryStore::default(), Recent::default());
     for n in 0..5000 {
         recent.tallying.note(Tally {

@@ -1,10 +1,10 @@
-//! The keys of topics that are ordered or limited by key, on the page and in the API.
+//! The keys of topics that are ordered or limited by key, in the admin UI and the API.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use axum::http::StatusCode;
-use outboxd_core::{Lane, MessageId, OnDead, Order, Reason, Rest, RestCause, Settlement, Transition};
+use outboxd_core::{Lane, MessageId, OnDead, Order, Reason, KeyPause, KeyPauseCause, Settlement, Transition};
 use outboxd_store::{MemoryMessage, MemoryStore, OutboxAdmin as _, OutboxStore as _, Selection};
 use serde_json::{Value, json};
 
@@ -26,7 +26,7 @@ async fn blocked() -> (Arc<MemoryStore>, MessageId) {
 }
 
 #[tokio::test]
-async fn a_form_lets_the_selected_keys_go_on() {
+async fn a_form_unblocks_the_selected_keys() {
     let admin = admin(blocked().await.0, vec![], vec![]);
 
     let answer = submit(&admin, "/do/keys/skip", r#"chosen=["orders","other"]&chosen=["orders","a"]"#).await;
@@ -36,7 +36,7 @@ async fn a_form_lets_the_selected_keys_go_on() {
 }
 
 #[tokio::test]
-async fn the_page_shows_what_blocks_a_key_and_a_form_redrives_it() {
+async fn the_ui_shows_what_blocks_a_key_and_a_form_redrives_it() {
     let (store, head) = blocked().await;
     let admin = admin(store.clone(), store.stats().await.expect("in memory"), vec![]);
 
@@ -54,7 +54,7 @@ async fn the_page_shows_what_blocks_a_key_and_a_form_redrives_it() {
 }
 
 #[tokio::test]
-async fn a_form_lets_a_blocked_key_go_on() {
+async fn a_form_unblocks_one_key() {
     let (store, _) = blocked().await;
     let admin = admin(store.clone(), store.stats().await.expect("in memory"), vec![]);
 
@@ -80,7 +80,7 @@ async fn a_form_ends_the_wait_of_a_key() {
 }
 
 #[tokio::test]
-async fn the_page_shows_why_a_limited_key_rests_and_a_form_ends_it() {
+async fn the_ui_shows_why_a_limited_key_is_paused_and_a_form_resumes_it() {
     let store = Arc::new(MemoryStore::default());
     let put = || {
         let key = Some("a".into());
@@ -89,7 +89,7 @@ async fn the_page_shows_why_a_limited_key_rests_and_a_form_ends_it() {
     put();
     let lanes = [Lane::new("orders", 1, Order::Limited { per_key: 2 })];
     let claim = store.claim(&lanes, Duration::from_secs(30), u32::MAX).await.expect("in memory").claims.remove(0);
-    let rest = Rest { time: Duration::from_secs(600), cause: Some(RestCause::RetryAfter), failures: Some(5) };
+    let rest = KeyPause { time: Duration::from_secs(600), cause: Some(KeyPauseCause::RetryAfter), failures: Some(5) };
     store.settle(&[Settlement { rest, ..Settlement::of(&claim, Transition::Delivered) }]).await.expect("in memory");
     put();
     let admin = admin(store.clone(), vec![], vec![]);

@@ -1,17 +1,17 @@
-//! The admin page and its API, tested on the router. `tests/browser` tests the page in a real browser.
+//! The admin UI and its API, tested on the router. `tests/browser` tests the UI in a real browser.
 
 mod access;
 mod actions;
+mod client_limits;
 mod endpoints;
 mod endpoints_in_memory;
 mod failures;
-mod fanned;
+mod fan_out;
 mod keys;
 mod openapi;
 mod outage;
 mod outboxes;
 mod overview;
-mod patience;
 mod replay;
 mod router;
 mod same_selection;

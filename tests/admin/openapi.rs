@@ -20,7 +20,7 @@ use outboxd_test_support::tools::tool;
 use serde_json::{Value, json};
 use tower::ServiceExt as _;
 
-use crate::outage::Faulty;
+use crate::outage::FaultyStore;
 use crate::router::{admin, get};
 
 const FILE: &str = "docs/reference/openapi.json";
@@ -146,7 +146,7 @@ async fn real_responses_of_every_route_validate() {
     requests.extend(posts.map(|(path, body)| (format!("/api/{path}"), Some(body))));
     requests.extend(crate::endpoints::requests(&admin).await);
     requests.extend(gets(vec!["changes", &message]));
-    let broken = |error| crate::router::admin(Faulty::after(0, error), vec![], vec![]);
+    let broken = |error| crate::router::admin(FaultyStore::after(0, error), vec![], vec![]);
     let locked = Admin { token: Arc::default(), ..admin.clone() };
     locked.token.store(Some(Arc::new("0123456789abcdef".into())));
 

@@ -1,4 +1,4 @@
-//! The page and the API while the database fails, is away or answers slowly.
+//! The admin UI and the API while the database fails, is unavailable or responds slowly.
 
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex};
@@ -24,8 +24,9 @@ use crate::router::{NoHandlers, admin, get, post_json, submit};
 
 const ALL: Selection = Selection::Matching { topic: None, reason: None };
 
-/// A store in memory that can fail after some statements, and that counts only when a test lets it.
-pub struct Faulty {
+/// A store in memory that fails after a number of statements. Its `stats` method waits until the
+/// test adds a permit to `counts`.
+pub struct FaultyStore {
     memory: MemoryStore,
     good: AtomicU32,
     error: fn(String) -> StoreError,
@@ -36,11 +37,11 @@ pub struct Faulty {
     dies_again: bool,
 }
 
-impl Faulty {
-    pub fn after(good: u32, error: fn(String) -> StoreError) -> Arc<Faulty> {
+impl FaultyStore {
+    pub fn after(good: u32, error: fn(String) -> StoreError) -> Arc<FaultyStore> {
         let (memory, good) = (MemoryStore::default(), AtomicU32::new(good));
         let (counts, counting) = (Semaphore::new(0), Semaphore::new(0));
-        Arc::new(Faulty { memory, good, error, counts, counting, dies_again: false })
+        Arc::new(FaultyStore { memory, good, error, counts, counting, dies_again: false })
     }
 
     fn put(&self) {
@@ -57,7 +58,7 @@ impl Faulty {
 }
 
 #[async_trait]
-impl OutboxRecords for Faulty {
+impl OutboxRecords for FaultyStore {
     async fn scan(&self, search: &Search, window: u32, limit: u32) -> Result<Scanned, StoreError> {
         self.statement()?;
         self.memory.scan(search, window, limit).await
@@ -102,10 +103,10 @@ impl OutboxRecords for Faulty {
     }
 }
 
-crate::endpoints_in_memory::endpoints_in_memory!(Faulty, |faulty| &faulty.memory);
+crate::endpoints_in_memory::endpoints_in_memory!(FaultyStore, faulty => &faulty.memory);
 
 #[async_trait]
-impl OutboxSchedules for Faulty {
+impl OutboxSchedules for FaultyStore {
     async fn schedules(&self) -> Result<StoredSchedules, StoreError> {
         self.memory.schedules().await
     }
@@ -120,7 +121,7 @@ impl OutboxSchedules for Faulty {
 }
 
 #[async_trait]
-impl OutboxAdmin for Faulty {
+impl OutboxAdmin for FaultyStore {
     async fn list(
         &self,
         filter: &MessageFilter,
@@ -219,7 +220,7 @@ async fn an_error_of_the_database_has_its_own_status() {
         (StoreError::Unavailable as fn(String) -> StoreError, StatusCode::SERVICE_UNAVAILABLE),
         (StoreError::Broken, StatusCode::INTERNAL_SERVER_ERROR),
     ] {
-        let admin = admin(Faulty::after(0, error), vec![], vec![]);
+        let admin = admin(FaultyStore::after(0, error), vec![], vec![]);
         let nothing = format!("/api/messages/{}", uuid::Uuid::nil());
 
         for answer in [
@@ -247,8 +248,8 @@ async fn an_error_of_the_database_has_its_own_status() {
 }
 
 #[tokio::test]
-async fn a_failure_half_way_tells_how_many_messages_were_changed() {
-    let store = Faulty::after(3, StoreError::Unavailable);
+async fn a_failure_halfway_reports_how_many_messages_were_changed() {
+    let store = FaultyStore::after(3, StoreError::Unavailable);
     for _ in 0..1500 {
         store.put();
     }
@@ -266,7 +267,7 @@ async fn a_failure_half_way_tells_how_many_messages_were_changed() {
 
 #[tokio::test]
 async fn a_redrive_ends_even_if_every_message_dies_again() {
-    let mut store = Faulty::after(u32::MAX, StoreError::Unavailable);
+    let mut store = FaultyStore::after(u32::MAX, StoreError::Unavailable);
     Arc::get_mut(&mut store).expect("nobody else has it").dies_again = true;
     for _ in 0..1100 {
         store.put();
@@ -285,7 +286,7 @@ async fn a_redrive_ends_even_if_every_message_dies_again() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_page_says_that_the_database_is_away_and_how_old_the_numbers_are() {
+async fn the_ui_says_that_the_database_is_unavailable_and_how_old_the_counts_are() {
     let mut admin = admin(Arc::new(MemoryStore::default()), vec![], vec![]);
     admin.handlers = Arc::new(OneParked);
     assert!(!get(&admin, "/").await.text.contains("database is unavailable"));
@@ -301,7 +302,7 @@ async fn the_page_says_that_the_database_is_away_and_how_old_the_numbers_are() {
 
 #[tokio::test(start_paused = true)]
 async fn a_count_that_began_before_a_pause_does_not_undo_it() {
-    let store = Faulty::after(u32::MAX, StoreError::Unavailable);
+    let store = FaultyStore::after(u32::MAX, StoreError::Unavailable);
     store.put();
     let mut admin = admin(store.clone(), vec![], vec![]);
     admin.snapshot = Arc::default();
@@ -342,7 +343,7 @@ async fn late_messages_are_measured_though_counting_fails() {
     let outbox = Arc::new(MemoryStore::default());
     outbox.put(MemoryMessage { topic: "orders".into(), payload: b"{}".to_vec(), ..MemoryMessage::default() });
     outbox.advance(Duration::from_secs(400));
-    let (end, away) = (CancellationToken::new(), Faulty::after(1, StoreError::Unavailable));
+    let (end, away) = (CancellationToken::new(), FaultyStore::after(1, StoreError::Unavailable));
     let watching =
         tokio::spawn(watch_until(away, outbox, Arc::new(NoHandlers), Arc::default(), Gauges::Own, end.clone().into()));
 
@@ -362,7 +363,7 @@ async fn late_messages_are_measured_though_counting_fails() {
 
 #[tokio::test]
 async fn sharing_the_counts_waits_for_a_write_in_flight() {
-    let store = Faulty::after(u32::MAX, StoreError::Broken);
+    let store = FaultyStore::after(u32::MAX, StoreError::Broken);
     let recent = Recent::default();
     recent.tallying.note(Tally { topic: "orders".into(), delivered: 1, ..Tally::default() });
     let share_and_read = async {

@@ -10,9 +10,9 @@ use outboxd_core::{AttemptRecord, Lane, MessageId, OnDead, Order, Reason, Settle
 use outboxd_store::{MemoryMessage, MemoryStore, OutboxAdmin as _, OutboxStore as _, StoreError};
 use serde_json::{Value, json};
 
-use crate::outage::Faulty;
+use crate::outage::FaultyStore;
 use crate::overview::OneParked;
-use crate::router::{Answer, admin, send_to};
+use crate::router::{TestResponse, admin, send_to};
 
 const MARKUP: &str = r#"<script href="/x">"#;
 
@@ -60,7 +60,7 @@ async fn add_with_dead_letter(fleet: &FleetAdmin, name: &str) -> (Arc<MemoryStor
     (store, id)
 }
 
-async fn get(fleet: &FleetAdmin, path: &str) -> Answer {
+async fn get(fleet: &FleetAdmin, path: &str) -> TestResponse {
     send_to(
         fleet_router(fleet.clone()),
         Request::get(path).header("host", "127.0.0.1:8787").body(Body::empty()).unwrap(),
@@ -68,7 +68,7 @@ async fn get(fleet: &FleetAdmin, path: &str) -> Answer {
     .await
 }
 
-async fn post(fleet: &FleetAdmin, path: &str, kind: &str, body: String) -> Answer {
+async fn post(fleet: &FleetAdmin, path: &str, kind: &str, body: String) -> TestResponse {
     let request = Request::post(path).header("host", "127.0.0.1:8787").header("origin", "http://127.0.0.1:8787");
     send_to(fleet_router(fleet.clone()), request.header("content-type", kind).body(body.into()).unwrap()).await
 }
@@ -200,7 +200,7 @@ async fn outboxes_that_fail_are_shown_as_such_beside_the_others() {
     add(&fleet, "unmigrated", Err(MARKUP.into()));
     fleet.outboxes.set_problems("t", vec![format!("discovery of t: {MARKUP}")]);
     assert_eq!(get(&fleet, "/readyz").await.status, StatusCode::SERVICE_UNAVAILABLE);
-    add(&fleet, "failing", Ok(admin(Faulty::after(0, StoreError::Unavailable), vec![], vec![])));
+    add(&fleet, "failing", Ok(admin(FaultyStore::after(0, StoreError::Unavailable), vec![], vec![])));
     add_with_dead_letter(&fleet, "well").await;
 
     assert_eq!(get(&fleet, "/readyz").await.status, StatusCode::OK);

@@ -53,7 +53,7 @@ impl Handler for Succeeds {
 }
 
 #[tokio::test]
-async fn topics_that_wait_for_a_person_come_first() {
+async fn topics_that_need_an_operator_come_first() {
     let topic = |topic: &str| TopicStats { topic: topic.into(), held: 1, ..TopicStats::default() };
     let topics = vec![
         topic("calm"),
@@ -90,7 +90,7 @@ async fn topics_that_wait_for_a_person_come_first() {
 }
 
 #[tokio::test]
-async fn a_plugin_is_shown_with_all_that_it_reaches() {
+async fn a_plugin_is_shown_with_its_grants() {
     let plugin = PluginInfo {
         name: "orders".into(),
         file: "orders.wasm".into(),
@@ -124,7 +124,7 @@ async fn a_plugin_is_shown_with_all_that_it_reaches() {
 }
 
 #[tokio::test]
-async fn the_page_tells_a_lost_listener_and_an_old_transaction() {
+async fn the_overview_reports_a_lost_listener_and_an_old_transaction() {
     let admin = admin(Arc::new(MemoryStore::default()), vec![], vec![]);
     let page_with = async |listening, age_s| {
         let holder = SnapshotHolder {

@@ -7,7 +7,7 @@ use outboxd_core::{MessageId, Reason};
 use outboxd_store::{MemoryMessage, OutboxAdmin as _, Selection};
 use serde_json::{Value, json};
 
-use crate::fanned::{Fanned, ORDERS, TO_ENDPOINTS, dead, message};
+use crate::fan_out::{FanOutFixture, ORDERS, TO_ENDPOINTS, dead, message};
 use crate::router::{get, post_json, submit};
 
 const MINUTE: Duration = Duration::from_secs(60);
@@ -16,13 +16,13 @@ fn fields(result: &Value, names: &str) -> Vec<u64> {
     names.split(' ').map(|name| result[name].as_u64().unwrap_or_else(|| panic!("{name} in {result}"))).collect()
 }
 
-async fn original_of(outbox: &Fanned, copy: MessageId) -> String {
+async fn original_of(outbox: &FanOutFixture, copy: MessageId) -> String {
     outbox.store.show(copy).await.unwrap().unwrap().headers["outboxd-original"].as_str().unwrap().into()
 }
 
 #[tokio::test]
 async fn a_dry_run_counts_what_the_replay_then_spreads_at_its_rate_and_audits() {
-    let outbox = Fanned::new();
+    let outbox = FanOutFixture::new();
     let ids = [(); 3].map(|()| outbox.store.put(message("mail", &[])));
     outbox.finish("mail", Delivered).await;
     outbox.finished(message("mail", &[]), dead(Reason::Cancelled)).await;
@@ -43,7 +43,7 @@ async fn a_dry_run_counts_what_the_replay_then_spreads_at_its_rate_and_audits() 
 
 #[tokio::test]
 async fn an_expired_message_is_replayed_only_on_request() {
-    let outbox = Fanned::new();
+    let outbox = FanOutFixture::new();
     let id = outbox.finished(MemoryMessage { expires: Some(MINUTE), ..message("mail", &[]) }, Delivered).await;
     outbox.store.advance(MINUTE * 2);
 
@@ -59,7 +59,7 @@ async fn an_expired_message_is_replayed_only_on_request() {
 
 #[tokio::test]
 async fn without_a_recipient_no_filter_reaches_all_subscribers_or_all_endpoints() {
-    let outbox = Fanned::new();
+    let outbox = FanOutFixture::new();
     let (endpoint, order) = (outbox.add_endpoint("acme").await, outbox.order("acme").await);
     let copy = outbox.copy("crm", order, Delivered).await;
     let source = outbox.copy("hooks", order, Delivered).await;
@@ -80,7 +80,7 @@ async fn without_a_recipient_no_filter_reaches_all_subscribers_or_all_endpoints(
 
 #[tokio::test]
 async fn a_subscriber_gets_its_own_copies_again_and_new_ones_for_the_rest() {
-    let outbox = Fanned::new();
+    let outbox = FanOutFixture::new();
     let mut orders = Vec::new();
     for _ in 0..5 {
         orders.push(outbox.order("acme").await);
@@ -108,7 +108,7 @@ async fn a_subscriber_gets_its_own_copies_again_and_new_ones_for_the_rest() {
 
 #[tokio::test]
 async fn an_endpoint_gets_only_its_own_tenants_messages_and_topics() {
-    let outbox = Fanned::new();
+    let outbox = FanOutFixture::new();
     let (ours, sibling) = (outbox.add_endpoint("acme").await, outbox.add_endpoint("acme").await);
     outbox.post(&format!("endpoints/{ours}/update"), json!({ "topics": [ORDERS] })).await;
     let [seen, unseen] = [outbox.order("acme").await, outbox.order("acme").await];
@@ -137,7 +137,7 @@ async fn an_endpoint_gets_only_its_own_tenants_messages_and_topics() {
 
 #[tokio::test]
 async fn an_endpoint_has_not_missed_what_the_relay_is_still_going_to_copy() {
-    let outbox = Fanned::new();
+    let outbox = FanOutFixture::new();
     let endpoint = outbox.add_endpoint("acme").await;
     let [missed, queued] = [outbox.order("acme").await, outbox.order("acme").await];
     outbox.copy("hooks", missed, Delivered).await;
@@ -151,7 +151,7 @@ async fn an_endpoint_has_not_missed_what_the_relay_is_still_going_to_copy() {
 
 #[tokio::test]
 async fn an_invalid_request_says_what_to_do_and_changes_nothing() {
-    let outbox = Fanned::new();
+    let outbox = FanOutFixture::new();
     let (enabled, disabled) = (outbox.add_endpoint("acme").await, outbox.add_endpoint("acme").await);
     outbox.post(&format!("endpoints/{disabled}/disable"), json!({})).await;
     outbox.order("acme").await;
@@ -179,7 +179,7 @@ async fn an_invalid_request_says_what_to_do_and_changes_nothing() {
 
 #[tokio::test]
 async fn a_request_above_the_limit_is_refused_unless_repeating_it_makes_progress() {
-    let outbox = Fanned::new();
+    let outbox = FanOutFixture::new();
     for _ in 0..=10_000 {
         outbox.store.put(message(ORDERS, &[]));
     }
@@ -195,8 +195,8 @@ async fn a_request_above_the_limit_is_refused_unless_repeating_it_makes_progress
 }
 
 #[tokio::test]
-async fn the_page_replays_only_the_messages_that_it_counted() {
-    let outbox = Fanned::new();
+async fn the_ui_replays_only_the_messages_that_it_counted() {
+    let outbox = FanOutFixture::new();
     let order = outbox.order("acme").await;
     let preview = get(&outbox.admin, &format!("/messages/{order}")).await.link("a[href*='confirm/replay']");
     assert!(get(&outbox.admin, &preview).await.texts(".caveat")[0].contains("Choose a subscriber"));

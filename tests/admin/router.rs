@@ -1,4 +1,4 @@
-//! The whole router over a store in memory, without a socket.
+//! Helpers that send requests to the admin router without a socket, and read its responses.
 
 use std::sync::Arc;
 
@@ -26,14 +26,14 @@ impl Handlers for NoHandlers {
     }
 }
 
-pub struct Answer {
+pub struct TestResponse {
     pub status: StatusCode,
     pub location: String,
     pub policy: String,
     pub text: String,
 }
 
-impl Answer {
+impl TestResponse {
     pub fn json(&self) -> serde_json::Value {
         serde_json::from_str(&self.text).unwrap_or_else(|error| panic!("{error}: {}", self.text))
     }
@@ -87,13 +87,13 @@ pub fn admin(store: Arc<dyn OutboxAdmin>, topics: Vec<TopicStats>, plugins: Vec<
     }
 }
 
-pub async fn get(admin: &Admin, path: &str) -> Answer {
+pub async fn get(admin: &Admin, path: &str) -> TestResponse {
     let request = Request::get(path).header("host", "127.0.0.1:8787").body(Body::empty()).expect("a request");
     send(admin, request).await
 }
 
-/// Posts a form as the page's own.
-pub async fn submit(admin: &Admin, path: &str, fields: &str) -> Answer {
+/// Posts a form with the headers that a browser sends from the admin UI itself.
+pub async fn submit(admin: &Admin, path: &str, fields: &str) -> TestResponse {
     let request = Request::post(path)
         .header("host", "127.0.0.1:8787")
         .header("origin", "http://127.0.0.1:8787")
@@ -102,16 +102,16 @@ pub async fn submit(admin: &Admin, path: &str, fields: &str) -> Answer {
     send(admin, request.body(fields.to_owned().into()).expect("a request")).await
 }
 
-pub async fn post_json(admin: &Admin, path: &str, body: serde_json::Value) -> Answer {
+pub async fn post_json(admin: &Admin, path: &str, body: serde_json::Value) -> TestResponse {
     let request = Request::post(path).header("host", "127.0.0.1:8787").header("content-type", "application/json");
     send(admin, request.body(body.to_string().into()).expect("a request")).await
 }
 
-pub async fn send(admin: &Admin, request: Request<Body>) -> Answer {
+pub async fn send(admin: &Admin, request: Request<Body>) -> TestResponse {
     send_to(router(admin.clone()), request).await
 }
 
-pub async fn send_to(router: axum::Router, request: Request<Body>) -> Answer {
+pub async fn send_to(router: axum::Router, request: Request<Body>) -> TestResponse {
     // Links and redirects are relative. Tests compare them as paths from the root.
     let root = match request.uri().path().matches('/').count() {
         0 | 1 => "./".to_owned(),
@@ -121,7 +121,7 @@ pub async fn send_to(router: axum::Router, request: Request<Body>) -> Answer {
     let header = |name: &str| response.headers().get(name).map(|value| value.to_str().expect("text").to_owned());
     let (status, location, policy) = (response.status(), header("location"), header("content-security-policy"));
     let body = to_bytes(response.into_body(), 16 << 20).await.expect("a body");
-    Answer {
+    TestResponse {
         status,
         location: location
             .map(|location| format!("/{}", location.strip_prefix(&root).expect("relative")))

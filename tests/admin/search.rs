@@ -1,4 +1,5 @@
-//! The search for messages: its bounds, and the words for them.
+//! Searching for messages: the search terms, the limit on how many messages are searched, and how
+//! the results report that limit.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -53,7 +54,7 @@ async fn the_start_or_the_end_of_an_id_finds_its_message() {
 }
 
 #[tokio::test]
-async fn times_choose_messages_and_a_wrong_term_is_named() {
+async fn a_search_filters_by_time_and_explains_an_invalid_term() {
     let store = Arc::new(MemoryStore::default());
     put(&store, "{}", None);
     store.advance(Duration::from_secs(7200));

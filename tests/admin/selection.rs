@@ -9,7 +9,7 @@ use outboxd_core::{Lane, MessageId, OnDead, Order, Reason, Settlement, Transitio
 use outboxd_store::{MemoryMessage, MemoryStore, OutboxAdmin as _, OutboxStore as _};
 use serde_json::{Value, json};
 
-use crate::router::{Answer, admin, get, post_json, send, submit};
+use crate::router::{TestResponse, admin, get, post_json, send, submit};
 
 const HOUR: Duration = Duration::from_secs(3600);
 
@@ -44,7 +44,7 @@ async fn act(admin: &Admin, action: &str, body: Value) -> Value {
 }
 
 /// Submits the form of a confirmation page, and returns the page that follows.
-pub async fn confirm(admin: &Admin, page: &Answer) -> Answer {
+pub async fn confirm(admin: &Admin, page: &TestResponse) -> TestResponse {
     let (action, fields) = {
         let page = scraper::Html::parse_document(&page.text);
         let form = page.select(&scraper::Selector::parse("form.question").unwrap()).next().expect("a form");
@@ -147,7 +147,7 @@ async fn expired_dead_letters_are_redriven_only_on_request() {
 }
 
 #[tokio::test]
-async fn a_retry_counts_scheduled_messages_and_can_spare_them() {
+async fn a_retry_counts_scheduled_messages_and_can_exclude_them() {
     let (store, admin) = outbox();
     store.put(message("orders"));
     settle(

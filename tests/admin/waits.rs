@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use outboxd::handler::{Handlers, Route};
-use outboxd_core::{Lane, MessageId, OnDead, Order, Reason, Rest, RestCause, Settlement, Transition};
+use outboxd_core::{Lane, MessageId, OnDead, Order, Reason, KeyPause, KeyPauseCause, Settlement, Transition};
 use outboxd_store::{MemoryMessage, MemoryStore, OutboxAdmin as _, OutboxStore as _, Selection};
 
 use crate::overview::OneParked;
@@ -29,7 +29,7 @@ fn message(topic: &str, key: Option<&str>) -> MemoryMessage {
     MemoryMessage { topic: topic.into(), key: key.map(Into::into), payload: b"{}".to_vec(), ..MemoryMessage::default() }
 }
 
-async fn settle_first(store: &MemoryStore, topic: &str, transition: Transition, rest: Rest) {
+async fn settle_first(store: &MemoryStore, topic: &str, transition: Transition, rest: KeyPause) {
     let claim = store.claim(&[Lane::new(topic, 2, ORDERED)], HOUR, u32::MAX).await.unwrap().claims.remove(0);
     store.settle(&[Settlement { rest, ..Settlement::of(&claim, transition) }]).await.unwrap();
 }
@@ -67,7 +67,7 @@ async fn a_failed_message_waits_for_its_retry_and_the_next_one_for_its_key() {
     let [head, next] = [(); 2].map(|()| store.put(message("orders", Some("a"))));
     let retry = Transition::Pending { after: HOUR, reason: Reason::Deadline, error: "too slow".into() };
 
-    settle_first(&store, "orders", retry, Rest { time: HOUR, cause: Some(RestCause::Failures), failures: Some(5) })
+    settle_first(&store, "orders", retry, KeyPause { time: HOUR, cause: Some(KeyPauseCause::Failures), failures: Some(5) })
         .await;
 
     assert_waits(&store, head, &["with reason deadline", "at the latest", "circuit breaker is open"]).await;
@@ -83,7 +83,7 @@ async fn a_dead_letter_waits_for_nothing_until_it_is_redriven_and_blocks_the_nex
         &store,
         "orders",
         Transition::Dead { reason: Reason::Cancelled, error: "gone".into() },
-        Rest::default(),
+        KeyPause::default(),
     )
     .await;
 

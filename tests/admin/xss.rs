@@ -1,4 +1,5 @@
-//! Hostile text in every field that producers, targets and authors of plugins can write. An HTML parser reads the page.
+//! Puts hostile text into every field that producers, targets and plugin authors can write. An HTML
+//! parser then checks that the structure of each page is unchanged.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,15 +23,15 @@ const FIELDS: [&str; 8] = ["topic", "key", "payload", "header name", "header val
 
 const HARMLESS: &str = "harmless";
 
-/// A store with one message that holds `text` in one field. Some of these fields can get such a text only by a person's
-/// SQL.
+/// A store with one message that has `text` in one field. Some of these fields can only get such
+/// text through hand-written SQL.
 #[derive(Clone)]
-struct Hostile {
+struct HostileStore {
     field: &'static str,
     text: String,
 }
 
-impl Hostile {
+impl HostileStore {
     fn at(&self, field: &str) -> String {
         if self.field == field { self.text.clone() } else { HARMLESS.into() }
     }
@@ -87,7 +88,7 @@ impl Hostile {
 }
 
 #[async_trait]
-impl OutboxRecords for Hostile {
+impl OutboxRecords for HostileStore {
     async fn scan(&self, _: &Search, _: u32, _: u32) -> Result<Scanned, StoreError> {
         Ok(Scanned { ids: vec![MessageId(Uuid::nil())], stopped_at: None })
     }
@@ -144,10 +145,10 @@ impl OutboxRecords for Hostile {
     }
 }
 
-crate::endpoints_in_memory::endpoints_in_memory!(Hostile, |_hostile| &outboxd_store::MemoryStore::default());
+crate::endpoints_in_memory::endpoints_in_memory!(HostileStore, _hostile => &outboxd_store::MemoryStore::default());
 
 #[async_trait]
-impl OutboxSchedules for Hostile {
+impl OutboxSchedules for HostileStore {
     async fn schedules(&self) -> Result<StoredSchedules, StoreError> {
         Ok(StoredSchedules::default())
     }
@@ -162,7 +163,7 @@ impl OutboxSchedules for Hostile {
 }
 
 #[async_trait]
-impl OutboxAdmin for Hostile {
+impl OutboxAdmin for HostileStore {
     async fn list(&self, _: &MessageFilter, _: Option<MessageId>, _: u32) -> Result<Vec<MessageSummary>, StoreError> {
         Ok(vec![self.summary()])
     }
@@ -275,7 +276,7 @@ pub fn shape(html: &str) -> Vec<String> {
 }
 
 /// Checks that every URL on the page is a path of the page itself.
-pub fn urls_are_own(html: &str) -> bool {
+pub fn all_urls_are_local(html: &str) -> bool {
     let document = Html::parse_document(html);
     let elements = document.root_element().descendent_elements();
     let mut urls = elements.flat_map(|element| {
@@ -286,29 +287,29 @@ pub fn urls_are_own(html: &str) -> bool {
 }
 
 #[tokio::test]
-async fn hostile_text_adds_no_element_and_no_attribute_wherever_it_stands() {
+async fn hostile_text_in_any_field_adds_no_element_and_no_attribute() {
     let corpus: Vec<&str> = CORPUS.lines().collect();
     assert_eq!(corpus.len(), 60);
     let message = format!("/messages/{}", Uuid::nil());
     let pages = ["/", "/messages?state=dead", "/keys", "/failures", "/changes", &message];
     for path in pages {
-        // A new one for each page, since its snapshot goes stale while the corpus runs.
-        let plain = Hostile { field: "none", text: String::new() }.admin();
+        // Each page gets a new fixture, since its snapshot goes stale while the corpus runs.
+        let plain = HostileStore { field: "none", text: String::new() }.admin();
         let expected = get(&plain, path).await;
         assert!(expected.policy.contains("default-src 'none'") && !expected.policy.contains("unsafe"));
         let expected = shape(&expected.text);
         assert!(expected.len() > 10, "{path} shows something");
 
         for field in FIELDS {
-            if !get(&Hostile { field, text: "canary".into() }.admin(), path).await.text.contains("canary") {
+            if !get(&HostileStore { field, text: "canary".into() }.admin(), path).await.text.contains("canary") {
                 continue;
             }
             for text in &corpus {
-                let answer = get(&Hostile { field, text: (*text).to_owned() }.admin(), path).await;
+                let answer = get(&HostileStore { field, text: (*text).to_owned() }.admin(), path).await;
 
                 assert_eq!(answer.status, 200, "{path}");
                 assert_eq!(shape(&answer.text), expected, "{text} as {field} on {path}");
-                assert!(urls_are_own(&answer.text), "{text} as {field} on {path}");
+                assert!(all_urls_are_local(&answer.text), "{text} as {field} on {path}");
             }
         }
     }
@@ -318,7 +319,7 @@ async fn hostile_text_adds_no_element_and_no_attribute_wherever_it_stands() {
 async fn each_field_is_shown_somewhere() {
     let message = format!("/messages/{}", Uuid::nil());
     for field in FIELDS {
-        let admin = Hostile { field, text: "<b>seen</b>".into() }.admin();
+        let admin = HostileStore { field, text: "<b>seen</b>".into() }.admin();
         let mut shown = String::new();
         for path in ["/", "/messages", &message] {
             shown += &get(&admin, path).await.text;
@@ -330,14 +331,14 @@ async fn each_field_is_shown_somewhere() {
 
 #[tokio::test]
 async fn hostile_text_in_the_url_is_inert_too() {
-    let plain = Hostile { field: "none", text: String::new() }.admin();
+    let plain = HostileStore { field: "none", text: String::new() }.admin();
     let expected = shape(&get(&plain, "/messages?topic=a").await.text);
     for text in CORPUS.lines() {
         let escaped: String = text.bytes().map(|byte| format!("%{byte:02x}")).collect();
 
         let filtered = get(&plain, &format!("/messages?topic={escaped}")).await;
         assert_eq!(shape(&filtered.text), expected, "{text}");
-        assert!(urls_are_own(&filtered.text), "{text}");
+        assert!(all_urls_are_local(&filtered.text), "{text}");
         for path in ["/messages?text", "/messages?cause", "/confirm/redrive?key", "/try?topic"] {
             let (hostile, harmless) =
                 (get(&plain, &format!("{path}={escaped}")).await, get(&plain, &format!("{path}=a")).await);

@@ -1,3 +1,5 @@
+//! Whether claims slow down while a relay works through a large backlog.
+
 use outboxd_store::OnDelivered;
 
 use crate::drain::Relays;
@@ -12,8 +14,8 @@ pub async fn measure(stage: &Stage, report: &mut Report, waiting: u64, drained: 
     let outbox = stage.postgres(OnDelivered::Delete).await;
     outbox.fill(waiting, 1).await;
     let relays = Relays::start(&outbox, component.handlers(), 1).await;
-    relays.seen.delivered(drained).await;
-    let claims = relays.seen.claims();
+    relays.stats.wait_for_delivered(drained).await;
+    let claims = relays.stats.claims();
     relays.stop().await;
 
     let tenth = claims.len().div_ceil(10);

@@ -11,7 +11,7 @@ use std::time::Instant;
 use outboxd::brokers::{BrokerOptions, Brokers, Outgoing, Protocol, Route, connect};
 use outboxd::plugin::{PluginHost, PluginOptions, SandboxOptions};
 use outboxd_store::OnDelivered;
-use servers::Peer;
+use servers::TestBroker;
 use tokio::task::JoinSet;
 
 use crate::drain::{drain, ratio};
@@ -30,7 +30,7 @@ pub async fn measure(stage: &Stage, report: &mut Report, messages: u64, rounds: 
         let (mut bare, mut fresh, mut reused) = (vec![], vec![], vec![]);
         let (mut batched, mut ceiling) = (vec![], vec![]);
         for _ in 0..rounds {
-            let peer = Peer::start(protocol);
+            let peer = TestBroker::start(protocol);
             let route =
                 Route { options: BrokerOptions::from_url(&peer.url()).expect("a URL"), guard: Arc::new(|_| Ok(())) };
             let client_alone = bare_loop(&route, &peer.destination(), messages).await;
@@ -66,7 +66,7 @@ pub async fn measure(stage: &Stage, report: &mut Report, messages: u64, rounds: 
 
 /// The client with the relay's settings, without database, sandbox, checks and metrics. Messages a second.
 async fn bare_loop(route: &Route, destination: &str, messages: u64) -> f64 {
-    let (begun, mut callers) = (Instant::now(), JoinSet::new());
+    let (started, mut callers) = (Instant::now(), JoinSet::new());
     let connection = connect(route).await.expect("the broker answers");
     for caller in 0..CALLERS {
         let connection = connection.clone();
@@ -80,7 +80,7 @@ async fn bare_loop(route: &Route, destination: &str, messages: u64) -> f64 {
         });
     }
     callers.join_all().await;
-    messages as f64 / begun.elapsed().as_secs_f64()
+    messages as f64 / started.elapsed().as_secs_f64()
 }
 
 /// A relay whose manifest also has `tables`. Messages a second.

@@ -28,7 +28,7 @@ struct Language {
 /// used again.
 pub async fn measure(report: &mut Report, during: Duration) {
     let folder = tempfile::tempdir().expect("a temporary folder");
-    let native = busy(Arc::new(Native), during).await;
+    let native = concurrent_cost(Arc::new(Native), during).await;
     report.add("native handler, a call", native.cpu, "µs of a core");
     for Language { name, component } in languages(folder.path()) {
         let cache = folder.path().join(format!("cache of {name}"));
@@ -52,14 +52,14 @@ pub async fn measure(report: &mut Report, during: Duration) {
         report.add(format!("{name}: start an instance"), micros(start), "µs");
         let held = fresh.invoke(&claim()).await.expect("it is called").memory_bytes;
         report.add(format!("{name}: memory of an instance"), held as f64 / f64::from(1 << 20), "MiB");
-        let call = busy(fresh.handler.clone(), during).await;
+        let call = concurrent_cost(fresh.handler.clone(), during).await;
         let target = (name == "Rust").then_some("at most 25");
         report.add_with_target(format!("{name}: a call, fresh instance"), call.cpu, "µs of a core", target);
         report.add(format!("{name}: fresh instance, over native"), call.cpu / native.cpu, "x");
-        report.add(format!("{name}: a call alone, fresh instance"), alone(&fresh.handler, during / 4).await, "µs");
+        report.add(format!("{name}: a call alone, fresh instance"), sequential_micros(&fresh.handler, during / 4).await, "µs");
 
         let reused = load(manifest("[instances]\nreuse = 1000")).await.expect("it loads");
-        let call = busy(reused.handler.clone(), during).await;
+        let call = concurrent_cost(reused.handler.clone(), during).await;
         report.add(format!("{name}: a call, used instance"), call.cpu, "µs of a core");
         report.add(format!("{name}: used instance, over native"), call.cpu / native.cpu, "x");
     }
@@ -67,23 +67,24 @@ pub async fn measure(report: &mut Report, during: Duration) {
 
 /// The average cost of a call.
 pub struct Cost {
-    /// The CPU time of all threads of this process: guest, sandbox, and the way to it and back. Microseconds.
+    /// The CPU time of all threads of this process, in microseconds. It includes the guest, the
+    /// sandbox and the handover to its threads.
     pub cpu: f64,
 }
 
-/// Runs as many calls at once as a plugin's default concurrency.
-pub async fn busy(handler: Arc<dyn Handler>, during: Duration) -> Cost {
+/// Returns the average cost of a call, with as many concurrent calls as a plugin has by default.
+pub async fn concurrent_cost(handler: Arc<dyn Handler>, during: Duration) -> Cost {
     // The first calls pay for the work that is done once per version, and for the pool's first page faults.
     for _ in 0..CONCURRENCY {
         call(&handler, &claim()).await;
     }
-    let (begun, cpu) = (Instant::now(), cpu::own());
+    let (started, cpu) = (Instant::now(), cpu::own());
     let mut callers = JoinSet::new();
     for _ in 0..CONCURRENCY {
         let (handler, threads) = (handler.clone(), handler.threads().unwrap_or_else(Handle::current));
         let caller = async move {
             let (claim, mut calls) = (claim(), 0_u64);
-            while calls == 0 || begun.elapsed() < during {
+            while calls == 0 || started.elapsed() < during {
                 call(&handler, &claim).await;
                 calls += 1;
             }
@@ -96,14 +97,15 @@ pub async fn busy(handler: Arc<dyn Handler>, during: Duration) -> Cost {
     Cost { cpu: micros(cpu::own() - cpu) / calls as f64 }
 }
 
-/// Runs one call after the other on an idle machine, and answers the time from start to end. Microseconds.
-async fn alone(handler: &Arc<dyn Handler>, during: Duration) -> f64 {
-    let (claim, begun, mut calls) = (claim(), Instant::now(), 0_u32);
-    while calls == 0 || begun.elapsed() < during {
+/// Runs one call after the other on an idle machine, and returns their average duration in
+/// microseconds.
+async fn sequential_micros(handler: &Arc<dyn Handler>, during: Duration) -> f64 {
+    let (claim, started, mut calls) = (claim(), Instant::now(), 0_u32);
+    while calls == 0 || started.elapsed() < during {
         call(handler, &claim).await;
         calls += 1;
     }
-    micros(begun.elapsed()) / f64::from(calls)
+    micros(started.elapsed()) / f64::from(calls)
 }
 
 async fn call(handler: &Arc<dyn Handler>, claim: &Arc<Claim>) {

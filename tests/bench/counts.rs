@@ -71,7 +71,7 @@ async fn deliver(
     let outbox = stage.postgres(OnDelivered::Keep).await;
     outbox.fill(messages, 1).await;
     let result = run(project, &outbox.url);
-    assert_eq!(target.received(), messages);
+    assert_eq!(target.take_received(), messages);
     result
 }
 

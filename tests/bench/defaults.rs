@@ -2,7 +2,7 @@
 
 use outboxd_store::OnDelivered;
 
-use crate::drain::{Drained, drain, each};
+use crate::drain::{DrainResult, drain, per_round};
 use crate::peers;
 use crate::plugins::Component;
 use crate::report::Report;
@@ -30,12 +30,12 @@ async fn webhooks(stage: &Stage, report: &mut Report, messages: u64, rounds: usi
     let mut peer = vec![];
     for _ in 0..rounds {
         for ((sender, drained), plugin) in senders.iter_mut().zip(&loaded) {
-            let messages = messages / sender.fewer;
+            let messages = messages / sender.messages_divisor;
             drained.push(plugin.drain(&filled(stage, messages).await, &target, messages).await);
         }
         if with_peer {
             peer.push(peer_rate(stage, messages, &[&target.url, KEY, PAYLOAD]));
-            assert_eq!(target.received(), messages);
+            assert_eq!(target.take_received(), messages);
         }
     }
     if with_peer {
@@ -68,10 +68,10 @@ async fn without_io(stage: &Stage, report: &mut Report, messages: u64, rounds: u
     report.add("defaults, no I/O: table and indexes, a message", stored, "bytes");
 }
 
-fn add(report: &mut Report, name: &str, drained: &[Drained], peer: &[f64], goal: Option<&'static str>) {
-    report.add(name, each(drained, |drained| drained.rate), "messages/s");
-    report.add(format!("{name}: the relay, a message"), each(drained, |drained| drained.own_cpu), CPU);
-    report.add(format!("{name}: the server, a message"), each(drained, |drained| drained.server_cpu), CPU);
+fn add(report: &mut Report, name: &str, drained: &[DrainResult], peer: &[f64], goal: Option<&'static str>) {
+    report.add(name, per_round(drained, |drained| drained.rate), "messages/s");
+    report.add(format!("{name}: the relay, a message"), per_round(drained, |drained| drained.own_cpu), CPU);
+    report.add(format!("{name}: the server, a message"), per_round(drained, |drained| drained.server_cpu), CPU);
     if !peer.is_empty() {
         let ratios: Vec<f64> = drained.iter().zip(peer).map(|(ours, peer)| ours.rate / peer).collect();
         report.add_with_target(format!("{name}, relative to {PEER}"), ratios, "x", goal);

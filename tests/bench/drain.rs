@@ -1,3 +1,6 @@
+//! Measures *drains*: relays start on a filled outbox, and run until it is empty. Other parts of
+//! the benchmark use [`drain`] and [`Relays`] too.
+
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -10,15 +13,15 @@ use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
 use crate::cpu::{self, micros};
-use crate::observed::{Observed, Seen};
+use crate::observed::{ObservedStore, StoreStats};
 use crate::plugins::{Component, Native};
 use crate::raw;
 use crate::report::{Report, median};
 use crate::stage::{Outbox, Stage};
 
-/// Relays at work on one outbox.
+/// Running relays that share one outbox.
 pub struct Relays {
-    pub seen: Arc<Seen>,
+    pub stats: Arc<StoreStats>,
     stop: CancellationToken,
     tasks: JoinSet<()>,
 }
@@ -35,10 +38,10 @@ impl Relays {
         relays: usize,
         options: RelayOptions,
     ) -> Relays {
-        let (seen, stop, mut tasks) = (Seen::new(), CancellationToken::new(), JoinSet::new());
+        let (stats, stop, mut tasks) = (StoreStats::new(), CancellationToken::new(), JoinSet::new());
         for _ in 0..relays {
             let metered = Arc::new(Metered::around(outbox.store().await.delivery(), Arc::default()));
-            let store = Observed::new(metered, seen.clone());
+            let store = ObservedStore::new(metered, stats.clone());
             let draw_jitter = Arc::new(|| Jitter::new(fastrand::f64()));
             let relay =
                 Dispatcher::new(adapt(handlers.clone()), options.settings(u64::MAX), draw_jitter).relay(store, None);
@@ -47,7 +50,7 @@ impl Relays {
                 relay.run(stop).await;
             });
         }
-        Relays { seen, stop, tasks }
+        Relays { stats, stop, tasks }
     }
 
     pub async fn stop(self) {
@@ -58,7 +61,7 @@ impl Relays {
 
 /// The result of a drain.
 #[derive(Clone, Copy)]
-pub struct Drained {
+pub struct DrainResult {
     /// Messages a second.
     pub rate: f64,
     /// The CPU time of this process per message. Microseconds.
@@ -67,23 +70,23 @@ pub struct Drained {
     pub server_cpu: f64,
 }
 
-impl Drained {
-    /// Computes the result for `messages` since `begun`, when this process had used the CPU time `own`. The connections
-    /// must still be open.
-    pub async fn of(outbox: &Outbox, messages: u64, begun: Instant, own: Duration) -> Drained {
-        let (took, own, messages) = (begun.elapsed(), cpu::own() - own, messages as f64);
+impl DrainResult {
+    /// Computes the result for `messages` since `started`, when this process had used the CPU time
+    /// `own`. The connections must still be open.
+    pub async fn of(outbox: &Outbox, messages: u64, started: Instant, own: Duration) -> DrainResult {
+        let (took, own, messages) = (started.elapsed(), cpu::own() - own, messages as f64);
         let (own_cpu, server_cpu) = (micros(own) / messages, micros(cpu::of_server(outbox).await) / messages);
-        Drained { rate: messages / took.as_secs_f64(), own_cpu, server_cpu }
+        DrainResult { rate: messages / took.as_secs_f64(), own_cpu, server_cpu }
     }
 }
 
 /// Runs relays from their start until the last message is delivered and settled.
-pub async fn drain(outbox: &Outbox, handlers: Arc<dyn Handlers>, messages: u64, relays: usize) -> Drained {
-    let (begun, own) = (Instant::now(), cpu::own());
+pub async fn drain(outbox: &Outbox, handlers: Arc<dyn Handlers>, messages: u64, relays: usize) -> DrainResult {
+    let (started, own) = (Instant::now(), cpu::own());
     let relays = Relays::start(outbox, handlers, relays).await;
-    relays.seen.delivered(messages).await;
-    let drained = Drained::of(outbox, messages, begun, own).await;
-    let claimed = relays.seen.counts().claimed;
+    relays.stats.wait_for_delivered(messages).await;
+    let drained = DrainResult::of(outbox, messages, started, own).await;
+    let claimed = relays.stats.counts().claimed;
     relays.stop().await;
     assert_eq!(claimed, messages, "{} messages were claimed twice", claimed - messages);
     drained
@@ -114,8 +117,8 @@ pub async fn measure(stage: &Stage, report: &mut Report, messages: u64, rounds: 
         ("drain, delivered are kept", &kept),
     ] {
         report.add(what, rates(drained), "messages/s");
-        report.add(format!("{what}: here, a message"), each(drained, |drained| drained.own_cpu), "µs of a core");
-        let server = each(drained, |drained| drained.server_cpu);
+        report.add(format!("{what}: here, a message"), per_round(drained, |drained| drained.own_cpu), "µs of a core");
+        let server = per_round(drained, |drained| drained.server_cpu);
         report.add(format!("{what}: the server, a message"), server, "µs of a core");
     }
     let (raw, deleted, native) = (rates(&raw), rates(&deleted), rates(&native));
@@ -124,11 +127,12 @@ pub async fn measure(stage: &Stage, report: &mut Report, messages: u64, rounds: 
     report.add_with_target("native handler, over the component", ratio(&native, &deleted), "x", "at most 1.5");
 }
 
-fn rates(drained: &[Drained]) -> Vec<f64> {
+fn rates(drained: &[DrainResult]) -> Vec<f64> {
     drained.iter().map(|drained| drained.rate).collect()
 }
 
-pub fn each<T>(rounds: &[T], value: impl Fn(&T) -> f64) -> Vec<f64> {
+/// Returns one value for each round.
+pub fn per_round<T>(rounds: &[T], value: impl Fn(&T) -> f64) -> Vec<f64> {
     rounds.iter().map(value).collect()
 }
 
@@ -176,10 +180,11 @@ pub async fn sqlite(stage: &Stage, report: &mut Report, messages: u64, rounds: u
     }
     report.add("SQLite drain, synchronous full", rates(&full), "messages/s");
     report.add_with_target("SQLite drain, synchronous normal", rates(&normal), "messages/s", "at least 10000");
-    report.add("SQLite drain, normal: here, a message", each(&normal, |drained| drained.own_cpu), "µs of a core");
+    report.add("SQLite drain, normal: here, a message", per_round(&normal, |drained| drained.own_cpu), "µs of a core");
 }
 
-/// The ratios of consecutive rounds: other work on the machine affects both rounds of a pair.
+/// Divides each round's rate by the baseline of the same round. The two ran one after the other, so
+/// other work on the machine affects both.
 pub fn ratio(rates: &[f64], baseline: &[f64]) -> Vec<f64> {
     rates.iter().zip(baseline).map(|(rate, baseline)| rate / baseline).collect()
 }

@@ -15,7 +15,7 @@ use tempfile::TempDir;
 use tokio::net::TcpListener;
 use tokio::time::sleep;
 
-use crate::drain::{Drained, Relays, drain, each};
+use crate::drain::{DrainResult, Relays, drain, per_round};
 use crate::report::Report;
 use crate::stage::{Outbox, PAYLOAD, Stage};
 
@@ -30,7 +30,7 @@ const BACKLOG: u64 = 10;
 /// Measures fan-out alone: the copies' topic is paused. Messages go to tenants from all over the table.
 pub async fn fan_out(stage: &Stage, report: &mut Report, messages: u64, rounds: usize) {
     let (host, _folder) = start_plugin().await;
-    let mut all: Vec<[Drained; 2]> = Vec::new();
+    let mut all: Vec<[DrainResult; 2]> = Vec::new();
     for _ in 0..rounds {
         let measure = async |endpoints| {
             let outbox = with_endpoints(stage, endpoints, "http://127.0.0.1").await;
@@ -45,12 +45,12 @@ pub async fn fan_out(stage: &Stage, report: &mut Report, messages: u64, rounds: 
         };
         all.push([measure(100).await, measure(100_000).await]);
     }
-    let cpu = |drained: &Drained| drained.own_cpu + drained.server_cpu;
-    report.add("endpoint fan-out, 100 endpoints", each(&all, |[few, _]| few.rate), "messages/s");
-    report.add("endpoint fan-out, 100,000 endpoints", each(&all, |[_, many]| many.rate), "messages/s");
+    let cpu = |drained: &DrainResult| drained.own_cpu + drained.server_cpu;
+    report.add("endpoint fan-out, 100 endpoints", per_round(&all, |[few, _]| few.rate), "messages/s");
+    report.add("endpoint fan-out, 100,000 endpoints", per_round(&all, |[_, many]| many.rate), "messages/s");
     let name = "endpoint fan-out, 100,000 relative to 100";
-    report.add_with_target(format!("{name}: time"), each(&all, |[few, many]| few.rate / many.rate), "x", "at most 1.5");
-    report.add_with_target(format!("{name}: CPU"), each(&all, |[few, many]| cpu(many) / cpu(few)), "x", "at most 1.5");
+    report.add_with_target(format!("{name}: time"), per_round(&all, |[few, many]| few.rate / many.rate), "x", "at most 1.5");
+    report.add_with_target(format!("{name}: CPU"), per_round(&all, |[few, many]| cpu(many) / cpu(few)), "x", "at most 1.5");
 }
 
 /// The server of all customers.
@@ -60,8 +60,10 @@ struct Customers {
     delivered: AtomicU64,
 }
 
-/// Measures for `window` each time. `whole` also waits for the first minute to end and for the circuit breakers to open.
-pub async fn hanging(stage: &Stage, report: &mut Report, window: Duration, whole: bool) {
+/// Compares the throughput of healthy endpoints before and while others hang. Each measurement
+/// takes `window`. With `is_full_run`, it also waits for the first minute to end and for the
+/// circuit breakers to open.
+pub async fn hanging(stage: &Stage, report: &mut Report, window: Duration, is_full_run: bool) {
     let (customers, listener) =
         (Arc::new(Customers::default()), TcpListener::bind("127.0.0.1:0").await.expect("a port"));
     let url = format!("http://{}", listener.local_addr().expect("an address"));
@@ -73,29 +75,29 @@ pub async fn hanging(stage: &Stage, report: &mut Report, window: Duration, whole
     let options = RelayOptions { concurrency: 80, ..RelayOptions::default() };
     let relays = Relays::start_with(&outbox, host.handlers(), 1, options).await;
     let rate = async |time: Duration| {
-        let (begun, before) = (Instant::now(), customers.delivered.load(Relaxed));
-        while begun.elapsed() < time {
+        let (started, before) = (Instant::now(), customers.delivered.load(Relaxed));
+        while started.elapsed() < time {
             refill(&outbox).await;
             sleep(Duration::from_secs(1)).await;
         }
-        (customers.delivered.load(Relaxed) - before) as f64 / begun.elapsed().as_secs_f64()
+        (customers.delivered.load(Relaxed) - before) as f64 / started.elapsed().as_secs_f64()
     };
 
     rate(window / 2).await;
     let baseline = rate(window).await;
     report.add("endpoints, none hanging", baseline, "requests/s");
     customers.some_hang.store(true, Relaxed);
-    let begun = Instant::now();
-    let first = rate(if whole { Duration::from_secs(60) } else { window }).await;
+    let started = Instant::now();
+    let first = rate(if is_full_run { Duration::from_secs(60) } else { window }).await;
     report.add("endpoints, 100 of 1,000 hanging: the first minute", first / baseline, "x");
-    if whole {
+    if is_full_run {
         let after = rate(window).await;
         report.add_with_target("endpoints, 100 of 1,000 hanging: after it", after / baseline, "x", "at least 0.4");
         while count(&outbox, "outbox_keys where failures >= 5").await < HANGING {
-            assert!(begun.elapsed() < Duration::from_secs(600), "the circuit breakers do not open");
+            assert!(started.elapsed() < Duration::from_secs(600), "the circuit breakers do not open");
             rate(Duration::from_secs(1)).await;
         }
-        report.add("endpoints, 100 of 1,000 hanging: until all breakers are open", begun.elapsed().as_secs_f64(), "s");
+        report.add("endpoints, 100 of 1,000 hanging: until all breakers are open", started.elapsed().as_secs_f64(), "s");
         let open = rate(window).await;
         report.add_with_target("endpoints, 100 of 1,000 hanging: breakers open", open / baseline, "x", "at least 0.8");
     }

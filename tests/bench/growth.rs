@@ -2,7 +2,7 @@
 
 use outboxd_store::OnDelivered;
 
-use crate::drain::{Drained, each};
+use crate::drain::{DrainResult, per_round};
 use crate::report::Report;
 use crate::stage::{PAYLOAD, Stage};
 use crate::target::Target;
@@ -30,10 +30,10 @@ pub async fn measure(stage: &Stage, report: &mut Report, messages: u64, rounds: 
         for _ in 0..rounds {
             pairs.push((once.drain(stage, &target).await, tenfold.drain(stage, &target).await));
         }
-        let mut add = |what: &str, of: fn(&Drained) -> f64| {
+        let mut add = |what: &str, of: fn(&DrainResult) -> f64| {
             report.add(
                 format!("ten times the {name}: {what}"),
-                each(&pairs, |(once, tenfold)| of(tenfold) / of(once)),
+                per_round(&pairs, |(once, tenfold)| of(tenfold) / of(once)),
                 "x",
             );
         };
@@ -44,7 +44,7 @@ pub async fn measure(stage: &Stage, report: &mut Report, messages: u64, rounds: 
 }
 
 impl Load {
-    async fn drain(self, stage: &Stage, target: &Target) -> Drained {
+    async fn drain(self, stage: &Stage, target: &Target) -> DrainResult {
         let outbox = stage.postgres(OnDelivered::Delete).await;
         let payload = format!("[{}]", vec![PAYLOAD; self.events].join(","));
         outbox.fill_postgres(self.messages, self.topics, self.keys, &payload).await;

@@ -13,14 +13,15 @@ use tokio_util::sync::CancellationToken;
 use crate::drain::{Relays, drain, ratio};
 use crate::plugins::{CONCURRENCY, Component};
 use crate::report::{Report, median, percentile};
-use crate::stage::{Outbox, Stage, Standing};
+use crate::stage::{Outbox, Stage, HoldReason};
 
 /// The slots of a relay; ten hung calls leave most of them free.
 const MANY_SLOTS: usize = 64;
 const IN_ORDER: Order = Order::ByKey { on_dead: OnDead::Block };
 const TWO_AT_ONCE: Order = Order::Limited { per_key: 2 };
 
-/// Handlers whose topics all have this order. If asked, the calls of keys `k0` to `k9` hang until they are released.
+/// Handlers whose topics all have this order. With `hung_until`, the calls of the keys `k0` to `k9`
+/// hang until that token is cancelled.
 struct Ordered {
     inner: Arc<dyn Handlers>,
     order: Order,
@@ -72,8 +73,8 @@ pub async fn measure(stage: &Stage, report: &mut Report, messages: u64, rounds: 
     let handlers = |order, concurrency, hung_until| -> Arc<dyn Handlers> {
         Arc::new(Ordered { inner: component.handlers(), order, concurrency, hung_until })
     };
-    for (name, order, standing) in
-        [("in order", IN_ORDER, Standing::Blocked), ("two at once of a key", TWO_AT_ONCE, Standing::Resting)]
+    for (name, order, hold_reason) in
+        [("in order", IN_ORDER, HoldReason::Blocked), ("two at once of a key", TWO_AT_ONCE, HoldReason::Paused)]
     {
         let (mut plain, mut by_key) = (vec![], vec![]);
         for _ in 0..rounds {
@@ -95,14 +96,14 @@ pub async fn measure(stage: &Stage, report: &mut Report, messages: u64, rounds: 
             healthy.push(drain(&outbox, handlers(order, MANY_SLOTS, None), most, 1).await.rate);
             let outbox = stage.postgres(OnDelivered::Delete).await;
             outbox.fill_keys(messages, 100).await;
-            let let_go = CancellationToken::new();
-            beside.push(rate_beside(&outbox, handlers(order, MANY_SLOTS, Some(let_go.clone())), most, let_go).await);
+            let end_hang = CancellationToken::new();
+            beside.push(rate_beside(&outbox, handlers(order, MANY_SLOTS, Some(end_hang.clone())), most, end_hang).await);
         }
         let hung = format!("{name}: 90 keys beside 10 that hang, 64 slots, over alone");
         report.add_with_target(hung, ratio(&beside, &healthy), "x", "at least 0.9");
 
-        let alone = claims_p99(stage, handlers(order, CONCURRENCY, None), messages, 0, standing).await;
-        let among = claims_p99(stage, handlers(order, CONCURRENCY, None), messages, held, standing).await;
+        let alone = claims_p99(stage, handlers(order, CONCURRENCY, None), messages, 0, hold_reason).await;
+        let among = claims_p99(stage, handlers(order, CONCURRENCY, None), messages, held, hold_reason).await;
         report.add(format!("{name}: claim, p99"), alone * 1000.0, "ms");
         let name = format!("{name}: claim beside {held} held, p99 over without");
         report.add_with_target(name, among / alone, "x", "at most 1.5");
@@ -111,23 +112,24 @@ pub async fn measure(stage: &Stage, report: &mut Report, messages: u64, rounds: 
 
 /// Messages a second until `messages` are delivered; then the hung calls are released.
 async fn rate_beside(outbox: &Outbox, handlers: Arc<dyn Handlers>, messages: u64, hung: CancellationToken) -> f64 {
-    let begun = Instant::now();
+    let started = Instant::now();
     let relays = Relays::start(outbox, handlers, 1).await;
-    relays.seen.delivered(messages).await;
-    let seconds = begun.elapsed().as_secs_f64();
+    relays.stats.wait_for_delivered(messages).await;
+    let seconds = started.elapsed().as_secs_f64();
     hung.cancel();
     relays.stop().await;
     messages as f64 / seconds
 }
 
-/// The p99 time to arrange and claim, beside `held` messages of a thousand blocked keys. Seconds.
-async fn claims_p99(stage: &Stage, handlers: Arc<dyn Handlers>, messages: u64, held: u64, standing: Standing) -> f64 {
+/// Returns the p99 duration of a claim in seconds, while `held` messages wait for a thousand
+/// blocked or paused keys.
+async fn claims_p99(stage: &Stage, handlers: Arc<dyn Handlers>, messages: u64, held: u64, hold_reason: HoldReason) -> f64 {
     let outbox = stage.postgres(OnDelivered::Delete).await;
-    outbox.fill_held(held, standing).await;
+    outbox.fill_held(held, hold_reason).await;
     outbox.fill_keys(messages, 1000).await;
     let relays = Relays::start(&outbox, handlers, 1).await;
-    relays.seen.delivered(messages).await;
-    let claims = relays.seen.claims();
+    relays.stats.wait_for_delivered(messages).await;
+    let claims = relays.stats.claims();
     relays.stop().await;
     percentile(&claims, 0.99)
 }

@@ -1,3 +1,5 @@
+//! The time from a producer's commit to the handler, and to the settled row.
+
 use std::sync::{Arc, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -7,7 +9,7 @@ use outboxd_store::OnDelivered;
 use sqlx::Connection as _;
 
 use crate::drain::Relays;
-use crate::plugins::{Component, Noted};
+use crate::plugins::{Component, ArrivalRecorder};
 use crate::report::{Report, percentile};
 use crate::stage::{Outbox, PAYLOAD, Stage};
 use crate::sustained::sustain;
@@ -21,8 +23,8 @@ struct Pace {
     targets: [Option<&'static str>; 2],
 }
 
-/// Measures the time from the producer's commit to the handler and to the settled row at three rates: a trickle, a
-/// brisk rate, and half of what a relay delivers beside a producer that never rests.
+/// Measures the latency at three rates: a trickle, 500 messages per second, and half of what a
+/// relay delivers while a producer publishes as fast as it can.
 pub async fn measure(stage: &Stage, report: &mut Report, seconds: u64) {
     let component = Component::load().await;
     let half = sustain(stage, &component, seconds).await.delivered / 2.0;
@@ -39,18 +41,18 @@ pub async fn measure(stage: &Stage, report: &mut Report, seconds: u64) {
         Pace { name: "half of the maximum", batch, pause, targets: [None; 2] },
     ] {
         let outbox = stage.postgres(OnDelivered::Delete).await;
-        let noted = Noted::new(component.handlers());
-        let relays = Relays::start(&outbox, Arc::new(noted.clone()), 1).await;
-        let begun = Instant::now();
+        let recorder = ArrivalRecorder::new(component.handlers());
+        let relays = Relays::start(&outbox, Arc::new(recorder.clone()), 1).await;
+        let started = Instant::now();
         let published = publish_paced(&outbox, &pace, Duration::from_secs(seconds)).await;
-        let rate = published.len() as f64 / begun.elapsed().as_secs_f64();
-        relays.seen.delivered(published.len() as u64).await;
+        let rate = published.len() as f64 / started.elapsed().as_secs_f64();
+        relays.stats.wait_for_delivered(published.len() as u64).await;
 
-        let arrivals = noted.arrivals.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let arrivals = recorder.arrivals.lock().unwrap_or_else(PoisonError::into_inner).clone();
         let since = |then: Instant, now: Instant| now.saturating_duration_since(then).as_secs_f64() * 1000.0;
         let reached: Vec<f64> = published.iter().map(|(id, then)| since(*then, arrivals[id])).collect();
         let settled: Vec<f64> =
-            published.iter().filter_map(|(id, then)| Some(since(*then, relays.seen.settled_at(*id)?))).collect();
+            published.iter().filter_map(|(id, then)| Some(since(*then, relays.stats.settled_at(*id)?))).collect();
         relays.stop().await;
 
         let Pace { name, targets, .. } = pace;
@@ -64,15 +66,15 @@ pub async fn measure(stage: &Stage, report: &mut Report, seconds: u64) {
     }
 }
 
-/// Publishes at this pace and answers the time at which the commit of each message returned.
+/// Publishes at this pace, and returns when the commit of each message returned.
 async fn publish_paced(outbox: &Outbox, pace: &Pace, lasts: Duration) -> Vec<(MessageId, Instant)> {
     let mut connection = outbox.connection().await;
     let table = outboxd_client::Outbox::default();
     let messages = vec![NewMessage::from_json("t0", PAYLOAD); pace.batch];
     let mut ticks = tokio::time::interval(pace.pause);
     ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-    let (mut published, begun) = (Vec::new(), Instant::now());
-    while begun.elapsed() < lasts {
+    let (mut published, started) = (Vec::new(), Instant::now());
+    while started.elapsed() < lasts {
         ticks.tick().await;
         let mut transaction = connection.begin().await.expect("begins");
         let batch = publish_all(&mut transaction, &table, &messages).await.expect("published");

@@ -1,4 +1,4 @@
-//! The memory of the real program, and whether it grows with the backlog.
+//! The memory of the real binary, and whether it grows with the backlog.
 
 use std::path::Path;
 use std::process::Stdio;
@@ -30,16 +30,17 @@ pub async fn measure(stage: &Stage, report: &mut Report, messages: u64) {
     }
 }
 
-/// Measures a relay with automatic concurrency whose target takes 200 ms: in a burst of `seconds`, and after a `rest`
-/// in which it frees the memory. The relays rest side by side.
-pub async fn burst(stage: &Stage, report: &mut Report, seconds: u64, rest: Duration) {
-    let (folder, mut resting) = (tempfile::tempdir().expect("a temporary folder"), Vec::new());
+/// Measures a relay with automatic concurrency whose target takes 200 ms: during a burst of
+/// `seconds`, and after `idle_time`, in which it frees the memory. The relays of all senders are
+/// idle at the same time.
+pub async fn burst(stage: &Stage, report: &mut Report, seconds: u64, idle_time: Duration) {
+    let (folder, mut idle_relays) = (tempfile::tempdir().expect("a temporary folder"), Vec::new());
     for sender in senders(folder.path()) {
         let (target, outbox) = (Target::start(), stage.postgres(OnDelivered::Keep).await);
         let project = Project::new(&sender, &format!("{}?takes=200", target.url), "relay.concurrency = 'auto'", "");
         let mut relay = project.relay("", &outbox.url).spawn().expect("outboxd starts");
         outbox.fill(1, 1).await;
-        while target.received() == 0 {
+        while target.take_received() == 0 {
             assert!(relay.try_wait().expect("a process of ours").is_none(), "the relay has exited");
             tokio::time::sleep(PAUSE).await;
         }
@@ -53,12 +54,12 @@ pub async fn burst(stage: &Stage, report: &mut Report, seconds: u64, rest: Durat
             tokio::time::sleep(Duration::from_secs(1)).await;
         }
         outbox.sql("delete from outbox where state = 'pending'").await;
-        report.add(format!("burst, {}", sender.name), target.received() as f64 / seconds as f64, "messages/s");
+        report.add(format!("burst, {}", sender.name), target.take_received() as f64 / seconds as f64, "messages/s");
         report.add(format!("burst, {}: peak", sender.name), peak, "MiB");
-        resting.push((sender.name, relay, project));
+        idle_relays.push((sender.name, relay, project));
     }
-    tokio::time::sleep(rest).await;
-    for (name, mut relay, _project) in resting {
+    tokio::time::sleep(idle_time).await;
+    for (name, mut relay, _project) in idle_relays {
         report.add(format!("burst, {name}: after"), proportional_mib(relay.id()), "MiB");
         relay.kill().and_then(|()| relay.wait()).expect("the relay ends");
     }

@@ -11,7 +11,7 @@ use sqlx::{AssertSqlSafe, Connection, MySqlConnection, Row};
 
 use crate::cpu;
 use crate::drain::{Relays, drain, ratio};
-use crate::plugins::{Component, Native, Noted};
+use crate::plugins::{Component, Native, ArrivalRecorder};
 use crate::report::{Report, median, percentile};
 use crate::stage::{Outbox, PAYLOAD};
 
@@ -48,7 +48,8 @@ async fn filled(server: &TestMySql, on_delivered: OnDelivered, messages: u64) ->
     outbox
 }
 
-/// The simplest loop on the same table: claim 500, commit, delete them, commit. Answers messages a second.
+/// The simplest loop on the same table: claim 500, commit, delete them, commit. Returns messages
+/// per second.
 async fn raw_loop(outbox: &Outbox, messages: u64) -> f64 {
     const LOCK: &str = "begin; select hex(id), topic, payload from outbox force index (due)
         where topic = _binary 't0' and phase = _binary 'live' and available_at <= utc_timestamp(6)
@@ -57,7 +58,7 @@ async fn raw_loop(outbox: &Outbox, messages: u64) -> f64 {
         set state = 'processing', attempts = attempts + 1, available_at = utc_timestamp(6) + interval 30 second";
     let mut connection = connect(outbox).await;
     run(&mut connection, "set session transaction isolation level read committed".into()).await;
-    let (begun, mut drained) = (Instant::now(), 0);
+    let (started, mut drained) = (Instant::now(), 0);
     while drained < messages {
         let rows = sqlx::raw_sql(LOCK).fetch_all(&mut connection).await.expect("claimed");
         assert!(!rows.is_empty(), "the raw loop left messages");
@@ -65,7 +66,7 @@ async fn raw_loop(outbox: &Outbox, messages: u64) -> f64 {
         run(&mut connection, format!("{LEASE} where id in ({ids}); commit")).await;
         drained += run(&mut connection, format!("delete from outbox where id in ({ids})")).await;
     }
-    messages as f64 / begun.elapsed().as_secs_f64()
+    messages as f64 / started.elapsed().as_secs_f64()
 }
 
 /// Measures the CPU time of an idle relay, then the time from a commit to the handler.
@@ -78,23 +79,23 @@ async fn idle(server: &TestMySql, component: &Component, report: &mut Report, na
         used.map(|used| 100.0 * used.div_duration_f64(lasts))
     };
     let [_, by_itself] = shares().await;
-    let noted = Noted::new(component.handlers());
-    let relays = Relays::start(&outbox, Arc::new(noted.clone()), 1).await;
-    relays.seen.delivered(100).await;
+    let recorder = ArrivalRecorder::new(component.handlers());
+    let relays = Relays::start(&outbox, Arc::new(recorder.clone()), 1).await;
+    relays.stats.wait_for_delivered(100).await;
     let [own, of_server] = shares().await;
     report.add_with_target(format!("{name} idle relay: here"), own, "% of a core", "at most 1");
     report.add_with_target(format!("{name} idle relay: the server"), of_server - by_itself, "% of a core", "at most 1");
 
-    let (mut connection, mut waits, begun) = (connect(&outbox).await, Vec::new(), Instant::now());
-    while begun.elapsed() < lasts {
+    let (mut connection, mut waits, started) = (connect(&outbox).await, Vec::new(), Instant::now());
+    while started.elapsed() < lasts {
         // A random pause keeps the producer out of step with the relay's probe.
         tokio::time::sleep(Duration::from_millis(fastrand::u64(100..300))).await;
         let mut transaction = connection.begin().await.expect("begins");
         let published = publish(&mut transaction, &Default::default(), NewMessage::from_json("t0", PAYLOAD)).await;
         transaction.commit().await.expect("committed");
         let (committed, id) = (Instant::now(), MessageId(published.expect("published").id));
-        relays.seen.delivered(101 + waits.len() as u64).await;
-        let arrived = noted.arrivals.lock().unwrap_or_else(PoisonError::into_inner)[&id];
+        relays.stats.wait_for_delivered(101 + waits.len() as u64).await;
+        let arrived = recorder.arrivals.lock().unwrap_or_else(PoisonError::into_inner)[&id];
         waits.push(arrived.saturating_duration_since(committed).as_secs_f64() * 1000.0);
     }
     relays.stop().await;

@@ -1,3 +1,5 @@
+//! Wraps a relay's store, to count claims and deliveries and to time them.
+
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
@@ -10,13 +12,13 @@ use outboxd_store::{ClaimTerms, Due, OutboxEndpoints, SleeperPage, StoreError, W
 use tokio::sync::watch;
 
 /// A [`DeliveryStore`] that records the results and times of its statements. Several relays may share the record.
-pub struct Observed {
+pub struct ObservedStore {
     inner: Arc<dyn DeliveryStore>,
-    seen: Arc<Seen>,
+    stats: Arc<StoreStats>,
 }
 
 /// The record of the relays' statements.
-pub struct Seen {
+pub struct StoreStats {
     counts: watch::Sender<Counts>,
     times: Mutex<Times>,
 }
@@ -29,23 +31,23 @@ pub struct Counts {
 
 #[derive(Default)]
 struct Times {
-    /// The duration of each successful claim, in order, with the arranging before it. Seconds.
+    /// The duration of each claim that returned messages, in order and in seconds.
     claims: Vec<f64>,
     delivered: HashMap<MessageId, Instant>,
 }
 
-impl Seen {
-    pub fn new() -> Arc<Seen> {
-        Arc::new(Seen { counts: watch::Sender::new(Counts::default()), times: Mutex::default() })
+impl StoreStats {
+    pub fn new() -> Arc<StoreStats> {
+        Arc::new(StoreStats { counts: watch::Sender::new(Counts::default()), times: Mutex::default() })
     }
 
     pub fn counts(&self) -> Counts {
         *self.counts.borrow()
     }
 
-    /// Returns when `messages` are delivered and settled. Panics after a minute and 5 ms per message, when it will
-    /// never end.
-    pub async fn delivered(&self, messages: u64) {
+    /// Waits until `messages` are delivered and settled. Panics if that takes longer than a minute
+    /// plus 5 ms per message.
+    pub async fn wait_for_delivered(&self, messages: u64) {
         let mut counts = self.counts.subscribe();
         let reached = counts.wait_for(|counts| counts.delivered >= messages);
         let limit = Duration::from_secs(60) + Duration::from_millis(5 * messages);
@@ -67,14 +69,14 @@ impl Seen {
     }
 }
 
-impl Observed {
-    pub fn new(inner: Arc<dyn DeliveryStore>, seen: Arc<Seen>) -> Arc<Observed> {
-        Arc::new(Observed { inner, seen })
+impl ObservedStore {
+    pub fn new(inner: Arc<dyn DeliveryStore>, stats: Arc<StoreStats>) -> Arc<ObservedStore> {
+        Arc::new(ObservedStore { inner, stats })
     }
 }
 
 #[async_trait]
-impl DeliveryStore for Observed {
+impl DeliveryStore for ObservedStore {
     fn endpoints(&self) -> Option<&dyn OutboxEndpoints> {
         self.inner.endpoints()
     }
@@ -87,10 +89,10 @@ impl DeliveryStore for Observed {
         let asked = Instant::now();
         let claimed = self.inner.claim(lanes, terms).await?;
         if !claimed.claims.is_empty() {
-            let mut times = self.seen.times();
+            let mut times = self.stats.times();
             times.claims.push(asked.elapsed().as_secs_f64());
             drop(times);
-            self.seen.counts.send_modify(|counts| counts.claimed += claimed.claims.len() as u64);
+            self.stats.counts.send_modify(|counts| counts.claimed += claimed.claims.len() as u64);
         }
         Ok(claimed)
     }
@@ -116,8 +118,8 @@ impl DeliveryStore for Observed {
         });
         let delivered: Vec<_> = delivered.map(|(settlement, _)| (settlement.id, now)).collect();
         let count = delivered.len() as u64;
-        self.seen.times().delivered.extend(delivered);
-        self.seen.counts.send_modify(|counts| {
+        self.stats.times().delivered.extend(delivered);
+        self.stats.counts.send_modify(|counts| {
             counts.delivered += count;
             counts.claimed += settled.successors.len() as u64;
         });
@@ -125,7 +127,7 @@ impl DeliveryStore for Observed {
     }
 
     async fn release(&self, released: &[Settlement], notes: &Notes) -> Result<Vec<LeaseStatus>, StoreError> {
-        self.seen.counts.send_modify(|counts| counts.claimed -= released.len() as u64);
+        self.stats.counts.send_modify(|counts| counts.claimed -= released.len() as u64);
         self.inner.release(released, notes).await
     }
 

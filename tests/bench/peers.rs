@@ -1,3 +1,5 @@
+//! Compares drains with those of other PostgreSQL job queues, which `peers/setup` installs.
+
 use std::process::Command;
 
 use outboxd_store::OnDelivered;
@@ -54,7 +56,8 @@ pub async fn measure(stage: &Stage, report: &mut Report, messages: u64, rounds: 
 #[derive(Deserialize)]
 pub struct Figures {
     pub per_second: f64,
-    /// The CPU time of its process per message, if it tells it. Microseconds.
+    /// The CPU time of its process per message, in microseconds, or zero if it does not report
+    /// that.
     #[serde(default)]
     pub cpu: f64,
 }

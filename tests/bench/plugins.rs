@@ -1,3 +1,6 @@
+//! The handlers that the benchmark uses: a component, a native baseline, and a wrapper that records
+//! times.
+
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Instant;
@@ -78,21 +81,21 @@ impl Handler for Native {
 
 /// Handlers that record the time at which a message reaches them.
 #[derive(Clone)]
-pub struct Noted {
+pub struct ArrivalRecorder {
     inner: Arc<dyn Handlers>,
     pub arrivals: Arc<Mutex<HashMap<MessageId, Instant>>>,
 }
 
-impl Noted {
-    pub fn new(inner: Arc<dyn Handlers>) -> Noted {
-        Noted { inner, arrivals: Arc::default() }
+impl ArrivalRecorder {
+    pub fn new(inner: Arc<dyn Handlers>) -> ArrivalRecorder {
+        ArrivalRecorder { inner, arrivals: Arc::default() }
     }
 }
 
-impl Handlers for Noted {
+impl Handlers for ArrivalRecorder {
     fn route(&self, topic: &str) -> Option<Route> {
         let route = self.inner.route(topic)?;
-        let handler = NotedHandler { inner: route.handler, arrivals: self.arrivals.clone() };
+        let handler = RecordingHandler { inner: route.handler, arrivals: self.arrivals.clone() };
         Some(Route { handler: Arc::new(handler), ..route })
     }
 
@@ -101,13 +104,13 @@ impl Handlers for Noted {
     }
 }
 
-struct NotedHandler {
+struct RecordingHandler {
     inner: Arc<dyn Handler>,
     arrivals: Arc<Mutex<HashMap<MessageId, Instant>>>,
 }
 
 #[async_trait]
-impl Handler for NotedHandler {
+impl Handler for RecordingHandler {
     async fn handle(&self, claim: &Arc<Claim>, call: CallControl) -> Handled {
         let now = Instant::now();
         self.arrivals.lock().unwrap_or_else(PoisonError::into_inner).insert(claim.message.id, now);

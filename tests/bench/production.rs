@@ -1,4 +1,5 @@
-//! The program with the settings of a new project, under the conditions of production.
+//! The binary with the settings of a new project, under production conditions: slow and small
+//! targets, open snapshots, large tables and idle relays.
 
 use std::time::{Duration, Instant};
 
@@ -18,7 +19,7 @@ const AUTOMATIC: &str = "'auto'";
 const STEADY_RATE: u64 = 200;
 
 /// An outbox that keeps delivered messages, and a target for its webhooks.
-struct Shop {
+struct Setup {
     outbox: Outbox,
     target: Target,
     server_pid: u32,
@@ -27,9 +28,9 @@ struct Shop {
 /// The folder must outlive the relay.
 struct Running(RelayProcess, #[expect(dead_code)] Project);
 
-impl Shop {
-    async fn open(stage: &Stage) -> Shop {
-        Shop {
+impl Setup {
+    async fn open(stage: &Stage) -> Setup {
+        Setup {
             outbox: stage.postgres(OnDelivered::Keep).await,
             target: Target::start(),
             server_pid: stage.postgres.pid(),
@@ -59,7 +60,7 @@ impl Shop {
 
     /// Publishes messages in one transaction, and returns the rate at which they arrive.
     async fn burst(&self, messages: u64) -> f64 {
-        self.target.received();
+        self.target.take_received();
         self.outbox.sql(&insert(messages)).await;
         let began = Instant::now();
         self.wait_for(messages).await;
@@ -71,7 +72,7 @@ impl Shop {
         while arrived < messages {
             assert!(Instant::now() < deadline, "only {arrived} of {messages} messages have arrived");
             sleep(Duration::from_millis(10)).await;
-            arrived += self.target.received();
+            arrived += self.target.take_received();
         }
     }
 
@@ -99,13 +100,13 @@ fn insert(messages: u64) -> String {
 pub async fn slow(stage: &Stage, report: &mut Report, seconds: u64) {
     let mut rates = Vec::new();
     for (concurrency, more) in [("64", ""), (AUTOMATIC, ""), ("1000", "limits.concurrency = 1000")] {
-        let shop = Shop::open(stage).await;
-        shop.outbox.fill(20_000 * seconds, 1).await;
-        let _relay = shop.start("t0", concurrency, "&takes=200", more);
+        let setup = Setup::open(stage).await;
+        setup.outbox.fill(20_000 * seconds, 1).await;
+        let _relay = setup.start("t0", concurrency, "&takes=200", more);
         sleep(Duration::from_secs(2 * seconds)).await;
-        shop.target.received();
+        setup.target.take_received();
         sleep(Duration::from_secs(seconds)).await;
-        rates.push(shop.target.received() as f64 / seconds as f64);
+        rates.push(setup.target.take_received() as f64 / seconds as f64);
         report.add(format!("slow target, concurrency {concurrency}"), rates[rates.len() - 1], "messages/s");
     }
     report.add_with_target("slow target, automatic relative to 1000", rates[1] / rates[2], "x", "at least 0.4");
@@ -113,12 +114,12 @@ pub async fn slow(stage: &Stage, report: &mut Report, seconds: u64) {
 
 /// The target accepts four requests at a time.
 pub async fn overload(stage: &Stage, report: &mut Report, messages: u64) {
-    let shop = Shop::open(stage).await;
-    let _relay = shop.start("t0", AUTOMATIC, "&takes=100&accepts=4", "");
-    let rate = shop.burst(messages).await;
+    let setup = Setup::open(stage).await;
+    let _relay = setup.start("t0", AUTOMATIC, "&takes=100&accepts=4", "");
+    let rate = setup.burst(messages).await;
     report.add_with_target(
         "small target, refusals per message",
-        shop.target.refused() as f64 / messages as f64,
+        setup.target.refused() as f64 / messages as f64,
         "x",
         "at most 0.2",
     );
@@ -127,14 +128,14 @@ pub async fn overload(stage: &Stage, report: &mut Report, messages: u64) {
 
 /// Another session keeps a snapshot open.
 pub async fn snapshot(stage: &Stage, report: &mut Report, messages: u64, seconds: u64) {
-    let shop = Shop::open(stage).await;
-    let _relay = shop.start_new_project();
-    let cpu = shop.steady_cpu(4 * seconds).await;
-    let mut holder = shop.outbox.connection().await;
+    let setup = Setup::open(stage).await;
+    let _relay = setup.start_new_project();
+    let cpu = setup.steady_cpu(4 * seconds).await;
+    let mut holder = setup.outbox.connection().await;
     sqlx::raw_sql("begin isolation level repeatable read; select 1").execute(&mut holder).await.expect("begun");
     let mut rates = Vec::new();
     for _ in 0..12 {
-        rates.push(shop.burst(messages / 12).await);
+        rates.push(setup.burst(messages / 12).await);
     }
     report.add_with_target(
         format!("open snapshot, throughput after {messages} messages"),
@@ -146,7 +147,7 @@ pub async fn snapshot(stage: &Stage, report: &mut Report, messages: u64, seconds
     sleep(Duration::from_secs(7 * seconds)).await;
     report.add_with_target(
         "open snapshot, the server's CPU",
-        shop.steady_cpu(4 * seconds).await / cpu,
+        setup.steady_cpu(4 * seconds).await / cpu,
         "x",
         "at most 2",
     );
@@ -157,19 +158,19 @@ pub async fn large_tables(stage: &Stage, report: &mut Report, rows: u64, seconds
     let (delivered, waiting) =
         ("'delivered', now() - interval '1 day', now()", "'pending', null, now() + interval '1 day'");
     for (name, values, rows) in [("delivered", delivered, 2 * rows), ("waiting", waiting, rows)] {
-        let shop = Shop::open(stage).await;
-        let relay = shop.start_new_project();
-        let cpu = shop.steady_cpu(8 * seconds).await;
+        let setup = Setup::open(stage).await;
+        let relay = setup.start_new_project();
+        let cpu = setup.steady_cpu(8 * seconds).await;
         drop(relay);
         let fill = format!(
             "insert into outbox (topic, key, payload, state, delivered_at, available_at)
              select 'other', 'order-' || n, '{PAYLOAD}', {values} from generate_series(1, {rows}) as n"
         );
         for sql in [&fill, "vacuum analyze outbox", "checkpoint"] {
-            shop.outbox.sql(sql).await;
+            setup.outbox.sql(sql).await;
         }
-        let relay = shop.start_new_project();
-        let ratio = shop.steady_cpu(8 * seconds).await / cpu;
+        let relay = setup.start_new_project();
+        let ratio = setup.steady_cpu(8 * seconds).await / cpu;
         report.add_with_target(format!("{rows} {name} rows, the server's CPU"), ratio, "x", "at most 1.5");
         let by_key = format!("/api/search?state=delivered&key=order-{}", rows / 2);
         let took = ["/", "/messages", "/failures", "/metrics", &by_key].map(|path| {
@@ -189,13 +190,13 @@ pub async fn large_tables(stage: &Stage, report: &mut Report, rows: u64, seconds
 /// Compares the throughput of messages with keys, with and without the index that finds them after delivery.
 pub async fn key_index(stage: &Stage, report: &mut Report, messages: u64, rounds: usize) {
     let rate = async |has_index: bool| {
-        let shop = Shop::open(stage).await;
+        let setup = Setup::open(stage).await;
         if !has_index {
-            shop.outbox.sql("drop index outbox_by_key").await;
+            setup.outbox.sql("drop index outbox_by_key").await;
         }
-        shop.outbox.fill_keys(messages, messages).await;
-        let (_relay, began) = (shop.start_new_project(), Instant::now());
-        shop.wait_for(messages).await;
+        setup.outbox.fill_keys(messages, messages).await;
+        let (_relay, began) = (setup.start_new_project(), Instant::now());
+        setup.wait_for(messages).await;
         1.0 / began.elapsed().as_secs_f64()
     };
     let mut ratios = Vec::new();
@@ -208,11 +209,11 @@ pub async fn key_index(stage: &Stage, report: &mut Report, messages: u64, rounds
 /// Many producers commit while one relay is busy, with and without another relay that has nothing to do.
 pub async fn idle_relay(stage: &Stage, report: &mut Report, seconds: u64, rounds: usize) {
     let commits = async |has_idle_relay: bool| {
-        let (shop, mut producers) = (Shop::open(stage).await, JoinSet::new());
-        let _relays = (shop.start_new_project(), has_idle_relay.then(|| shop.start("other", AUTOMATIC, "", "")));
+        let (setup, mut producers) = (Setup::open(stage).await, JoinSet::new());
+        let _relays = (setup.start_new_project(), has_idle_relay.then(|| setup.start("other", AUTOMATIC, "", "")));
         let end = Instant::now() + Duration::from_secs(seconds);
         for _ in 0..32 {
-            let mut producer = shop.outbox.connection().await;
+            let mut producer = setup.outbox.connection().await;
             producers.spawn(async move {
                 let mut commits = 0.0;
                 while Instant::now() < end {

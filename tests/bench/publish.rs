@@ -1,3 +1,5 @@
+//! What publishing a message adds to a producer's transaction.
+
 use std::time::{Duration, Instant};
 
 use outboxd_client::{NewMessage, publish};
@@ -30,12 +32,12 @@ pub async fn measure(stage: &Stage, report: &mut Report, seconds: u64, rounds: u
     report.add("with a message, over without", ratio(&with, &without), "x");
 }
 
-/// Commits a second of one producer.
+/// Returns the commits per second of one producer.
 async fn commits(outbox: &Outbox, writes: Writes, lasts: Duration) -> f64 {
     let mut connection = outbox.connection().await;
     let table = outboxd_client::Outbox::default();
-    let (mut commits, begun) = (0_u32, Instant::now());
-    while begun.elapsed() < lasts {
+    let (mut commits, started) = (0_u32, Instant::now());
+    while started.elapsed() < lasts {
         let mut transaction = connection.begin().await.expect("begins");
         let order = sqlx::query("insert into orders (body) values ($1)").bind(PAYLOAD);
         order.execute(&mut *transaction).await.expect("inserted");
@@ -45,5 +47,5 @@ async fn commits(outbox: &Outbox, writes: Writes, lasts: Duration) -> f64 {
         transaction.commit().await.expect("committed");
         commits += 1;
     }
-    f64::from(commits) / begun.elapsed().as_secs_f64()
+    f64::from(commits) / started.elapsed().as_secs_f64()
 }

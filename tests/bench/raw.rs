@@ -1,9 +1,11 @@
+//! The baseline for drains on PostgreSQL: plain SQL without a relay.
+
 use std::time::Instant;
 
 use uuid::Uuid;
 
 use crate::cpu;
-use crate::drain::Drained;
+use crate::drain::DrainResult;
 use crate::stage::Outbox;
 
 /// The number of messages in one claim.
@@ -11,9 +13,9 @@ const BATCH: i64 = 500;
 
 /// The simplest possible loop on the same table: claim 500, commit, delete them, commit. Prepared statements on one
 /// connection, without handler, lease, fence or history.
-pub async fn drain(outbox: &Outbox, messages: u64) -> Drained {
+pub async fn drain(outbox: &Outbox, messages: u64) -> DrainResult {
     let mut connection = outbox.connection().await;
-    let (begun, own) = (Instant::now(), cpu::own());
+    let (started, own) = (Instant::now(), cpu::own());
     let mut drained = 0;
     loop {
         let claim = "update outbox set state = 'processing', attempts = attempts + 1, available_at = now() + interval '30 seconds'
@@ -31,7 +33,7 @@ pub async fn drain(outbox: &Outbox, messages: u64) -> Drained {
         let delete = sqlx::query("delete from outbox where id = any ($1)").bind(ids);
         drained += delete.execute(&mut connection).await.expect("deleted").rows_affected();
     }
-    let drained_in = Drained::of(outbox, messages, begun, own).await;
+    let drained_in = DrainResult::of(outbox, messages, started, own).await;
     assert_eq!(drained, messages, "the raw loop left messages");
     drained_in
 }

@@ -1,3 +1,5 @@
+//! Collects the measurements, and prints them as a table or as JSON.
+
 use serde::Serialize;
 
 /// The measurements in their order.
@@ -21,8 +23,8 @@ struct Line {
 
 impl Line {
     fn measured(&self) -> String {
-        let spread = self.spread.map(|[least, most]| format!(" ({} to {})", shown(least), shown(most)));
-        format!("{} {}{}", shown(self.value), self.unit, spread.unwrap_or_default())
+        let spread = self.spread.map(|[least, most]| format!(" ({} to {})", format_number(least), format_number(most)));
+        format!("{} {}{}", format_number(self.value), self.unit, spread.unwrap_or_default())
     }
 }
 
@@ -74,7 +76,7 @@ impl Report {
     }
 }
 
-fn shown(value: f64) -> String {
+fn format_number(value: f64) -> String {
     match value {
         value if value.abs() >= 100.0 => format!("{value:.0}"),
         value => format!("{value:.2}"),

@@ -9,7 +9,7 @@ use outboxd::plugin::{Ceiling, Manifest, OnePlugin, SandboxOptions, read_one};
 use outboxd_core::RetryPolicy;
 use outboxd_test_support::{repository, tools};
 
-use crate::calls::{busy, cli, handlers, run};
+use crate::calls::{concurrent_cost, cli, handlers, run};
 use crate::cpu::micros;
 use crate::report::Report;
 use crate::target::{Target, UNSIGNED};
@@ -55,8 +55,8 @@ pub async fn measure(report: &mut Report, during: Duration, rounds: usize) {
 /// Returns the CPU time of a call, without the target's share. Microseconds.
 async fn cost(plugin: &OnePlugin, target: &Target, during: Duration) -> f64 {
     let before = target.cpu();
-    let call = busy(plugin.handler.clone(), during).await;
-    match target.received() {
+    let call = concurrent_cost(plugin.handler.clone(), during).await;
+    match target.take_received() {
         0 => call.cpu,
         requests => call.cpu - micros(target.cpu() - before) / requests as f64,
     }

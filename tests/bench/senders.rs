@@ -16,15 +16,15 @@ pub struct Sender {
     pub file: Option<PathBuf>,
     /// Additional manifest keys.
     pub manifest: &'static str,
-    /// It gets this many times fewer messages, so that a slow one doesn't take minutes.
-    pub fewer: u64,
+    /// The number of messages is divided by this, so that a slow sender doesn't take minutes.
+    pub messages_divisor: u64,
     pub goal: Option<&'static str>,
 }
 
 pub fn senders(folder: &Path) -> Vec<Sender> {
     let (source, built) = (handlers().join("webhook.js"), folder.join("webhook.wasm"));
     run(cli(folder).args(["plugin", "build"]).arg(&source).arg("-o").arg(&built));
-    let sender = |name, file, fewer, goal| Sender { name, file, manifest: "", fewer, goal };
+    let sender = |name, file, messages_divisor, goal| Sender { name, file, manifest: "", messages_divisor, goal };
     let mut senders = vec![
         sender("builtin:webhook", None, 1, None),
         sender("JavaScript project", Some(built), 2, Some("at least 0.6")),
@@ -37,7 +37,7 @@ pub fn senders(folder: &Path) -> Vec<Sender> {
     senders
 }
 
-/// A folder in which the program runs one sender.
+/// A folder in which outboxd runs one sender.
 pub struct Project(TempDir);
 
 impl Project {

@@ -1,3 +1,5 @@
+//! The database server of the benchmark, and outboxes that are filled for a measurement.
+
 use outboxd_store::{OnDelivered, SqliteSynchronous, Store, StoreOptions};
 use outboxd_test_support::postgres::TestPostgres;
 use sqlx::{AssertSqlSafe, Connection as _, PgConnection, SqliteConnection};
@@ -40,11 +42,11 @@ impl Stage {
     }
 }
 
-/// The reason why keys are blocked.
+/// Why a key's messages are held: a dead letter blocks it, or its circuit breaker has paused it.
 #[derive(Clone, Copy)]
-pub enum Standing {
+pub enum HoldReason {
     Blocked,
-    Resting,
+    Paused,
 }
 
 impl Outbox {
@@ -88,15 +90,15 @@ impl Outbox {
         self.sql("checkpoint").await;
     }
 
-    /// Fills the outbox with held messages of topic `t0`, spread over a thousand keys that rest or that a dead letter
-    /// blocks.
-    pub async fn fill_held(&self, messages: u64, keys: Standing) {
+    /// Fills the outbox with held messages of topic `t0`, spread over a thousand keys that are
+    /// blocked or paused.
+    pub async fn fill_held(&self, messages: u64, keys: HoldReason) {
         let fill = "insert into outbox (topic, key, payload, state)
             select 't0', 'stands' || (n % 1000), $2::json, 'held' from generate_series(0, $1 - 1) as n";
         let fill = sqlx::query(fill).bind(messages as i64).bind(PAYLOAD);
         fill.execute(&mut self.connection().await).await.expect("filled");
         match keys {
-            Standing::Blocked => {
+            HoldReason::Blocked => {
                 self.sql(
                     "insert into outbox (topic, key, payload, state, dead_at)
                      select 't0', 'stands' || n, '{}', 'dead', now() from generate_series(0, 999) as n",
@@ -106,7 +108,7 @@ impl Outbox {
                     "insert into outbox_keys (topic, key, head) select topic, key, id from outbox where state = 'dead'";
                 self.sql(keys).await;
             }
-            Standing::Resting => {
+            HoldReason::Paused => {
                 self.sql(
                     "insert into outbox_keys (topic, key, free_at, cause, failures)
                      select 't0', 'stands' || n, now() + interval '1 day', 'failures', 5 from generate_series(0, 999) as n",

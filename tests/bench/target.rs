@@ -1,4 +1,5 @@
-//! A receiver of webhooks on a thread of its own, whose CPU time can so be told from the senders'.
+//! A receiver of webhooks. It has its own thread, so that its CPU time can be subtracted from the
+//! senders'.
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, mpsc};
@@ -36,17 +37,17 @@ struct Counts {
 impl Target {
     /// Starts a target that serves until the process ends.
     pub fn start() -> Target {
-        let (tell, told) = mpsc::channel();
-        std::thread::Builder::new().name("target".into()).spawn(move || serve(tell)).expect("a thread");
-        told.recv().expect("the target starts")
+        let (sender, receiver) = mpsc::channel();
+        std::thread::Builder::new().name("target".into()).spawn(move || serve(sender)).expect("a thread");
+        receiver.recv().expect("the target starts")
     }
 
     pub fn cpu(&self) -> Duration {
         cpu::of_process(self.thread)
     }
 
-    /// The number of accepted requests since the last question.
-    pub fn received(&self) -> u64 {
+    /// Returns the number of accepted requests since the previous call, and resets it.
+    pub fn take_received(&self) -> u64 {
         self.counts.received.swap(0, Relaxed)
     }
 
@@ -56,21 +57,21 @@ impl Target {
 }
 
 #[tokio::main(flavor = "current_thread")]
-async fn serve(tell: mpsc::Sender<Target>) {
+async fn serve(sender: mpsc::Sender<Target>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
     let url = format!("http://{}/hook", listener.local_addr().expect("an address"));
     let folder = std::fs::read_link("/proc/thread-self").expect("Linux");
     let thread = folder.file_name().and_then(|id| id.to_str()?.parse().ok()).expect("a thread's id");
     let counts = Arc::<Counts>::default();
-    tell.send(Target { url, thread, counts: counts.clone() }).expect("the benchmark waits");
+    sender.send(Target { url, thread, counts: counts.clone() }).expect("the benchmark waits");
     while let Ok((stream, _)) = listener.accept().await {
         let counts = counts.clone();
-        let service = hyper::service::service_fn(move |request| answer(request, counts.clone()));
+        let service = hyper::service::service_fn(move |request| respond(request, counts.clone()));
         tokio::spawn(hyper::server::conn::http1::Builder::new().serve_connection(TokioIo::new(stream), service));
     }
 }
 
-async fn answer(request: Request<Incoming>, counts: Arc<Counts>) -> hyper::Result<Response<String>> {
+async fn respond(request: Request<Incoming>, counts: Arc<Counts>) -> hyper::Result<Response<String>> {
     let (head, body) = request.into_parts();
     let body = body.collect().await?.to_bytes();
     let query = head.uri.query().unwrap_or_default();

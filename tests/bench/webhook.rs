@@ -16,7 +16,7 @@ use tempfile::TempDir;
 use tokio::task::JoinSet;
 
 use crate::cpu::{self, micros};
-use crate::drain::{Drained, drain, each};
+use crate::drain::{DrainResult, drain, per_round};
 use crate::peers;
 use crate::plugins::{CONCURRENCY, Native};
 use crate::report::Report;
@@ -26,11 +26,11 @@ use crate::target::{KEY, Target, signature};
 const CPU: &str = "µs of a core";
 
 struct Round {
-    bare: Drained,
-    fresh: Drained,
-    wide: Drained,
-    reused: Drained,
-    native: Drained,
+    bare: DrainResult,
+    fresh: DrainResult,
+    wide: DrainResult,
+    reused: DrainResult,
+    native: DrainResult,
     /// The time that the sandbox has charged to a reused guest. Microseconds.
     guest_cpu: f64,
 }
@@ -51,7 +51,7 @@ pub async fn measure(
     };
     let (mut all, mut beside_peer) = (vec![], vec![]);
     for _ in 0..rounds {
-        let bare = sent(&target, messages, bare_loop(&target.url, messages)).await;
+        let bare = without_target_cpu(&target, messages, bare_loop(&target.url, messages)).await;
         let fresh = relay(&filled().await, &target, messages, "instances.reuse = 1").await;
         let wide = relay(&filled().await, &target, messages, "limits.concurrency = 64").await;
         let before = guest_seconds(metrics);
@@ -63,28 +63,28 @@ pub async fn measure(
             let peer =
                 peers::drain(&stage.postgres.database(), "graphile-worker", messages, &[&target.url, KEY, PAYLOAD]);
             beside_peer.push((reused, peer.expect("graphile-worker runs")));
-            assert_eq!(target.received(), messages);
+            assert_eq!(target.take_received(), messages);
         }
     }
 
     add_rounds(report, &all);
     if with_peer {
-        report.add("webhook, graphile-worker", each(&beside_peer, |(_, peer)| peer.per_second), "messages/s");
-        report.add("webhook, graphile-worker: a message", each(&beside_peer, |(_, peer)| peer.cpu), CPU);
+        report.add("webhook, graphile-worker", per_round(&beside_peer, |(_, peer)| peer.per_second), "messages/s");
+        report.add("webhook, graphile-worker: a message", per_round(&beside_peer, |(_, peer)| peer.cpu), CPU);
         report.add(
             "webhook, over graphile-worker",
-            each(&beside_peer, |(ours, peer)| ours.rate / peer.per_second),
+            per_round(&beside_peer, |(ours, peer)| ours.rate / peer.per_second),
             "x",
         );
     }
 }
 
 fn add_rounds(report: &mut Report, all: &[Round]) {
-    let mut sender = |name: &str, of: fn(&Round) -> Drained, target| {
-        report.add(format!("webhook, {name}"), each(all, |round| of(round).rate), "messages/s");
+    let mut sender = |name: &str, of: fn(&Round) -> DrainResult, target| {
+        report.add(format!("webhook, {name}"), per_round(all, |round| of(round).rate), "messages/s");
         report.add_with_target(
             format!("webhook, {name}: a message"),
-            each(all, |round| of(round).own_cpu),
+            per_round(all, |round| of(round).own_cpu),
             CPU,
             target,
         );
@@ -93,15 +93,15 @@ fn add_rounds(report: &mut Report, all: &[Round]) {
     sender("relay", |round| round.reused, Some("at most 90"));
     sender("64 at once", |round| round.wide, Some("at most 90"));
     sender("with fresh instances", |round| round.fresh, None);
-    report.add("webhook, CPU over the bare loop's", each(all, |round| round.reused.own_cpu / round.bare.own_cpu), "x");
+    report.add("webhook, CPU over the bare loop's", per_round(all, |round| round.reused.own_cpu / round.bare.own_cpu), "x");
     report.add(
         "webhook, 64 at once, CPU over the bare loop's",
-        each(all, |round| round.wide.own_cpu / round.bare.own_cpu),
+        per_round(all, |round| round.wide.own_cpu / round.bare.own_cpu),
         "x",
     );
 
     let mut part =
-        |name: &str, cpu: fn(&Round) -> f64| report.add(format!("webhook's part: {name}"), each(all, cpu), CPU);
+        |name: &str, cpu: fn(&Round) -> f64| report.add(format!("webhook's part: {name}"), per_round(all, cpu), CPU);
     part("a fresh instance", |round| round.fresh.own_cpu - round.reused.own_cpu);
     part("guest", |round| round.guest_cpu);
     part("egress", |round| round.reused.own_cpu - round.guest_cpu - round.native.own_cpu);
@@ -110,7 +110,7 @@ fn add_rounds(report: &mut Report, all: &[Round]) {
 }
 
 /// Drains an outbox through the plugin, with the keys `more` in its manifest.
-pub async fn relay(outbox: &Outbox, target: &Target, messages: u64, more: &str) -> Drained {
+pub async fn relay(outbox: &Outbox, target: &Target, messages: u64, more: &str) -> DrainResult {
     Plugin::load(target, None, more).await.drain(outbox, target, messages).await
 }
 
@@ -134,8 +134,8 @@ impl Plugin {
         Plugin { host, _folder: folder }
     }
 
-    pub async fn drain(&self, outbox: &Outbox, target: &Target, messages: u64) -> Drained {
-        sent(target, messages, drain(outbox, self.host.handlers(), messages, 1)).await
+    pub async fn drain(&self, outbox: &Outbox, target: &Target, messages: u64) -> DrainResult {
+        without_target_cpu(target, messages, drain(outbox, self.host.handlers(), messages, 1)).await
     }
 }
 
@@ -170,17 +170,18 @@ pub fn secret() -> String {
     format!("whsec_{}", BASE64_STANDARD.encode(KEY))
 }
 
-/// Takes the target's CPU time out of that of this process.
-async fn sent(target: &Target, messages: u64, sending: impl Future<Output = Drained>) -> Drained {
+/// Runs `sending`, checks that every message arrived, and subtracts the target's CPU time from the
+/// result.
+async fn without_target_cpu(target: &Target, messages: u64, sending: impl Future<Output = DrainResult>) -> DrainResult {
     let before = target.cpu();
     let drained = sending.await;
-    assert_eq!(target.received(), messages);
-    Drained { own_cpu: drained.own_cpu - micros(target.cpu() - before) / messages as f64, ..drained }
+    assert_eq!(target.take_received(), messages);
+    DrainResult { own_cpu: drained.own_cpu - micros(target.cpu() - before) / messages as f64, ..drained }
 }
 
-/// Signs and sends, without database, sandbox, guard, timeouts and metrics.
-async fn bare_loop(url: &str, messages: u64) -> Drained {
-    let (begun, own, mut callers) = (Instant::now(), cpu::own(), JoinSet::new());
+/// Signs and sends, without a database, sandbox, SSRF protection, timeouts or metrics.
+async fn bare_loop(url: &str, messages: u64) -> DrainResult {
+    let (started, own, mut callers) = (Instant::now(), cpu::own(), JoinSet::new());
     let client = Client::builder(TokioExecutor::new()).build_http();
     for caller in 0..CONCURRENCY as u64 {
         let (client, url) = (client.clone(), url.to_owned());
@@ -200,8 +201,8 @@ async fn bare_loop(url: &str, messages: u64) -> Drained {
     }
     callers.join_all().await;
     let messages = messages as f64;
-    Drained {
-        rate: messages / begun.elapsed().as_secs_f64(),
+    DrainResult {
+        rate: messages / started.elapsed().as_secs_f64(),
         own_cpu: micros(cpu::own() - own) / messages,
         server_cpu: 0.0,
     }

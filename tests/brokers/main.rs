@@ -1,8 +1,9 @@
-//! The real binary with brokers. `real/` starts servers.
+//! Tests of delivery to brokers and SMTP servers. Those in `real/` run against real servers, which
+//! `servers/` starts. The others need no server.
 
-mod golden;
+mod broker_stage;
 mod messages;
 mod real;
 mod servers;
 mod settings;
-mod shop;
+mod test_cases;

@@ -33,7 +33,7 @@ fn a_message_that_its_protocol_cannot_carry_is_refused() {
 }
 
 #[test]
-fn no_header_passes_for_the_id_or_commands_the_broker() {
+fn a_header_with_a_reserved_name_gets_a_prefix() {
     for (protocol, name, expected) in [
         (Kafka, "outboxd-id", "outboxd-id header-outboxd-id"),
         (Amqp, "BCC", "header-BCC"),

@@ -3,11 +3,11 @@
 use outboxd::brokers::BrokerOptions;
 use secrecy::ExposeSecret as _;
 
-use crate::shop::Shop as _;
+use crate::broker_stage::BrokerStage as _;
 use outboxd_test_support::stage::Stage;
 
 #[test]
-fn urls_get_their_usual_ports_and_are_shown_without_logins() {
+fn urls_get_their_usual_ports_and_are_shown_without_credentials() {
     for (url, shown) in [
         ("kafka://a,b:1", "kafka://a:9092,b:1"),
         ("amqps://u:p@a/shop%2Feu", "amqps://a:5671/shop%2Feu"),
@@ -67,7 +67,7 @@ fn each_mistake_gets_one_line_without_the_password() {
 }
 
 #[test]
-fn the_printed_configuration_means_the_same() {
+fn the_printed_configuration_can_be_read_back_unchanged() {
     let keys = r#"sentinel = "shop"
         [brokers]
         log = { url = "kafka://b", client_id = "shop", compression = "lz4", properties = { "linger.ms" = 5 } }

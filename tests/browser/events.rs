@@ -4,8 +4,8 @@ use outboxd_test_support::browser::Browser;
 use outboxd_test_support::receiver::{Answer, Receiver};
 use outboxd_test_support::stage::Stage;
 
-use super::story::assert_shows;
-use super::walk::assert_accessible;
+use super::message_details::assert_shows;
+use super::on_call::assert_accessible;
 use super::{open_until, relay};
 
 const HOOKS: &str =
@@ -13,7 +13,7 @@ const HOOKS: &str =
 grants.hosts = ['http://127.0.0.1:*']\nretry.max_attempts = 1";
 
 /// Checks the page, and saves it into the folder `OUTBOXD_SCREENSHOTS` if that is set.
-fn look(browser: &mut Browser, name: &str, parts: &[&str]) {
+fn check_page(browser: &mut Browser, name: &str, parts: &[&str]) {
     if let Ok(folder) = std::env::var("OUTBOXD_SCREENSHOTS") {
         browser.resize(1200, 1300);
         std::fs::write(format!("{folder}/{name}.png"), browser.screenshot()).unwrap();
@@ -42,14 +42,14 @@ fn two_clicks_lead_from_a_key_to_the_failed_request_which_can_be_repaired() {
     let (_relay, port) = relay(&stage);
     let list = format!("http://127.0.0.1:{port}/messages");
     browser.open(&list);
-    look(&mut browser, "events", &["2 of 3 delivered, 1 dead", "no recipients"]);
+    check_page(&mut browser, "events", &["2 of 3 delivered, 1 dead", "no recipients"]);
 
     browser.evaluate("document.querySelector('.filter [name=text]').value = 'acme'");
     browser.press(".filter .primary");
     assert_eq!(browser.evaluate("document.querySelectorAll('form .rows > li').length"), 1);
     browser.press("form .rows .title");
 
-    look(
+    check_page(
         &mut browser,
         "event",
         &[
@@ -61,11 +61,11 @@ fn two_clicks_lead_from_a_key_to_the_failed_request_which_can_be_repaired() {
     );
 
     browser.press("[aria-label=Recipients] .title");
-    look(&mut browser, "dead-letter", &["Discard"]);
+    check_page(&mut browser, "dead-letter", &["Discard"]);
     browser.press("[href*='/confirm/repair']");
     browser.evaluate("document.querySelector('textarea').value = '</textarea>{'");
     browser.press(".question button");
-    look(&mut browser, "repair", &["not JSON", "deduplicates may ignore"]);
+    check_page(&mut browser, "repair", &["not JSON", "deduplicates may ignore"]);
     assert_eq!(browser.evaluate("document.querySelector('textarea').value"), "</textarea>{");
     browser.evaluate(r#"document.querySelector('textarea').value = '{"currency":\n"EUR"}'"#);
     browser.press(".question button");

@@ -1,10 +1,10 @@
-//! The admin page in a real browser: every action, hostile text, and requests of other sites.
+//! The admin UI in a real browser: every action, hostile text, and cross-site requests.
 
 mod events;
+mod log_and_overview;
+mod message_details;
+mod on_call;
 mod proxies;
-mod story;
-mod support;
-mod walk;
 
 use outboxd_test_support::browser::Browser;
 use outboxd_test_support::receiver::{Answer, Receiver};
@@ -15,7 +15,7 @@ use outboxd_test_support::stage::{PATIENCE, RelayProcess, Stage};
 
 const XSS: &str = include_str!("../admin/xss_corpus.txt");
 
-/// Starts a relay with its page, and answers the page's port.
+/// Starts a relay with the admin UI, and returns the UI's port.
 fn relay(stage: &Stage) -> (RelayProcess, String) {
     let relay = stage.relay_with(&["--admin", "127.0.0.1:0"]);
     let port = relay.admin().replace("127.0.0.1:", "");
@@ -80,7 +80,7 @@ fn each_action_works(stage: &Stage, scripts: bool) {
     open_until(&mut browser, &site, "Paused: ");
     browser.press("[formaction$='/do/topics/resume']");
     assert!(browser.text().contains("The topic is resumed."), "{}", browser.text());
-    assert_eq!(browser.complaints(), Vec::<String>::new());
+    assert_eq!(browser.errors(), Vec::<String>::new());
 }
 
 #[test]
@@ -94,13 +94,13 @@ fn each_action_works_without_script_on_postgres() {
 }
 
 #[test]
-fn hostile_text_runs_nothing_in_a_browser() {
+fn hostile_text_runs_no_script_in_a_browser() {
     let mut browser = Browser::start();
     let stage = Stage::sqlite();
     stage.install_verbs("");
     let mut last = String::new();
     for text in XSS.lines() {
-        // The text is topic, key, header and payload of a message, then the answer of a plugin.
+        // The text is topic, key, header and payload of a message, then a plugin's error.
         let payload = json!(text).to_string();
         let header = format!("x-hostile={text}");
         stage.outboxd(&["publish", text, "--key", text, "--header", &header, "--payload", &payload]).ok();
@@ -123,7 +123,7 @@ fn hostile_text_runs_nothing_in_a_browser() {
         browser.open(&format!("{site}/{path}"));
     }
 
-    assert_eq!(browser.complaints(), Vec::<String>::new());
+    assert_eq!(browser.errors(), Vec::<String>::new());
 }
 
 #[test]
@@ -142,7 +142,7 @@ fn another_site_in_the_same_browser_changes_nothing() {
     );
 
     browser.open(&elsewhere);
-    browser.and_load(|browser| {
+    browser.navigate_by(|browser| {
         browser.evaluate(&discard);
     });
     assert!(browser.text().contains("requests of other sites are not served"), "{}", browser.text());
@@ -153,14 +153,14 @@ fn another_site_in_the_same_browser_changes_nothing() {
 
     // The same form works on the page itself, so the refusals had the right reason.
     browser.open(&format!("http://127.0.0.1:{port}/"));
-    browser.and_load(|browser| {
+    browser.navigate_by(|browser| {
         browser.evaluate(&discard);
     });
     assert_eq!(stage.show(&id)["state"], "dead");
 }
 
 #[test]
-fn the_page_works_on_a_small_screen_and_by_keyboard_alone() {
+fn the_admin_ui_works_on_a_small_screen_and_by_keyboard_alone() {
     let mut browser = Browser::start();
     let stage = Stage::sqlite();
     let long = "a-topic-with-a-name-that-has-no-place-to-break-and-is-longer-than-any-small-screen-is-wide";
@@ -192,12 +192,12 @@ fn the_page_works_on_a_small_screen_and_by_keyboard_alone() {
     let presses = presses.count();
     assert!(presses < 100, "the keyboard never reached the button");
     assert_ne!(browser.evaluate("getComputedStyle(document.activeElement).outlineStyle"), "none");
-    browser.and_load(|browser| browser.key("Enter", 13, "\r"));
+    browser.navigate_by(|browser| browser.key("Enter", 13, "\r"));
     assert!(browser.text().contains("The topic is paused on every relay."), "{}", browser.text());
 }
 
 #[test]
-fn the_overview_shows_what_is_new_without_being_opened_again() {
+fn the_overview_refreshes_itself() {
     let mut browser = Browser::start();
     let stage = Stage::sqlite();
     let (_relay, port) = relay(&stage);

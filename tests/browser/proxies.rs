@@ -45,7 +45,7 @@ fn submit_a_forged_form(browser: &mut Browser, site: &str, id: &str) {
         "{{ const form = document.createElement('form'); form.method = 'post'; form.action = '{site}do/messages/discard'; \
          form.innerHTML = '<input name=id value={id}>'; document.documentElement.append(form); form.submit(); }}"
     );
-    browser.and_load(|browser| {
+    browser.navigate_by(|browser| {
         browser.evaluate(&script);
     });
     assert!(browser.text().contains("requests of other sites are not served"), "{}", browser.text());
@@ -80,7 +80,7 @@ fn without_a_token_forms_work_through_a_tunnel_but_not_under_a_rebound_name() {
     let mut browser = Browser::start();
     let stage = Stage::sqlite();
     let (_relay, port) = relay(&stage);
-    let tunnel = Proxy::before_port(port.parse().expect("a port"));
+    let tunnel = Proxy::for_port(port.parse().expect("a port"));
     discard_a_message(&mut browser, &stage, &format!("http://localhost:{}/", tunnel.port()));
     browser.open(&format!("http://evil.example:{}/", tunnel.port()));
     assert!(browser.text().contains("the Host of this request is not served here"), "{}", browser.text());
@@ -95,7 +95,7 @@ fn without_a_token_forms_work_through_a_tunnel_but_not_under_a_rebound_name() {
 }
 
 #[test]
-fn the_read_only_token_sees_no_action_and_ends_with_a_reload() {
+fn the_read_only_token_sees_no_action_and_is_revoked_by_a_reload() {
     let mut browser = Browser::start();
     let stage = Stage::sqlite();
     with_tokens(&stage, "");

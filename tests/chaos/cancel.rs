@@ -15,38 +15,38 @@ use outboxd_test_support::wait_for;
 use sqlx::Connection;
 use uuid::Uuid;
 
-use crate::nemesis::{Curfew, Numbers, harass_relay};
-use crate::round::{alone, block_on};
-use crate::scenario::{ROUND_MAX, THINK_MAX};
+use crate::fault_injection::{Deadline, FaultCounts, inject_relay_faults};
+use crate::round::{run_exclusively, block_on};
+use crate::scenario::{ROUND_MAX, RESPONSE_TIME_MAX};
 use crate::seed::Seed;
 use crate::server::Server;
 use crate::sink::{Delivery, Reaction};
-use crate::stage::{Lapses, ORDERED_TOPIC, Stage, TOPIC};
-use crate::truth;
+use crate::stage::{LeaseExpiryLimit, ORDERED_TOPIC, Stage, TOPIC};
+use crate::database;
 
 const RELAYS: usize = 2;
 const PRODUCERS: usize = 4;
-const FAULTS: Numbers = Numbers { kills: 12, leaves: 2, ..Numbers::NONE };
+const FAULTS: FaultCounts = FaultCounts { kills: 12, shutdowns: 2, ..FaultCounts::NONE };
 const TICKS: &str = "component = \"builtin:print\"\nschedule.cron = \"* * * * * *\"";
 const PATIENCE: Duration = Duration::from_secs(120);
 
 #[test]
 fn the_latest_payload_arrives_and_a_cancel_is_final_on_postgres() {
-    let _alone = alone();
+    let _exclusive = run_exclusively();
     let server = Server::postgres();
     round::<sqlx::Postgres>(Some(server.url.clone()));
 }
 
 #[test]
 fn the_latest_payload_arrives_and_a_cancel_is_final_on_mysql() {
-    let _alone = alone();
+    let _exclusive = run_exclusively();
     let server = Server::mysql();
     round::<sqlx::MySql>(Some(server.url.clone()));
 }
 
 #[test]
 fn the_latest_payload_arrives_and_a_cancel_is_final_on_sqlite() {
-    let _alone = alone();
+    let _exclusive = run_exclusively();
     round::<sqlx::Sqlite>(None);
 }
 
@@ -55,26 +55,28 @@ type Versions = Vec<(u64, Uuid)>;
 /// What the producers have committed.
 #[derive(Default)]
 struct Committed {
-    /// Drawn while a replace key is locked, so it gives the order of its commits.
+    /// A counter that a producer increments while it has a replace key locked. Its values, the
+    /// tickets, give the order of that key's commits.
     tickets: AtomicU64,
     /// The tickets and IDs of each topic and replace key.
     replaced: Mutex<HashMap<(&'static str, String), Versions>>,
     /// The messages that will be cancelled. The sink rejects them, so they are retried until then.
-    doomed: Mutex<HashSet<Uuid>>,
+    to_cancel: Mutex<HashSet<Uuid>>,
     cancels: Mutex<Vec<(Uuid, Cancelled, SystemTime)>>,
-    /// Messages that wait behind a cancelled one, or whose cancel was rolled back.
+    /// The messages that must still arrive: those behind a cancelled one, and those whose cancel
+    /// was rolled back.
     survivors: Mutex<Vec<Uuid>>,
 }
 
 fn round<DB: OutboxDatabase>(url: Option<String>) {
     let seed = Seed::of_run();
     println!("OUTBOXD_CHAOS_SEED={}", seed.0);
-    let stage = Stage::new(url, Lapses::Many, THINK_MAX);
+    let stage = Stage::new(url, LeaseExpiryLimit::High, RESPONSE_TIME_MAX);
     let (committed, stop) = (Arc::new(Committed::default()), AtomicBool::new(false));
     let shared = committed.clone();
-    stage.sink.hook(Box::new(move |id, _| match shared.doomed.lock().unwrap().contains(&id) {
+    stage.sink.hook(Box::new(move |id, _| match shared.to_cancel.lock().unwrap().contains(&id) {
         true => Reaction::Refuse,
-        false => Reaction::Take,
+        false => Reaction::Accept,
     }));
     let mut relays: Vec<_> = (0..RELAYS).map(|_| stage.relay()).collect();
     relays.iter().for_each(|relay| relay.add_manifest("ticks", TICKS));
@@ -87,20 +89,20 @@ fn round<DB: OutboxDatabase>(url: Option<String>) {
     thread::scope(|scope| {
         for number in 0..PRODUCERS {
             let (url, committed, stop) = (stage.database(), &*committed, &stop);
-            let draw = seed.stream(&format!("producer {number}"));
-            scope.spawn(move || block_on(produce::<DB>(url, draw, committed, stop)));
+            let rng = seed.stream(&format!("producer {number}"));
+            scope.spawn(move || block_on(produce::<DB>(url, rng, committed, stop)));
         }
         wait_for(PATIENCE, || !stage.sink.deliveries().is_empty());
-        let curfew = Curfew(Instant::now() + ROUND_MAX);
+        let deadline = Deadline(Instant::now() + ROUND_MAX);
         thread::scope(|scope| {
             for relay in &mut relays {
-                scope.spawn(move || harass_relay(relay, RELAYS, &FAULTS, seed, curfew));
+                scope.spawn(move || inject_relay_faults(relay, RELAYS, &FAULTS, seed, deadline));
             }
         });
         wait_for(PATIENCE, has_raced);
         stop.store(true, SeqCst);
     });
-    let is_drained = wait_for(PATIENCE, || block_on(truth::unfinished(stage.database())).is_ok_and(|left| left == 0));
+    let is_drained = wait_for(PATIENCE, || block_on(database::unfinished(stage.database())).is_ok_and(|left| left == 0));
     drop(relays);
 
     let problems = check(&committed, &stage.sink.deliveries());
@@ -108,7 +110,7 @@ fn round<DB: OutboxDatabase>(url: Option<String>) {
     println!("{replaced} replacements, {cancels} cancels, {} of them in flight", found(|one| one.in_flight));
     assert!(problems.is_empty() && is_drained, "drained: {is_drained}, {problems:#?}; see {:?}", stage.keep());
     assert!(has_raced(), "too few cancels met an attempt");
-    let (messages, ticks) = block_on(truth::ticks(stage.database())).expect("the database is up");
+    let (messages, ticks) = block_on(database::ticks(stage.database())).expect("the database is up");
     assert!(messages == ticks && ticks > 1, "{messages} messages for {ticks} ticks");
 }
 
@@ -117,7 +119,7 @@ fn check(committed: &Committed, deliveries: &[Delivery]) -> Vec<String> {
     let mut problems = Vec::new();
     for ((topic, key), versions) in &*committed.replaced.lock().unwrap() {
         let (_, last) = *versions.iter().max().expect("a version");
-        let Some(arrived) = of(last).find(|delivery| delivery.taken) else {
+        let Some(arrived) = of(last).find(|delivery| delivery.accepted) else {
             problems.push(format!("the last payload of {key} in {topic} is lost: {last}"));
             continue;
         };
@@ -135,36 +137,36 @@ fn check(committed: &Committed, deliveries: &[Delivery]) -> Vec<String> {
         }
     }
     let survivors = committed.survivors.lock().unwrap();
-    let lost = survivors.iter().filter(|id| !of(**id).any(|delivery| delivery.taken));
+    let lost = survivors.iter().filter(|id| !of(**id).any(|delivery| delivery.accepted));
     problems.extend(lost.map(|id| format!("{id} was not cancelled, and is lost")));
     problems
 }
 
-async fn produce<DB: OutboxDatabase>(url: &str, mut draw: Rng, committed: &Committed, stop: &AtomicBool) {
+async fn produce<DB: OutboxDatabase>(url: &str, mut rng: Rng, committed: &Committed, stop: &AtomicBool) {
     let mut connection = DB::Connection::connect(url).await.expect("connect");
     while !stop.load(SeqCst) {
         // A transaction that fails, as in a deadlock, is rolled back and recorded nowhere.
         for _ in 0..3 {
-            let _ = replace_one::<DB>(&mut connection, &mut draw, committed).await;
+            let _ = replace_one::<DB>(&mut connection, &mut rng, committed).await;
         }
-        publish_and_cancel::<DB>(&mut connection, &mut draw, committed).await;
+        publish_and_cancel::<DB>(&mut connection, &mut rng, committed).await;
     }
 }
 
 async fn replace_one<DB: OutboxDatabase>(
     connection: &mut DB::Connection,
-    draw: &mut Rng,
+    rng: &mut Rng,
     committed: &Committed,
 ) -> Result<(), PublishError> {
     // All producers use the same few keys, and then move on.
-    let key = format!("replaced-{}", committed.tickets.load(SeqCst) / 30 + draw.u64(..2));
-    let topic = [TOPIC, ORDERED_TOPIC][draw.usize(..2)];
-    let message = NewMessage::from_json(topic, "1").delay(Duration::from_millis(draw.u64(..3) * 20));
+    let key = format!("replaced-{}", committed.tickets.load(SeqCst) / 30 + rng.u64(..2));
+    let topic = [TOPIC, ORDERED_TOPIC][rng.usize(..2)];
+    let message = NewMessage::from_json(topic, "1").delay(Duration::from_millis(rng.u64(..3) * 20));
     let replace_key = ReplaceKey::new(&key).max_wait(Duration::from_millis(100));
     let mut transaction = connection.begin().await?;
     let id = replace(&mut transaction, &Outbox::default(), replace_key, message).await?.id;
     let ticket = committed.tickets.fetch_add(1, SeqCst);
-    if draw.u8(..5) == 0 {
+    if rng.u8(..5) == 0 {
         return Ok(transaction.rollback().await?);
     }
     transaction.commit().await?;
@@ -174,36 +176,36 @@ async fn replace_one<DB: OutboxDatabase>(
 
 async fn publish_and_cancel<DB: OutboxDatabase>(
     connection: &mut DB::Connection,
-    draw: &mut Rng,
+    rng: &mut Rng,
     committed: &Committed,
 ) {
-    let (outbox, key, topic) = (Outbox::default(), Uuid::new_v4().to_string(), [TOPIC, ORDERED_TOPIC][draw.usize(..2)]);
-    let (message, by_id) = (NewMessage::from_json(topic, "1").key(&key), draw.bool());
+    let (outbox, key, topic) = (Outbox::default(), Uuid::new_v4().to_string(), [TOPIC, ORDERED_TOPIC][rng.usize(..2)]);
+    let (message, by_id) = (NewMessage::from_json(topic, "1").key(&key), rng.bool());
     let mut transaction = connection.begin().await.expect("begin");
-    let Ok(doomed) = publish(&mut transaction, &outbox, message.clone()).await else { return };
-    committed.doomed.lock().unwrap().insert(doomed.id);
+    let Ok(to_cancel) = publish(&mut transaction, &outbox, message.clone()).await else { return };
+    committed.to_cancel.lock().unwrap().insert(to_cancel.id);
     if by_id {
         let next = publish(&mut transaction, &outbox, message).await.expect("publish");
         committed.survivors.lock().unwrap().push(next.id);
     }
     transaction.commit().await.expect("commit");
-    // The pause moves the cancel through the message's attempts.
-    tokio::time::sleep(Duration::from_millis(draw.u64(..300))).await;
+    // A random delay lets the cancel arrive before, during or between the message's attempts.
+    tokio::time::sleep(Duration::from_millis(rng.u64(..300))).await;
 
     let mut transaction = connection.begin().await.expect("begin");
     let found = match by_id {
-        true => cancel_id(&mut transaction, &outbox, doomed.id).await,
+        true => cancel_id(&mut transaction, &outbox, to_cancel.id).await,
         false => cancel(&mut transaction, &outbox, topic, &key).await,
     };
     match found {
-        Ok(found) if draw.u8(..5) > 0 => {
+        Ok(found) if rng.u8(..5) > 0 => {
             transaction.commit().await.expect("commit");
-            committed.cancels.lock().unwrap().push((doomed.id, found, SystemTime::now()));
+            committed.cancels.lock().unwrap().push((to_cancel.id, found, SystemTime::now()));
         }
         _ => {
             transaction.rollback().await.expect("roll back");
-            committed.doomed.lock().unwrap().remove(&doomed.id);
-            committed.survivors.lock().unwrap().push(doomed.id);
+            committed.to_cancel.lock().unwrap().remove(&to_cancel.id);
+            committed.survivors.lock().unwrap().push(to_cancel.id);
         }
     }
 }

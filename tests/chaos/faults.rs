@@ -1,4 +1,5 @@
-//! The faults of a round and their times: they excuse duplicates.
+//! The kinds of faults, and a log of when each one happened. The checker uses the log to explain
+//! duplicates.
 
 use std::fmt;
 use std::sync::{Mutex, PoisonError};
@@ -7,7 +8,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use crate::stage::lease;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub enum Kind {
+pub enum FaultKind {
     /// SIGKILL of a relay.
     Killed,
     /// SIGSTOP of a relay for longer than its lease, then SIGCONT.
@@ -15,11 +16,11 @@ pub enum Kind {
     /// SIGSTOP of a relay on SQLite, as all others see it: a relay that is paused during a write holds the only write
     /// lock.
     WriterPaused,
-    /// SIGTERM of a relay that then left by itself. Excuses nothing.
-    Left,
-    /// A new version of the plugin during calls of the old one. Excuses nothing.
+    /// SIGTERM of a relay, which then shuts down gracefully. It must cause no duplicate.
+    ShutDown,
+    /// A new version of the plugin during calls of the old one. It must cause no duplicate.
     Swapped,
-    /// The relay's own clock set an hour ahead or behind. Excuses nothing.
+    /// The relay's own clock jumps by an hour. That must cause no duplicate.
     ClockStepped,
     /// Kill -9 of the server.
     DatabaseKilled,
@@ -29,47 +30,47 @@ pub enum Kind {
     DatabaseStopped,
     /// SIGSTOP of the server for longer than the statement timeout.
     DatabaseFrozen,
-    /// The end of every connection, by the server.
+    /// The server terminates every connection.
     BackendsTerminated,
     /// The server's clock set an hour ahead or behind.
     DatabaseClockStepped,
     /// A memory limit that gives a relay no further memory (RLIMIT_DATA), until it has ended or the limit is lifted.
-    MemoryTaken,
+    OutOfMemory,
     /// A full disk of the database.
     DiskFull,
     /// A cut of every connection to the database.
     Cut,
-    /// Packets swallowed in both directions for longer than the statement timeout.
+    /// Packets are dropped in both directions for longer than the statement timeout.
     Blackhole,
     /// Open connections that go silent for ever; new ones work.
     HalfOpen,
-    /// A delay of every answer of the database.
+    /// Every response of the database is delayed.
     Delayed,
-    /// Statements that reach the database while its answers are lost, after which the connection is cut.
+    /// Statements reach the database, but its responses are dropped. Then the connection is cut.
     RepliesSwallowed,
-    /// A standstill of this machine or its disk, which no test caused.
-    StoodStill,
+    /// The test machine or its disk has stalled. No test injects this; `stalls.rs` detects it.
+    MachineStalled,
 }
 
-impl Kind {
+impl FaultKind {
     pub fn is_crash_of_database(self) -> bool {
-        matches!(self, Kind::DatabaseKilled | Kind::DatabaseCrashed)
+        matches!(self, FaultKind::DatabaseKilled | FaultKind::DatabaseCrashed)
     }
 
-    /// Whether the fault excuses a message that comes again.
-    fn is_excuse(self) -> bool {
-        !matches!(self, Kind::Left | Kind::Swapped | Kind::ClockStepped)
+    fn can_cause_duplicates(self) -> bool {
+        !matches!(self, FaultKind::ShutDown | FaultKind::Swapped | FaultKind::ClockStepped)
     }
 
-    /// The time after the fault's end in which its consequences may still begin.
+    /// Returns how long after its end a fault can still cause a duplicate.
     fn aftermath(self) -> Duration {
         match self {
-            _ if !self.is_excuse() => Duration::ZERO,
+            _ if !self.can_cause_duplicates() => Duration::ZERO,
             // A killed relay never settles, however late the target reads its last request.
-            Kind::Killed => Duration::from_secs(60),
+            FaultKind::Killed => Duration::from_secs(60),
             // A paused relay wakes up during a call, and only then learns that its lease is lost.
-            Kind::Paused | Kind::StoodStill => lease() / 2,
-            // A relay retries a settle after a second at most, and lapsed messages are claimed as soon as a relay can.
+            FaultKind::Paused | FaultKind::MachineStalled => lease() / 2,
+            // A relay retries a settle within a second, and claims expired leases as soon as it
+            // can.
             _ => lease() * 3 / 2,
         }
     }
@@ -77,18 +78,20 @@ impl Kind {
 
 #[derive(Clone, Debug)]
 pub struct Fault {
-    pub kind: Kind,
-    /// The process that was hit, or nothing if all were.
+    pub kind: FaultKind,
+    /// The relay process that was hit, or `None` if all were.
     pub incarnation: Option<u32>,
     pub from: SystemTime,
     pub until: SystemTime,
 }
 
 impl Fault {
-    pub fn excuses(&self, incarnation: u32) -> bool {
-        self.kind.is_excuse() && self.incarnation.is_none_or(|hit| hit == incarnation)
+    /// Returns whether this fault can explain a duplicate of what that process has sent.
+    pub fn can_explain(&self, incarnation: u32) -> bool {
+        self.kind.can_cause_duplicates() && self.incarnation.is_none_or(|hit| hit == incarnation)
     }
 
+    /// Returns whether this fault, or its aftermath, falls between the two times.
     pub fn overlaps(&self, from: SystemTime, until: SystemTime) -> bool {
         self.from <= until && from <= self.until + self.kind.aftermath()
     }
@@ -108,7 +111,7 @@ pub struct FaultLog(Mutex<Vec<Fault>>);
 
 impl FaultLog {
     /// Records a fault that began at `from` and is over now.
-    pub fn note(&self, kind: Kind, incarnation: Option<u32>, from: SystemTime) {
+    pub fn record(&self, kind: FaultKind, incarnation: Option<u32>, from: SystemTime) {
         let fault = Fault { kind, incarnation, from, until: SystemTime::now() };
         self.0.lock().unwrap_or_else(PoisonError::into_inner).push(fault);
     }
@@ -117,10 +120,10 @@ impl FaultLog {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// The time between two moments, without the standstills of the machine.
-    pub fn took(&self, from: SystemTime, until: SystemTime) -> Duration {
-        let stood_still = self.all().into_iter().filter(|fault| fault.kind == Kind::StoodStill);
-        let within = stood_still.filter_map(|fault| fault.until.min(until).duration_since(fault.from.max(from)).ok());
+    /// Returns the time between two moments, without the stalls of the machine.
+    pub fn elapsed_without_stalls(&self, from: SystemTime, until: SystemTime) -> Duration {
+        let stalls = self.all().into_iter().filter(|fault| fault.kind == FaultKind::MachineStalled);
+        let within = stalls.filter_map(|fault| fault.until.min(until).duration_since(fault.from.max(from)).ok());
         until.duration_since(from).unwrap_or_default().saturating_sub(within.sum())
     }
 }

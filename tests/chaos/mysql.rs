@@ -2,22 +2,22 @@
 
 use outboxd_test_support::mysql::TestMySql;
 
-use crate::nemesis::Numbers;
-use crate::round::{Rare, Round, alone};
+use crate::fault_injection::FaultCounts;
+use crate::round::{RareEvent, Round, run_exclusively};
 use crate::scenario::run_round;
 use crate::server::Server;
 
 /// The faults of relays, server and network in one round.
-const FAULTS: Numbers = Numbers {
+const FAULTS: FaultCounts = FaultCounts {
     kills: 250,
     pauses: 40,
-    leaves: 12,
+    shutdowns: 12,
     swaps: 12,
     database_kills: 13,
     database_crashes: 0,
     database_stops: 1,
     database_freezes: 2,
-    terminations: 3,
+    backend_terminations: 3,
     cuts: 3,
     blackholes: 1,
     half_opens: 2,
@@ -27,9 +27,9 @@ const FAULTS: Numbers = Numbers {
 
 #[test]
 fn nothing_is_lost_when_relays_server_and_network_fail() {
-    let _alone = alone();
+    let _exclusive = run_exclusively();
     Round::repeat(if TestMySql::is_mariadb() { "mariadb" } else { "mysql" }, |seed| {
-        let rare = [Rare::Recovered, Rare::Fenced, Rare::UnknownSettle, Rare::Duplicate, Rare::InOrder];
-        run_round(&Server::mysql(), &FAULTS, seed).must_have_seen(&rare)
+        let rare = [RareEvent::Recovered, RareEvent::Fenced, RareEvent::UnknownSettle, RareEvent::Duplicate, RareEvent::InOrder];
+        run_round(&Server::mysql(), &FAULTS, seed).require_events(&rare)
     });
 }

@@ -7,34 +7,34 @@ use std::time::{Duration, Instant, SystemTime};
 use outboxd_test_support::postgres::TestPostgres;
 use outboxd_test_support::process::{SIGKILL, send_signal};
 
-use crate::faults::Kind;
+use crate::faults::FaultKind;
 use crate::producer::sell_at_once;
-use crate::round::{Market, alone, block_on};
+use crate::round::{Producers, run_exclusively, block_on};
 use crate::seed::Seed;
 use crate::sink::Reaction;
-use crate::stage::{Lapses, Stage};
-use crate::truth;
+use crate::stage::{LeaseExpiryLimit, Stage};
+use crate::database;
 
 const RELAYS: usize = 4;
-const THINK_MAX: Duration = Duration::from_millis(200);
+const RESPONSE_TIME_MAX: Duration = Duration::from_millis(200);
 const DEAD_WITHIN: Duration = Duration::from_secs(60);
 
 #[test]
-fn a_poison_among_four_relays_kills_three_at_most_and_dies_alone_on_postgres() {
-    let _alone = alone();
-    poison(Stage::new(Some(TestPostgres::shared().database()), Lapses::Default, THINK_MAX));
+fn a_poison_message_kills_at_most_three_relays_and_is_the_only_dead_letter_on_postgres() {
+    let _exclusive = run_exclusively();
+    poison(Stage::new(Some(TestPostgres::shared().database()), LeaseExpiryLimit::Default, RESPONSE_TIME_MAX));
 }
 
 #[test]
-fn a_poison_among_four_relays_kills_three_at_most_and_dies_alone_on_sqlite() {
-    let _alone = alone();
-    poison(Stage::new(None, Lapses::Default, THINK_MAX));
+fn a_poison_message_kills_at_most_three_relays_and_is_the_only_dead_letter_on_sqlite() {
+    let _exclusive = run_exclusively();
+    poison(Stage::new(None, LeaseExpiryLimit::Default, RESPONSE_TIME_MAX));
 }
 
 fn poison(stage: Stage) {
     let seed = Seed::of_run();
     println!("OUTBOXD_CHAOS_SEED={}", seed.0);
-    let market = Market::open(&stage, stage.database(), seed);
+    let producers = Producers::start(&stage, stage.database(), seed);
     let database = stage.database();
     let poison = if database.starts_with("sqlite") {
         block_on(sell_at_once::<sqlx::Sqlite>(database, 1))[0]
@@ -48,20 +48,20 @@ fn poison(stage: Stage) {
             let from = SystemTime::now();
             killed.fetch_add(1, Ordering::Relaxed);
             send_signal(pid, SIGKILL);
-            faults.note(Kind::Killed, Some(incarnation), from);
+            faults.record(FaultKind::Killed, Some(incarnation), from);
             Reaction::Hang
         }
-        _ => Reaction::Take,
+        _ => Reaction::Accept,
     }));
     let mut relays: Vec<_> = (0..RELAYS).map(|_| stage.relay()).collect();
     relays.iter_mut().for_each(|relay| relay.start());
 
     let began = Instant::now();
-    while block_on(truth::state(database, poison)) != "dead" && began.elapsed() < DEAD_WITHIN {
-        relays.iter_mut().for_each(|relay| relay.revive());
+    while block_on(database::state(database, poison)) != "dead" && began.elapsed() < DEAD_WITHIN {
+        relays.iter_mut().for_each(|relay| relay.restart_if_exited());
         std::thread::sleep(Duration::from_millis(50));
     }
-    let round = market.reckon(&stage, seed, began.elapsed());
+    let round = producers.stop_and_check(&stage, seed, began.elapsed());
 
     println!("{round}");
     let (lost, deaths) = (&round.verdict.lost, deaths.load(Ordering::Relaxed));

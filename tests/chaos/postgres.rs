@@ -1,49 +1,49 @@
-//! Four relays on PostgreSQL; both are killed again and again.
+//! Four relays on PostgreSQL, with kills of the relays and the server, and with network faults.
 
-use crate::nemesis::Numbers;
-use crate::round::{Rare, Round, alone};
+use crate::fault_injection::FaultCounts;
+use crate::round::{RareEvent, Round, run_exclusively};
 use crate::scenario::run_round;
 use crate::server::Server;
 
 /// The faults of relays and server in one round.
-const KILLS: Numbers = Numbers {
+const KILLS: FaultCounts = FaultCounts {
     kills: 300,
     pauses: 60,
-    leaves: 20,
+    shutdowns: 20,
     swaps: 20,
     database_kills: 12,
     database_crashes: 8,
     database_stops: 3,
-    terminations: 8,
-    ..Numbers::NONE
+    backend_terminations: 8,
+    ..FaultCounts::NONE
 };
 
 /// The faults of the network in one round.
-const NETWORK: Numbers =
-    Numbers { kills: 20, cuts: 6, blackholes: 3, half_opens: 3, delays: 3, swallowed_replies: 10, ..Numbers::NONE };
+const NETWORK: FaultCounts =
+    FaultCounts { kills: 20, cuts: 6, blackholes: 3, half_opens: 3, delays: 3, swallowed_replies: 10, ..FaultCounts::NONE };
 
 #[test]
 fn nothing_is_lost_when_relays_and_database_are_killed() {
-    let _alone = alone();
+    let _exclusive = run_exclusively();
     Round::repeat("postgres", |seed| {
-        run_round(&Server::postgres(), &KILLS, seed).must_have_seen(&[
-            Rare::Recovered,
-            Rare::Fenced,
-            Rare::UnknownSettle,
-            Rare::Duplicate,
-            Rare::InOrder,
+        run_round(&Server::postgres(), &KILLS, seed).require_events(&[
+            RareEvent::Recovered,
+            RareEvent::Fenced,
+            RareEvent::UnknownSettle,
+            RareEvent::Duplicate,
+            RareEvent::InOrder,
         ])
     });
 }
 
 #[test]
 fn nothing_is_lost_when_the_network_fails() {
-    let _alone = alone();
+    let _exclusive = run_exclusively();
     Round::repeat("network", |seed| {
-        run_round(&Server::postgres(), &NETWORK, seed).must_have_seen(&[
-            Rare::Recovered,
-            Rare::UnknownCommit,
-            Rare::UnknownSettle,
+        run_round(&Server::postgres(), &NETWORK, seed).require_events(&[
+            RareEvent::Recovered,
+            RareEvent::UnknownCommit,
+            RareEvent::UnknownSettle,
         ])
     });
 }

@@ -1,5 +1,6 @@
-//! Applications that sell things: each sale is a business row and a message in one transaction, and many sales are
-//! rolled back.
+//! The applications that publish during a round. Each *sale* inserts a business row (an order) and
+//! a message in one transaction, and many sales are rolled back. The producers record which commits
+//! were confirmed, so that the checker knows which messages must arrive.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -15,18 +16,19 @@ use uuid::Uuid;
 use crate::stage::{ORDERED_TOPIC, TOPIC};
 
 const PAYLOAD: &str = r#"{"article":"lamp","price":42.50}"#;
-/// The time after which a transaction is given up, with an unknown fate.
-const ANSWERS_WITHIN: Duration = Duration::from_secs(6);
+/// A producer gives up on a connection or a transaction after this time.
+const DATABASE_TIMEOUT: Duration = Duration::from_secs(6);
 
-/// The producers' knowledge of the fates of their messages.
+/// The results of all transactions, which the producers share.
 #[derive(Default)]
-pub struct Records(Mutex<Fates>);
+pub struct CommitLog(Mutex<CommitResults>);
 
+/// The IDs of the messages, by what the producer knows about their transaction.
 #[derive(Default, Clone)]
-pub struct Fates {
-    /// The commit was answered.
+pub struct CommitResults {
+    /// The database confirmed the commit.
     pub committed: Vec<Uuid>,
-    /// The commit was sent, and the connection lost before its answer.
+    /// The commit was sent, but the connection was lost before its response.
     pub unknown: Vec<Uuid>,
     /// The transaction or savepoint was rolled back, or its commit never sent.
     pub rolled_back: Vec<Uuid>,
@@ -34,8 +36,8 @@ pub struct Fates {
     pub in_order: HashMap<String, Vec<Uuid>>,
 }
 
-impl Records {
-    pub fn fates(&self) -> Fates {
+impl CommitLog {
+    pub fn commits(&self) -> CommitResults {
         self.lock().clone()
     }
 
@@ -43,65 +45,65 @@ impl Records {
         self.lock().committed.len()
     }
 
-    /// Records the fate that another program reports for a message of its own.
-    pub fn told(&self, fate: &str, id: Uuid) {
-        let mut fates = self.lock();
-        match fate {
-            "committed" => fates.committed.push(id),
-            "unknown" => fates.unknown.push(id),
-            "rolled_back" => fates.rolled_back.push(id),
+    /// Records the result that `producer.py` reports for one of its messages.
+    pub fn record_reported(&self, result: &str, id: Uuid) {
+        let mut commits = self.lock();
+        match result {
+            "committed" => commits.committed.push(id),
+            "unknown" => commits.unknown.push(id),
+            "rolled_back" => commits.rolled_back.push(id),
             other => panic!("{other:?} is no fate"),
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, Fates> {
+    fn lock(&self) -> MutexGuard<'_, CommitResults> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-/// The end of a sale.
+/// How a sale's transaction ends.
 #[derive(Clone, Copy)]
-enum End {
+enum Ending {
     Commit,
     Rollback,
     /// The application dies, and its connection is lost during the transaction.
-    Vanish,
+    Crash,
     /// A second sale is rolled back to a savepoint, and the first is kept.
     Savepoint,
 }
 
-impl End {
-    /// 70 % are kept; half of the others are undone by a savepoint.
-    fn draw(draw: &mut Rng) -> End {
-        match draw.u8(..100) {
-            0..70 => End::Commit,
-            70..80 => End::Rollback,
-            80..85 => End::Vanish,
-            _ => End::Savepoint,
+impl Ending {
+    /// 70% commit and 15% are undone. The other 15% commit after a rollback to a savepoint.
+    fn random(rng: &mut Rng) -> Ending {
+        match rng.u8(..100) {
+            0..70 => Ending::Commit,
+            70..80 => Ending::Rollback,
+            80..85 => Ending::Crash,
+            _ => Ending::Savepoint,
         }
     }
 }
 
 /// The interface that an application publishes with.
 #[derive(Clone, Copy)]
-enum Language {
+enum Interface {
     /// The client, as an application in Rust uses it.
-    Rust,
+    Client,
     /// Plain SQL, as any language uses it: `outbox_publish` on a server, an INSERT on SQLite.
     Sql,
 }
 
-/// A database to sell in.
-pub trait Market: OutboxDatabase {
+/// The SQL of a sale, for each database.
+pub trait SalesDatabase: OutboxDatabase {
     fn execute(
         transaction: &mut Transaction<'_, Self>,
         sql: &'static str,
     ) -> impl Future<Output = Result<(), sqlx::Error>> + Send;
 
-    /// Publishes in SQL and answers the message's id.
+    /// Publishes in plain SQL, and returns the message's ID.
     fn publish_in_sql(
         transaction: &mut Transaction<'_, Self>,
-        place: &Place,
+        route: &Route,
     ) -> impl Future<Output = Result<String, sqlx::Error>> + Send;
 
     /// Inserts the business's row.
@@ -111,18 +113,18 @@ pub trait Market: OutboxDatabase {
     ) -> impl Future<Output = Result<(), sqlx::Error>> + Send;
 }
 
-macro_rules! market {
+macro_rules! impl_sales_database {
     ($database:ty, $publish:literal) => {
-        impl Market for $database {
+        impl SalesDatabase for $database {
             async fn execute(transaction: &mut Transaction<'_, Self>, sql: &'static str) -> Result<(), sqlx::Error> {
                 sqlx::query(sql).execute(&mut **transaction).await.map(drop)
             }
 
             async fn publish_in_sql(
                 transaction: &mut Transaction<'_, Self>,
-                place: &Place,
+                route: &Route,
             ) -> Result<String, sqlx::Error> {
-                let query = sqlx::query_scalar($publish).bind(place.topic()).bind(PAYLOAD).bind(place.key.clone());
+                let query = sqlx::query_scalar($publish).bind(route.topic()).bind(PAYLOAD).bind(route.key.clone());
                 query.fetch_one(&mut **transaction).await
             }
 
@@ -134,17 +136,17 @@ macro_rules! market {
     };
 }
 
-market!(sqlx::Postgres, "select outbox_publish($1, $2::json, key => $3)::text");
-market!(sqlx::Sqlite, "insert into outbox (topic, payload, key) values ($1, $2, $3) returning id");
+impl_sales_database!(sqlx::Postgres, "select outbox_publish($1, $2::json, key => $3)::text");
+impl_sales_database!(sqlx::Sqlite, "insert into outbox (topic, payload, key) values ($1, $2, $3) returning id");
 
-impl Market for sqlx::MySql {
+impl SalesDatabase for sqlx::MySql {
     async fn execute(transaction: &mut Transaction<'_, Self>, sql: &'static str) -> Result<(), sqlx::Error> {
         sqlx::raw_sql(sql).execute(&mut **transaction).await.map(drop)
     }
 
-    async fn publish_in_sql(transaction: &mut Transaction<'_, Self>, place: &Place) -> Result<String, sqlx::Error> {
+    async fn publish_in_sql(transaction: &mut Transaction<'_, Self>, route: &Route) -> Result<String, sqlx::Error> {
         let call = sqlx::query("call outbox_publish_with(?, ?, ?, null, null, null, null)");
-        call.bind(place.topic()).bind(PAYLOAD).bind(place.key.clone()).execute(&mut **transaction).await?;
+        call.bind(route.topic()).bind(PAYLOAD).bind(route.key.clone()).execute(&mut **transaction).await?;
         sqlx::query_scalar("select cast(@outbox_id as char)").fetch_one(&mut **transaction).await
     }
 
@@ -154,13 +156,13 @@ impl Market for sqlx::MySql {
     }
 }
 
-/// The key of a sale's messages, or none.
+/// Where a sale's messages go. With a key, they go to the ordered topic.
 #[derive(Default)]
-pub struct Place {
+pub struct Route {
     key: Option<String>,
 }
 
-impl Place {
+impl Route {
     fn topic(&self) -> &'static str {
         if self.key.is_some() { ORDERED_TOPIC } else { TOPIC }
     }
@@ -171,60 +173,61 @@ pub struct Producer {
     /// The key of its ordered messages.
     pub name: String,
     pub url: String,
-    pub draw: Rng,
-    pub records: Arc<Records>,
+    pub rng: Rng,
+    pub commit_log: Arc<CommitLog>,
 }
 
 impl Producer {
-    /// Sells until told to stop; pauses while `may_go_on` says no.
-    pub async fn run<DB: Market>(mut self, stop: CancellationToken, may_go_on: impl Fn() -> bool) {
+    /// Makes sales until `stop` is cancelled. It slows down while `may_continue` returns false.
+    pub async fn run<DB: SalesDatabase>(mut self, stop: CancellationToken, may_continue: impl Fn() -> bool) {
         let mut connection: Option<DB::Connection> = None;
         while !stop.is_cancelled() {
-            let pause = if may_go_on() { self.draw.u64(2..30) } else { 50 };
+            let pause = if may_continue() { self.rng.u64(2..30) } else { 50 };
             stop.run_until_cancelled(tokio::time::sleep(Duration::from_millis(pause))).await;
             let open = match connection.take() {
                 Some(open) => open,
-                None => match timeout(ANSWERS_WITHIN, DB::Connection::connect(&self.url)).await {
+                None => match timeout(DATABASE_TIMEOUT, DB::Connection::connect(&self.url)).await {
                     Ok(Ok(open)) => open,
                     _ => continue,
                 },
             };
-            let language = if self.draw.bool() { Language::Rust } else { Language::Sql };
-            let end = End::draw(&mut self.draw);
-            // Only some messages are ordered, so that one call after the other can keep up.
-            let place = Place { key: (self.draw.u8(..8) == 0).then(|| self.name.clone()) };
-            connection = self.sell::<DB>(open, language, end, place).await;
+            let interface = if self.rng.bool() { Interface::Client } else { Interface::Sql };
+            let end = Ending::random(&mut self.rng);
+            // Only some messages are ordered, because a key delivers one at a time and has to keep
+            // up.
+            let route = Route { key: (self.rng.u8(..8) == 0).then(|| self.name.clone()) };
+            connection = self.sell::<DB>(open, interface, end, route).await;
         }
     }
 
-    /// Makes one transaction; answers the connection if it can be used again.
-    async fn sell<DB: Market>(
+    /// Runs one transaction, and returns the connection if it can be used again.
+    async fn sell<DB: SalesDatabase>(
         &self,
         mut connection: DB::Connection,
-        language: Language,
-        end: End,
-        place: Place,
+        interface: Interface,
+        end: Ending,
+        route: Route,
     ) -> Option<DB::Connection> {
         let mut sale = Sale::default();
-        let sold = timeout(ANSWERS_WITHIN, transaction::<DB>(&mut connection, language, end, &place, &mut sale)).await;
+        let sold = timeout(DATABASE_TIMEOUT, transaction::<DB>(&mut connection, interface, end, &route, &mut sale)).await;
         let done = matches!(sold, Ok(Ok(())));
-        let mut fates = self.records.lock();
+        let mut commits = self.commit_log.lock();
         match sale.stage {
-            SaleStage::Open => fates.rolled_back.extend(sale.kept),
+            SaleStage::Open => commits.rolled_back.extend(sale.kept),
             SaleStage::CommitSent if done => {
-                if let Some(key) = place.key {
-                    fates.in_order.entry(key).or_default().extend(&sale.kept);
+                if let Some(key) = route.key {
+                    commits.in_order.entry(key).or_default().extend(&sale.kept);
                 }
-                fates.committed.extend(sale.kept);
+                commits.committed.extend(sale.kept);
             }
-            SaleStage::CommitSent => fates.unknown.extend(sale.kept),
+            SaleStage::CommitSent => commits.unknown.extend(sale.kept),
         }
-        fates.rolled_back.extend(sale.undone);
-        (done && !matches!(end, End::Vanish)).then_some(connection)
+        commits.rolled_back.extend(sale.undone);
+        (done && !matches!(end, Ending::Crash)).then_some(connection)
     }
 }
 
-/// The known facts of a running transaction.
+/// What a transaction has done so far. It is still available after an error or a timeout.
 #[derive(Default)]
 struct Sale {
     kept: Vec<Uuid>,
@@ -239,50 +242,50 @@ enum SaleStage {
     CommitSent,
 }
 
-async fn transaction<DB: Market>(
+async fn transaction<DB: SalesDatabase>(
     connection: &mut DB::Connection,
-    language: Language,
-    end: End,
-    place: &Place,
+    interface: Interface,
+    end: Ending,
+    route: &Route,
     sale: &mut Sale,
 ) -> Result<(), PublishError> {
     let mut transaction = connection.begin().await?;
-    sale.kept.push(order::<DB>(&mut transaction, language, place).await?);
-    if let End::Savepoint = end {
+    sale.kept.push(order::<DB>(&mut transaction, interface, route).await?);
+    if let Ending::Savepoint = end {
         DB::execute(&mut transaction, "savepoint second").await?;
-        // The id is unknown until the insert is answered; if that never happens, a stored message shows up as a row
-        // without an order.
-        sale.undone.push(order::<DB>(&mut transaction, language, place).await?);
+        // The ID is unknown until the insert has returned. If it never returns and the message is
+        // stored anyway, the checker finds a message without an order.
+        sale.undone.push(order::<DB>(&mut transaction, interface, route).await?);
         DB::execute(&mut transaction, "rollback to savepoint second").await?;
     }
     match end {
-        End::Commit | End::Savepoint => {
+        Ending::Commit | Ending::Savepoint => {
             sale.stage = SaleStage::CommitSent;
             transaction.commit().await?;
         }
-        End::Rollback => transaction.rollback().await?,
+        Ending::Rollback => transaction.rollback().await?,
         // The connection is lost with the transaction open, without a rollback.
-        End::Vanish => std::mem::forget(transaction),
+        Ending::Crash => std::mem::forget(transaction),
     }
     Ok(())
 }
 
 /// Inserts a message and the business row that it reports.
-async fn order<DB: Market>(
+async fn order<DB: SalesDatabase>(
     transaction: &mut Transaction<'_, DB>,
-    language: Language,
-    place: &Place,
+    interface: Interface,
+    route: &Route,
 ) -> Result<Uuid, PublishError> {
-    let id = match language {
-        Language::Rust => {
-            let mut message = NewMessage::from_json(place.topic(), PAYLOAD);
-            if let Some(key) = &place.key {
+    let id = match interface {
+        Interface::Client => {
+            let mut message = NewMessage::from_json(route.topic(), PAYLOAD);
+            if let Some(key) = &route.key {
                 message = message.key(key);
             }
             publish(transaction, &Outbox::default(), message).await?.id
         }
-        Language::Sql => {
-            let id = DB::publish_in_sql(transaction, place).await?;
+        Interface::Sql => {
+            let id = DB::publish_in_sql(transaction, route).await?;
             Uuid::parse_str(&id).map_err(|error| PublishError::Invalid(error.to_string()))?
         }
     };
@@ -290,7 +293,8 @@ async fn order<DB: Market>(
     Ok(id)
 }
 
-/// Publishes `count` messages of `bytes` bytes in one transaction, each with its order, and answers their ids.
+/// Publishes `count` messages of `bytes` bytes in one transaction, each with its order, and returns
+/// their IDs.
 pub async fn sell_large(url: &str, count: usize, bytes: usize) -> Vec<Uuid> {
     let mut connection = sqlx::PgConnection::connect(url).await.expect("connect");
     let mut transaction = connection.begin().await.expect("begin");
@@ -299,7 +303,7 @@ pub async fn sell_large(url: &str, count: usize, bytes: usize) -> Vec<Uuid> {
     let published = publish_all(&mut transaction, &Outbox::default(), &messages).await.expect("publish");
     let ids: Vec<Uuid> = published.into_iter().map(|published| published.id).collect();
     for id in &ids {
-        Market::insert_order(&mut transaction, *id).await.expect("the order");
+        SalesDatabase::insert_order(&mut transaction, *id).await.expect("the order");
     }
     transaction.commit().await.expect("commit");
     // MySQL may hang up before TLS has been shut down.
@@ -307,13 +311,13 @@ pub async fn sell_large(url: &str, count: usize, bytes: usize) -> Vec<Uuid> {
     ids
 }
 
-/// Sells `count` times in one transaction and answers the messages' ids.
-pub async fn sell_at_once<DB: Market>(url: &str, count: usize) -> Vec<Uuid> {
+/// Makes `count` sales in one transaction, and returns the messages' IDs.
+pub async fn sell_at_once<DB: SalesDatabase>(url: &str, count: usize) -> Vec<Uuid> {
     let mut connection = DB::Connection::connect(url).await.expect("connect");
     let mut transaction = connection.begin().await.expect("begin");
     let mut ids = Vec::with_capacity(count);
     for _ in 0..count {
-        ids.push(order::<DB>(&mut transaction, Language::Rust, &Place::default()).await.expect("publish"));
+        ids.push(order::<DB>(&mut transaction, Interface::Client, &Route::default()).await.expect("publish"));
     }
     transaction.commit().await.expect("commit");
     // MySQL may hang up before TLS has been shut down.

@@ -1,4 +1,8 @@
-//! One round: relays, producers and a nemesis for a while, then a drain without faults, then the verdict.
+//! One *round* of a chaos test, which has three phases:
+//!
+//! - [`Producers`] publish while the test injects faults into the relays and the database.
+//! - The faults and the producers stop, and the relays drain the outbox.
+//! - The checker compares the commits, the table and the deliveries. [`Round`] holds its result.
 
 use std::collections::{BTreeMap, HashSet};
 use std::fmt;
@@ -13,41 +17,43 @@ use tokio_util::task::TaskTracker;
 use uuid::Uuid;
 
 use crate::checker::{Evidence, check};
-use crate::faults::Kind;
-use crate::other_language::OtherLanguage;
-use crate::producer::{Producer, Records};
+use crate::faults::FaultKind;
+use crate::python_producer::PythonProducer;
+use crate::producer::{Producer, CommitLog};
 use crate::seed::Seed;
 use crate::stage::{LEASE_DEFAULT, Stage, lease};
-use crate::truth;
+use crate::database;
 use crate::verdict::{Cause, Verdict};
 
 const PRODUCERS: usize = 4;
-/// Producers wait while this many committed messages are undelivered, since the drain has to end.
+/// Producers slow down while this many committed messages are undelivered, so that the drain can
+/// finish in time.
 const BACKLOG_MAX: usize = 400;
-/// The longest time without a delivery after the last fault. Messages of one key come one after the other, so the time
-/// for all of them depends on the rest of one key.
-const SILENT_MAX: Duration = Duration::from_secs(30);
+/// The drain gives up if no message finishes for this long. It watches progress because the
+/// messages of a key are delivered one at a time, so its duration depends on the slowest key.
+const NO_PROGRESS_MAX: Duration = Duration::from_secs(30);
 /// The longest drain.
 const DRAINED_WITHIN: Duration = Duration::from_secs(300);
 
-/// The most duplicates in a round that only a starved machine explains: relays lost leases without a fault.
-pub const LAPSES_MAX: usize = 3;
+/// The most duplicates in a round that may come from leases that expired without a fault, as they
+/// can on an overloaded machine.
+pub const LEASE_EXPIRIES_MAX: usize = 3;
 
 /// Lets one test run at a time: two cores are not enough for two rounds.
-pub fn alone() -> MutexGuard<'static, ()> {
-    static ALONE: Mutex<()> = Mutex::new(());
-    ALONE.lock().unwrap_or_else(PoisonError::into_inner)
+pub fn run_exclusively() -> MutexGuard<'static, ()> {
+    static LOCK: Mutex<()> = Mutex::new(());
+    LOCK.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Waits until every message is finished, or none has been for too long.
+/// Waits until every message is delivered or dead, or until there is no more progress.
 fn drain(runtime: &Runtime, stage: &Stage) {
     let mut last = (i64::MAX, Instant::now());
     wait_for(DRAINED_WITHIN, || {
-        let Ok(left) = runtime.block_on(truth::unfinished(stage.database())) else { return false };
+        let Ok(left) = runtime.block_on(database::unfinished(stage.database())) else { return false };
         if left < last.0 {
             last = (left, Instant::now());
         }
-        left == 0 || last.1.elapsed() > SILENT_MAX
+        left == 0 || last.1.elapsed() > NO_PROGRESS_MAX
     });
 }
 
@@ -57,81 +63,81 @@ pub fn block_on<T>(work: impl Future<Output = T>) -> T {
 }
 
 /// The applications of a round, on threads of their own.
-pub struct Market {
+pub struct Producers {
     runtime: Runtime,
-    records: Arc<Records>,
+    commit_log: Arc<CommitLog>,
     stop: CancellationToken,
-    producers: TaskTracker,
-    other_language: Option<OtherLanguage>,
+    tasks: TaskTracker,
+    python_producer: Option<PythonProducer>,
 }
 
-impl Market {
-    /// Opens the market on the stage's database, which the producers reach by `url`.
-    pub fn open(stage: &Stage, url: &str, seed: Seed) -> Market {
+impl Producers {
+    /// Starts the producers. They reach the stage's database through `url`.
+    pub fn start(stage: &Stage, url: &str, seed: Seed) -> Producers {
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .worker_threads(1)
             .thread_name("producers")
             .enable_all()
             .build()
             .expect("a runtime");
-        runtime.block_on(truth::create_orders(stage.database()));
-        let records = Arc::<Records>::default();
-        let python = |records| OtherLanguage::start(url, seed.stream("other language").u64(..), records);
-        let other_language = if url.starts_with("postgres") { python(records.clone()) } else { None };
-        let (stop, producers) = (CancellationToken::new(), TaskTracker::new());
-        let market = Market { runtime, records, stop, producers, other_language };
+        runtime.block_on(database::create_orders(stage.database()));
+        let commit_log = Arc::<CommitLog>::default();
+        let python = |commit_log| PythonProducer::start(url, seed.stream("other language").u64(..), commit_log);
+        let python_producer = if url.starts_with("postgres") { python(commit_log.clone()) } else { None };
+        let (stop, tasks) = (CancellationToken::new(), TaskTracker::new());
+        let producers = Producers { runtime, commit_log, stop, tasks, python_producer };
         for number in 0..PRODUCERS {
             let producer = Producer {
                 name: format!("producer {number}"),
                 url: url.to_owned(),
-                draw: seed.stream(&format!("producer {number}")),
-                records: market.records.clone(),
+                rng: seed.stream(&format!("producer {number}")),
+                commit_log: producers.commit_log.clone(),
             };
-            let (stop, records, taken) = (market.stop.clone(), market.records.clone(), stage.sink.taken_counter());
-            let may_go_on = move || records.committed() < taken.count() + BACKLOG_MAX;
-            let _in_runtime = market.runtime.enter();
+            let (stop, commit_log, accepted) = (producers.stop.clone(), producers.commit_log.clone(), stage.sink.accepted_counter());
+            let may_continue = move || commit_log.committed() < accepted.count() + BACKLOG_MAX;
+            let _in_runtime = producers.runtime.enter();
             if url.starts_with("sqlite") {
-                market.producers.spawn(producer.run::<sqlx::Sqlite>(stop, may_go_on));
+                producers.tasks.spawn(producer.run::<sqlx::Sqlite>(stop, may_continue));
             } else if url.starts_with("mysql") {
-                market.producers.spawn(producer.run::<sqlx::MySql>(stop, may_go_on));
+                producers.tasks.spawn(producer.run::<sqlx::MySql>(stop, may_continue));
             } else {
-                market.producers.spawn(producer.run::<sqlx::Postgres>(stop, may_go_on));
+                producers.tasks.spawn(producer.run::<sqlx::Postgres>(stop, may_continue));
             }
         }
-        market
+        producers
     }
 
-    /// Closes the market, waits until every message is finished, and computes the round's result.
-    pub fn reckon(self, stage: &Stage, seed: Seed, took: Duration) -> Round {
+    /// Stops the producers, waits until the outbox is drained, and checks every message.
+    pub fn stop_and_check(self, stage: &Stage, seed: Seed, took: Duration) -> Round {
         self.stop.cancel();
-        self.producers.close();
-        self.runtime.block_on(self.producers.wait());
-        if let Some(told) = self.other_language.map(OtherLanguage::stop) {
-            println!("the application in Python told of {told} messages");
-            assert!(told > 0, "it sold nothing");
+        self.tasks.close();
+        self.runtime.block_on(self.tasks.wait());
+        if let Some(count) = self.python_producer.map(PythonProducer::stop) {
+            println!("the application in Python told of {count} messages");
+            assert!(count > 0, "it sold nothing");
         }
         let began = Instant::now();
-        // The verdict names messages that are left.
+        // If the drain gives up, the checker reports the remaining messages as lost.
         drain(&self.runtime, stage);
         let drained = began.elapsed();
-        let mut truth = self.runtime.block_on(truth::read(stage.database()));
-        stage.save_histories(&truth.histories());
-        if stage.faults.all().iter().any(|fault| fault.kind == Kind::DatabaseClockStepped) {
-            truth.by_our_clock(SystemTime::now());
+        let mut database = self.runtime.block_on(database::read(stage.database()));
+        stage.save_histories(&database.histories());
+        if stage.faults.all().iter().any(|fault| fault.kind == FaultKind::DatabaseClockStepped) {
+            database.correct_clock_offset(SystemTime::now());
         }
         let evidence = Evidence {
-            fates: self.records.fates(),
-            truth,
+            commits: self.commit_log.commits(),
+            database,
             deliveries: stage.sink.deliveries(),
             faults: stage.faults.all(),
-            lapsed: lapsed(&stage.logs()),
+            lost_leases: lost_leases(&stage.logs()),
         };
         let mut faults = BTreeMap::new();
         for fault in &evidence.faults {
             *faults.entry(fault.kind).or_default() += 1;
         }
-        let said = Said::of(&stage.logs());
-        Round { seed, took, drained, faults, said, verdict: check(&evidence), failure: None, unseen: Vec::new() }
+        let log_counts = LogCounts::of(&stage.logs());
+        Round { seed, took, drained, faults, log_counts, verdict: check(&evidence), failure: None, missing_events: Vec::new() }
     }
 }
 
@@ -142,45 +148,45 @@ pub struct Round {
     pub took: Duration,
     /// The time from the last fault until everything was finished.
     pub drained: Duration,
-    pub faults: BTreeMap<Kind, usize>,
-    pub said: Said,
+    pub faults: BTreeMap<FaultKind, usize>,
+    pub log_counts: LogCounts,
     pub verdict: Verdict,
-    /// The round's failure in words, for a person.
+    /// Why the round has failed, if it has.
     pub failure: Option<String>,
     /// Rare events that should have happened, but did not.
-    pub unseen: Vec<Rare>,
+    pub missing_events: Vec<RareEvent>,
 }
 
-/// Rare events that a run must cause, or it tested less than it claims.
+/// Rare events that a run must cause. Otherwise it hasn't tested how they are handled.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub enum Rare {
+pub enum RareEvent {
     /// A message that lost its lease and was delivered once.
     Recovered,
     Duplicate,
     /// A relay found that another relay had settled.
     Fenced,
-    /// A relay settled and got no answer.
+    /// A relay got no response to a settle.
     UnknownSettle,
-    /// An application committed and got no answer.
+    /// A producer got no response to a commit that succeeded.
     UnknownCommit,
-    /// Messages of a key that came one after the other.
+    /// Two consecutive messages of an ordered key were delivered.
     InOrder,
 }
 
 /// The number of rare events in the relays' logs.
-pub struct Said {
+pub struct LogCounts {
     fenced: usize,
     unknown: usize,
     lease_lost: usize,
 }
 
-impl Said {
-    fn of(logs: &str) -> Said {
-        let told = |text: &str| logs.matches(text).count();
-        Said {
-            fenced: told("settled by another relay or deleted"),
-            unknown: told("whose response was lost") + told("could not be saved before"),
-            lease_lost: told("the lease of message"),
+impl LogCounts {
+    fn of(logs: &str) -> LogCounts {
+        let count = |text: &str| logs.matches(text).count();
+        LogCounts {
+            fenced: count("settled by another relay or deleted"),
+            unknown: count("whose response was lost") + count("could not be saved before"),
+            lease_lost: count("the lease of message"),
         }
     }
 }
@@ -192,7 +198,7 @@ impl Round {
         let lease = (lease() != LEASE_DEFAULT).then(|| format!(" lease {}ms", lease().as_millis()));
         let mut run = ChaosRun::begin(&format!("{suite}{}", lease.unwrap_or_default()));
         let first = Seed::of_run();
-        let (mut seed, mut unseen, mut spare_rounds) = (first, None::<Vec<Rare>>, 4);
+        let (mut seed, mut missing_events, mut spare_rounds) = (first, None::<Vec<RareEvent>>, 4);
         loop {
             println!("OUTBOXD_CHAOS_SEED={}", seed.0);
             run.seeds = format!("{}..{}", first.0, seed.0);
@@ -201,12 +207,12 @@ impl Round {
             if let Some(failure) = round.failure {
                 panic!("{failure}");
             }
-            let unseen = unseen.get_or_insert_with(|| round.unseen.clone());
-            unseen.retain(|rare| round.unseen.contains(rare));
-            if unseen.is_empty() && !run.continues() {
+            let missing_events = missing_events.get_or_insert_with(|| round.missing_events.clone());
+            missing_events.retain(|rare| round.missing_events.contains(rare));
+            if missing_events.is_empty() && !run.continues() {
                 return;
             }
-            assert!(spare_rounds > 0, "no round saw {unseen:?}");
+            assert!(spare_rounds > 0, "no round saw {missing_events:?}");
             (seed, spare_rounds) = (seed.next(), spare_rounds - u32::from(!run.continues()));
         }
     }
@@ -221,45 +227,45 @@ impl Round {
         *sums.unexplained.get_or_insert(0) += self.verdict.unexplained.len();
     }
 
-    /// Notes missing rare events: a round without them tested less than it claims.
-    pub fn must_have_seen(mut self, rares: &[Rare]) -> Round {
+    /// Records which of these events did not happen. `repeat` then runs more rounds.
+    pub fn require_events(mut self, events: &[RareEvent]) -> Round {
         let verdict = &self.verdict;
-        let seen = |rare: &Rare| match rare {
-            Rare::Recovered => verdict.recovered,
-            Rare::Duplicate => verdict.duplicates(),
-            Rare::Fenced => self.said.fenced,
-            Rare::UnknownSettle => self.said.unknown,
-            Rare::UnknownCommit => verdict.unknown_committed,
-            Rare::InOrder => verdict.in_order,
+        let seen = |rare: &RareEvent| match rare {
+            RareEvent::Recovered => verdict.recovered,
+            RareEvent::Duplicate => verdict.duplicates(),
+            RareEvent::Fenced => self.log_counts.fenced,
+            RareEvent::UnknownSettle => self.log_counts.unknown,
+            RareEvent::UnknownCommit => verdict.unknown_committed,
+            RareEvent::InOrder => verdict.in_order,
         };
-        self.unseen = rares.iter().filter(|rare| seen(rare) == 0).copied().collect();
+        self.missing_events = events.iter().filter(|rare| seen(rare) == 0).copied().collect();
         self
     }
 
     /// Fails a round that ended before half of its kills: the machine was too slow for a result.
-    pub fn must_have_killed(mut self, asked: usize) -> Round {
+    pub fn require_kills(mut self, asked: usize) -> Round {
         if 2 * self.kills() < asked && self.failure.is_none() {
             self.failure = Some(format!("only {} of {asked} kills before the round's time was over", self.kills()));
         }
         self
     }
 
-    fn fault_count(&self, matching: impl Fn(Kind) -> bool) -> usize {
+    fn fault_count(&self, matching: impl Fn(FaultKind) -> bool) -> usize {
         self.faults.iter().filter(|(kind, _)| matching(**kind)).map(|(_, count)| count).sum()
     }
 
     pub fn kills(&self) -> usize {
-        self.fault_count(|kind| kind == Kind::Killed)
+        self.fault_count(|kind| kind == FaultKind::Killed)
     }
 
     pub fn database_crashes(&self) -> usize {
-        self.fault_count(Kind::is_crash_of_database)
+        self.fault_count(FaultKind::is_crash_of_database)
     }
 }
 
-/// The messages whose lost lease or unsaved result a relay has logged.
-fn lapsed(logs: &str) -> HashSet<Uuid> {
-    let told = |line: &&str| {
+/// Returns the messages for which a relay has logged a lost lease or an unsaved result.
+fn lost_leases(logs: &str) -> HashSet<Uuid> {
+    let is_lost_lease = |line: &&str| {
         line.contains("the lease of message")
             || line.contains("could not be saved before its lease expired")
             || line.contains("was settled by another relay")
@@ -268,12 +274,12 @@ fn lapsed(logs: &str) -> HashSet<Uuid> {
         let (_, rest) = line.split_once("message ")?;
         Uuid::parse_str(rest.get(..36)?).ok()
     };
-    logs.lines().filter(told).filter_map(id).collect()
+    logs.lines().filter(is_lost_lease).filter_map(id).collect()
 }
 
 impl fmt::Display for Round {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Round { seed, took, drained, faults, said, verdict, .. } = self;
+        let Round { seed, took, drained, faults, log_counts, verdict, .. } = self;
         let (took, drained) = (took.as_secs_f64(), drained.as_secs_f64());
         writeln!(f, "seed {}: {took:.0} s of chaos, drained in {drained:.1} s", seed.0)?;
         writeln!(f, "  faults: {faults:?}")?;
@@ -294,7 +300,7 @@ impl fmt::Display for Round {
             verdict.phantom.len()
         )?;
         writeln!(f, "  duplicates by {:?}; at most by one {:?}", verdict.duplicates, verdict.duplicates_max)?;
-        let Said { fenced, unknown, lease_lost } = said;
+        let LogCounts { fenced, unknown, lease_lost } = log_counts;
         writeln!(
             f,
             "  the relays told of {fenced} fenced settles, {unknown} unknown, {lease_lost} leases lost in a call"
@@ -303,15 +309,15 @@ impl fmt::Display for Round {
 }
 
 impl Round {
-    /// Fails the round unless nothing was lost, nothing came from a rollback, and every duplicate has a cause that may
-    /// cause as many. A failure names the reason and the stage's folder, which is kept.
-    pub fn judged(mut self, stage: Stage, duplicates_max: impl Fn(Cause) -> usize) -> Round {
+    /// Fails the round if the checker found a violation, or if one fault caused more duplicates
+    /// than `duplicates_max` allows. It then prints the evidence, and keeps the stage's folder.
+    pub fn fail_on_violations(mut self, stage: Stage, duplicates_max: impl Fn(Cause) -> usize) -> Round {
         println!("{self}");
         let verdict = &self.verdict;
         let too_many = verdict.duplicates_max.iter().filter(|(cause, count)| **count > duplicates_max(**cause));
         let too_many: Vec<String> =
             too_many.map(|(cause, count)| format!("{count} duplicates by one fault: {cause:?}")).collect();
-        let wrongs = [
+        let violations = [
             ("lost", &verdict.lost),
             ("phantom", &verdict.phantom),
             ("unexplained", &verdict.unexplained),
@@ -319,10 +325,10 @@ impl Round {
             ("too many", &too_many),
         ];
         let mut text = String::new();
-        for (what, which) in wrongs.into_iter().filter(|(_, which)| !which.is_empty()) {
-            let with_evidence = |wrong: &String| {
-                let id = wrong.split_once(':').map(|(id, _)| id).filter(|id| Uuid::parse_str(id).is_ok());
-                [vec![wrong.clone()], id.map(|id| stage.evidence_about(id)).unwrap_or_default()].concat().join("\n    ")
+        for (what, which) in violations.into_iter().filter(|(_, which)| !which.is_empty()) {
+            let with_evidence = |violation: &String| {
+                let id = violation.split_once(':').map(|(id, _)| id).filter(|id| Uuid::parse_str(id).is_ok());
+                [vec![violation.clone()], id.map(|id| stage.evidence_about(id)).unwrap_or_default()].concat().join("\n    ")
             };
             let shown: Vec<String> = which.iter().take(10).map(with_evidence).collect();
             text.push_str(&format!("{what}:\n  {}\n", shown.join("\n  ")));

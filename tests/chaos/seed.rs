@@ -25,7 +25,7 @@ impl Seed {
         Seed(self.0.wrapping_add(1))
     }
 
-    /// The stream that belongs to `who`.
+    /// Returns the random numbers for one part of the harness, which `who` names.
     pub fn stream(self, who: &str) -> Rng {
         // FNV-1a gives the same number on every machine and with every compiler.
         let hash = who

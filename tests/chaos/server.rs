@@ -8,16 +8,16 @@ use outboxd_test_support::process::{SIGINT, SIGKILL, SIGQUIT, SIGTERM};
 use outboxd_test_support::proxy::Proxy;
 use sqlx::{Connection, MySqlConnection, PgConnection};
 
-use crate::faults::Kind;
+use crate::faults::FaultKind;
 use crate::round::block_on;
 
-/// A server with one database, and a proxy before it.
+/// A server with one database, and a proxy in front of it that injects network faults.
 pub struct Server {
     process: Process,
     pub proxy: Proxy,
     pub url: String,
     /// The URL that leads through the proxy.
-    pub way: String,
+    pub proxy_url: String,
 }
 
 enum Process {
@@ -28,29 +28,29 @@ enum Process {
 impl Server {
     pub fn postgres() -> Server {
         let server = TestPostgres::start();
-        let proxy = Proxy::before_postgres(server.socket_folder());
-        Server { url: server.url(), way: proxy.postgres_url("postgres"), proxy, process: Process::Postgres(server) }
+        let proxy = Proxy::for_postgres(server.socket_folder());
+        Server { url: server.url(), proxy_url: proxy.postgres_url("postgres"), proxy, process: Process::Postgres(server) }
     }
 
     pub fn mysql() -> Server {
         let server = TestMySql::start();
-        let (proxy, url) = (Proxy::before(server.socket()), server.database());
-        Server { way: TestMySql::url_through(&proxy, &url), url, proxy, process: Process::MySql(server) }
+        let (proxy, url) = (Proxy::for_socket(server.socket()), server.database());
+        Server { proxy_url: TestMySql::url_through(&proxy, &url), url, proxy, process: Process::MySql(server) }
     }
 
     /// Kills, crashes or stops the server, and starts it again.
-    pub fn restart(&self, kind: Kind) {
+    pub fn restart(&self, kind: FaultKind) {
         match &self.process {
             Process::Postgres(server) => {
                 server.stop_with(match kind {
-                    Kind::DatabaseStopped => SIGINT,
-                    Kind::DatabaseCrashed => SIGQUIT,
+                    FaultKind::DatabaseStopped => SIGINT,
+                    FaultKind::DatabaseCrashed => SIGQUIT,
                     _ => SIGKILL,
                 });
                 server.restart();
             }
             Process::MySql(server) => {
-                server.stop_with(if kind == Kind::DatabaseStopped { SIGTERM } else { SIGKILL });
+                server.stop_with(if kind == FaultKind::DatabaseStopped { SIGTERM } else { SIGKILL });
                 server.restart();
             }
         }
@@ -72,7 +72,7 @@ impl Server {
         }
     }
 
-    /// Lets the server end every connection.
+    /// Makes the server terminate every connection.
     pub fn terminate_backends(&self) {
         const TERMINATE: &str = "select count(pg_terminate_backend(pid)) from pg_stat_activity
             where pid <> pg_backend_pid() and backend_type = 'client backend'";

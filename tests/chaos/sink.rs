@@ -1,5 +1,5 @@
-//! The target: it writes down every delivery and syncs it to disk before it answers, so an answered delivery is never
-//! forgotten.
+//! The HTTP target of the relays. It records every request and syncs it to disk before it responds,
+//! so it never forgets a delivery that it has confirmed.
 
 use std::collections::{HashMap, HashSet};
 use std::fs::File;
@@ -32,24 +32,25 @@ const SLOW_EVERY: u64 = 50;
 #[derive(Clone, Debug)]
 pub struct Delivery {
     pub id: Uuid,
-    /// The process that sent it.
+    /// The number of the relay process that sent it.
     pub incarnation: u32,
     pub at: SystemTime,
-    /// The time of the answer, or nothing if the sender was gone by then.
-    pub answered: Option<SystemTime>,
-    /// Whether the delivery was accepted, even if the answer never arrived.
-    pub taken: bool,
+    /// When the sink responded. `None` until then, and if the sender was gone by that time.
+    pub responded_at: Option<SystemTime>,
+    /// Whether the sink accepted the message, even if its response never arrived.
+    pub accepted: bool,
 }
 
-/// A function that sees message and sender before a delivery is written down. Poison answers by killing the sender.
+/// Chooses the reaction to a request before it is recorded, given the message's ID and the sender's
+/// incarnation. `poison.rs` uses it to kill the sender.
 pub type Hook = Box<dyn Fn(Uuid, u32) -> Reaction + Send + Sync>;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Reaction {
-    Take,
+    Accept,
     /// The sink responds with an error that is worth a retry.
     Refuse,
-    /// The sink writes nothing down and gives no answer.
+    /// The sink neither records the request nor responds.
     Hang,
 }
 
@@ -61,28 +62,29 @@ pub struct Sink {
 }
 
 struct Shared {
-    seen: Mutex<Seen>,
+    log: Mutex<DeliveryLog>,
     writer: mpsc::UnboundedSender<(String, oneshot::Sender<()>)>,
-    /// The longest usual time before an answer.
-    think_max: Duration,
+    /// The longest response time, except for the occasional slow request.
+    response_time_max: Duration,
     hook: Mutex<Option<Hook>>,
 }
 
 #[derive(Default)]
-struct Seen {
+struct DeliveryLog {
     deliveries: Vec<Delivery>,
-    taken: HashSet<Uuid>,
+    accepted: HashSet<Uuid>,
     /// The number of times that each message came.
     times: HashMap<Uuid, u64>,
 }
 
 impl Sink {
-    /// Keeps its records in `file` and takes up to `think_max` to answer.
-    pub fn start(file: &Path, think_max: Duration) -> Sink {
+    /// Starts a sink that writes its records to `file`, and usually responds within
+    /// `response_time_max`.
+    pub fn start(file: &Path, response_time_max: Duration) -> Sink {
         let file = File::create(file).expect("the sink's file");
         let (writer, received) = mpsc::unbounded_channel();
         std::thread::Builder::new().name("sink writes".into()).spawn(move || write(file, received)).expect("a thread");
-        let shared = Arc::new(Shared { seen: Mutex::default(), writer, think_max, hook: Mutex::new(None) });
+        let shared = Arc::new(Shared { log: Mutex::default(), writer, response_time_max, hook: Mutex::new(None) });
 
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .worker_threads(1)
@@ -110,36 +112,36 @@ impl Sink {
     }
 
     pub fn deliveries(&self) -> Vec<Delivery> {
-        lock(&self.shared.seen).deliveries.clone()
+        lock(&self.shared.log).deliveries.clone()
     }
 
-    /// The messages that a process has sent without getting an answer.
-    pub fn unanswered(&self, incarnation: u32) -> Vec<Uuid> {
-        let is_open = |delivery: &&Delivery| delivery.incarnation == incarnation && delivery.answered.is_none();
-        lock(&self.shared.seen).deliveries.iter().filter(is_open).map(|delivery| delivery.id).collect()
+    /// Returns the messages that a process has sent, and for which it has got no response.
+    pub fn awaiting_response(&self, incarnation: u32) -> Vec<Uuid> {
+        let is_open = |delivery: &&Delivery| delivery.incarnation == incarnation && delivery.responded_at.is_none();
+        lock(&self.shared.log).deliveries.iter().filter(is_open).map(|delivery| delivery.id).collect()
     }
 
-    /// The first delivery since `since` that `matches`.
+    /// Returns the time of the first delivery at or after `since` that `matches`.
     pub fn first_since(&self, since: SystemTime, matches: impl Fn(&Delivery) -> bool) -> Option<SystemTime> {
-        let seen = lock(&self.shared.seen);
-        seen.deliveries
+        let log = lock(&self.shared.log);
+        log.deliveries
             .iter()
             .filter(|delivery| delivery.at >= since && matches(delivery))
             .map(|delivery| delivery.at)
             .min()
     }
 
-    pub fn taken_counter(&self) -> TakenCounter {
-        TakenCounter(self.shared.clone())
+    pub fn accepted_counter(&self) -> AcceptedCounter {
+        AcceptedCounter(self.shared.clone())
     }
 }
 
 /// Counts the different messages that were accepted.
-pub struct TakenCounter(Arc<Shared>);
+pub struct AcceptedCounter(Arc<Shared>);
 
-impl TakenCounter {
+impl AcceptedCounter {
     pub fn count(&self) -> usize {
-        lock(&self.0.seen).taken.len()
+        lock(&self.0.log).accepted.len()
     }
 }
 
@@ -157,38 +159,40 @@ async fn receive(State(shared): State<Arc<Shared>>, headers: HeaderMap) -> Statu
     let id = header("webhook-id").and_then(|text| text.parse::<Uuid>().ok());
     let incarnation = header("x-sender").and_then(|text| text.strip_prefix(SENDER)?.parse().ok());
     let Some((id, incarnation)) = id.zip(incarnation) else { return StatusCode::BAD_REQUEST };
-    let reaction = lock(&shared.hook).as_ref().map_or(Reaction::Take, |hook| hook(id, incarnation));
+    let reaction = lock(&shared.hook).as_ref().map_or(Reaction::Accept, |hook| hook(id, incarnation));
     if reaction == Reaction::Hang {
         std::future::pending::<()>().await;
     }
-    let (index, taken, drawn) = {
-        let mut seen = lock(&shared.seen);
-        let earlier = seen.times.entry(id).or_default();
+    let (index, accepted, random) = {
+        let mut log = lock(&shared.log);
+        let earlier = log.times.entry(id).or_default();
         *earlier += 1;
-        // The last bytes of an id are random; every delivery of a message draws anew.
-        let drawn = Rng::with_seed(id.as_u128() as u64 ^ *earlier).u64(..);
-        let taken = reaction == Reaction::Take && drawn % 100 >= REFUSED_PERCENT;
-        seen.deliveries.push(Delivery { id, incarnation, at, answered: None, taken });
-        if taken {
-            seen.taken.insert(id);
+        // The last bytes of an ID are random. With the count, each delivery of a message gets
+        // another number.
+        let random = Rng::with_seed(id.as_u128() as u64 ^ *earlier).u64(..);
+        let accepted = reaction == Reaction::Accept && random % 100 >= REFUSED_PERCENT;
+        log.deliveries.push(Delivery { id, incarnation, at, responded_at: None, accepted });
+        if accepted {
+            log.accepted.insert(id);
         }
-        (seen.deliveries.len() - 1, taken, drawn)
+        (log.deliveries.len() - 1, accepted, random)
     };
     let (written, is_written) = oneshot::channel();
-    let _ = shared.writer.send((format!("{},{id},{incarnation},{taken}\n", milliseconds(at)), written));
+    let _ = shared.writer.send((format!("{},{id},{incarnation},{accepted}\n", milliseconds(at)), written));
     let _ = is_written.await;
-    tokio::time::sleep(think(drawn / 100, shared.think_max)).await;
-    lock(&shared.seen).deliveries[index].answered = Some(SystemTime::now());
-    if taken { StatusCode::NO_CONTENT } else { StatusCode::SERVICE_UNAVAILABLE }
+    tokio::time::sleep(response_time(random / 100, shared.response_time_max)).await;
+    lock(&shared.log).deliveries[index].responded_at = Some(SystemTime::now());
+    if accepted { StatusCode::NO_CONTENT } else { StatusCode::SERVICE_UNAVAILABLE }
 }
 
-/// The time before an answer: mostly up to `think_max`, now and then longer than a lease, so that leases are renewed.
-fn think(drawn: u64, think_max: Duration) -> Duration {
-    if drawn.is_multiple_of(SLOW_EVERY) {
+/// Returns how long a response takes: usually up to `response_time_max`, and sometimes longer than
+/// a lease, so that relays have to renew leases.
+fn response_time(random: u64, response_time_max: Duration) -> Duration {
+    if random.is_multiple_of(SLOW_EVERY) {
         return lease().mul_f64(1.5);
     }
-    let think_ms = u64::try_from(think_max.as_millis()).unwrap_or(1).max(1);
-    Duration::from_millis(drawn / SLOW_EVERY % think_ms)
+    let max_ms = u64::try_from(response_time_max.as_millis()).unwrap_or(1).max(1);
+    Duration::from_millis(random / SLOW_EVERY % max_ms)
 }
 
 /// Writes all deliveries that have arrived, and syncs once for all of them.

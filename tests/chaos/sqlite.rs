@@ -1,4 +1,5 @@
-//! Two relays on one SQLite file, killed again and again; the file stays sound.
+//! Two relays on one SQLite file are killed repeatedly. Nothing may be lost, and the file must pass
+//! its integrity checks.
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread;
@@ -6,31 +7,31 @@ use std::time::{Duration, Instant};
 
 use outboxd_test_support::wait_for;
 
-use crate::nemesis::{Curfew, Numbers, harass_relay};
-use crate::round::{Market, Rare, Round, alone, block_on};
-use crate::scenario::{THINK_MAX, duplicates_max};
+use crate::fault_injection::{Deadline, FaultCounts, inject_relay_faults};
+use crate::round::{Producers, RareEvent, Round, run_exclusively, block_on};
+use crate::scenario::{RESPONSE_TIME_MAX, duplicates_max};
 use crate::seed::Seed;
-use crate::stage::{Lapses, Stage};
-use crate::truth;
+use crate::stage::{LeaseExpiryLimit, Stage};
+use crate::database;
 
-/// SQLite does not give its write lock to waiters in turn, so with more relays one may wait for most of a short lease.
+/// SQLite's write lock isn't fair, so with more relays, one may wait for most of a short lease.
 pub const RELAYS: usize = 2;
 /// The time after which no further fault begins, however slow the machine is.
 const ROUND_MAX: Duration = Duration::from_secs(300);
 const CHECK_EVERY: Duration = Duration::from_secs(3);
 
 /// The faults in one round.
-const NUMBERS: Numbers = Numbers { kills: 200, pauses: 10, leaves: 10, ..Numbers::NONE };
+const FAULTS: FaultCounts = FaultCounts { kills: 200, pauses: 10, shutdowns: 10, ..FaultCounts::NONE };
 
 #[test]
 fn nothing_is_lost_when_relays_on_sqlite_are_killed() {
-    let _alone = alone();
-    Round::repeat("sqlite", |seed| run_round(seed).must_have_seen(&[Rare::Recovered, Rare::Duplicate, Rare::InOrder]));
+    let _exclusive = run_exclusively();
+    Round::repeat("sqlite", |seed| run_round(seed).require_events(&[RareEvent::Recovered, RareEvent::Duplicate, RareEvent::InOrder]));
 }
 
 fn run_round(seed: Seed) -> Round {
-    let stage = Stage::new(None, Lapses::Many, THINK_MAX);
-    let market = Market::open(&stage, stage.database(), seed);
+    let stage = Stage::new(None, LeaseExpiryLimit::High, RESPONSE_TIME_MAX);
+    let producers = Producers::start(&stage, stage.database(), seed);
     let mut relays: Vec<_> = (0..RELAYS).map(|_| stage.relay()).collect();
     relays.iter_mut().for_each(|relay| relay.start());
 
@@ -39,25 +40,25 @@ fn run_round(seed: Seed) -> Round {
     thread::scope(|scope| {
         scope.spawn(|| {
             while !wait_for(CHECK_EVERY, || over.load(Ordering::Relaxed)) {
-                assert_sound(stage.database());
+                assert_integrity(stage.database());
                 checks.fetch_add(1, Ordering::Relaxed);
             }
         });
         let killers: Vec<_> = relays
             .iter_mut()
-            .map(|relay| scope.spawn(|| harass_relay(relay, RELAYS, &NUMBERS, seed, Curfew(began + ROUND_MAX))))
+            .map(|relay| scope.spawn(|| inject_relay_faults(relay, RELAYS, &FAULTS, seed, Deadline(began + ROUND_MAX))))
             .collect();
         let ended: Vec<_> = killers.into_iter().map(thread::ScopedJoinHandle::join).collect();
         over.store(true, Ordering::Relaxed);
         ended.into_iter().for_each(|end| end.expect("the nemesis of a relay ends well"));
     });
-    let round = market.reckon(&stage, seed, began.elapsed());
+    let round = producers.stop_and_check(&stage, seed, began.elapsed());
     drop(relays);
-    assert_sound(stage.database());
+    assert_integrity(stage.database());
     println!("{} integrity checks of the file beside the kills, all ok", checks.into_inner() + 1);
-    round.judged(stage, duplicates_max(RELAYS)).must_have_killed(NUMBERS.kills)
+    round.fail_on_violations(stage, duplicates_max(RELAYS)).require_kills(FAULTS.kills)
 }
 
-fn assert_sound(database: &str) {
-    assert_eq!(block_on(truth::integrity(database)), "ok");
+fn assert_integrity(database: &str) {
+    assert_eq!(block_on(database::integrity(database)), "ok");
 }

@@ -1,4 +1,8 @@
-//! Relays of the real binary, each with a folder of its own, and their target.
+//! The setup of a chaos test. A [`Stage`] has a temporary folder, a database and the sink. A
+//! [`Relay`] runs the real binary in its own subfolder, and can be killed, paused and restarted.
+//!
+//! Each start of a relay is a new *incarnation*, with a number that is unique within the stage. The
+//! process sends that number in a header, so the checker knows which process made each request.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -11,9 +15,9 @@ use outboxd_test_support::process::{SIGCONT, SIGKILL, SIGSTOP, SIGTERM, Starter,
 use outboxd_test_support::{guests, wait_for};
 use tempfile::TempDir;
 
-use crate::faults::{FaultLog, Kind};
+use crate::faults::{FaultLog, FaultKind};
 use crate::sink::{SENDER, Sink};
-use crate::standstill;
+use crate::stalls;
 
 /// The topic of most messages.
 pub const TOPIC: &str = "chaos";
@@ -21,9 +25,9 @@ pub const TOPIC: &str = "chaos";
 pub const ORDERED_TOPIC: &str = "order";
 pub const LEASE_DEFAULT: Duration = Duration::from_secs(2);
 
-/// The lease of the relays: 2 s, or `OUTBOXD_CHAOS_LEASE_MS` for a machine that is busy with other things. The
-/// checker's allowance for relays that are paused, or have lost their database, grows with it, so the totals name any
-/// other lease than the default.
+/// Returns the relays' lease: 2 s, or `OUTBOXD_CHAOS_LEASE_MS` for a busy machine. A longer lease
+/// also makes the checker more lenient about paused and disconnected relays, so the printed totals
+/// mention it.
 pub fn lease() -> Duration {
     static LEASE: LazyLock<Duration> = LazyLock::new(|| match std::env::var("OUTBOXD_CHAOS_LEASE_MS") {
         Ok(text) => Duration::from_millis(text.trim().parse().expect("OUTBOXD_CHAOS_LEASE_MS is a whole number")),
@@ -32,10 +36,10 @@ pub fn lease() -> Duration {
     *LEASE
 }
 pub const POLL: Duration = Duration::from_millis(200);
-/// The calls that one relay runs at once.
+/// The concurrency of each relay.
 pub const CONCURRENCY: usize = 8;
-/// The most messages that a relay holds: their calls run, or have ended and are not written yet.
-pub fn held_max() -> usize {
+/// Returns the most messages that a relay can have in flight or waiting for their settle.
+pub fn unsettled_max() -> usize {
     if is_automatic() { 1960 } else { 16 * CONCURRENCY }
 }
 
@@ -45,8 +49,9 @@ fn is_automatic() -> bool {
 }
 /// The grace period is longer than any call here, so that a stop interrupts none.
 const GRACE: Duration = Duration::from_secs(10);
-/// The longest time that a relay may take to leave: its calls, then a settle that waits for the database.
-const LEAVES_WITHIN: Duration = Duration::from_secs(30);
+/// The longest that a graceful shutdown may take: the running calls, and then a settle that waits
+/// for the database.
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A starting relay loads its plugins once it has reached the database. That can take several restarts of the server,
 /// and a minute for a connection that goes silent.
@@ -54,13 +59,13 @@ const STARTS_WITHIN: Duration = Duration::from_secs(120);
 /// The longest time until a running relay serves a new version of a plugin, on a busy machine too.
 const LIVE_WITHIN: Duration = Duration::from_secs(20);
 
-/// The number of lost leases that makes a message `crashed`.
+/// The setting `max_lapses`: after how many lease expiries a message is dead-lettered as `crashed`.
 #[derive(Clone, Copy)]
-pub enum Lapses {
+pub enum LeaseExpiryLimit {
     /// The default: 3.
     Default,
-    /// A higher number, for rounds whose many kills would make sound messages `crashed`.
-    Many,
+    /// 1000, for rounds with so many kills that healthy messages would reach the default.
+    High,
 }
 
 /// The process ids of relays, by incarnation.
@@ -77,14 +82,14 @@ impl Pids {
     }
 }
 
-/// A version of the program, with its plugin `webhook`.
+/// A build of outboxd, with its plugin `webhook`.
 pub struct Build {
     pub program: PathBuf,
     pub webhook: PathBuf,
 }
 
 impl Build {
-    pub fn of_today() -> Build {
+    pub fn current() -> Build {
         Build { program: outboxd_test_support::binary(), webhook: guests::plugin("webhook") }
     }
 }
@@ -94,7 +99,7 @@ pub struct Stage {
     build: Build,
     dir: TempDir,
     database: String,
-    lapses: Lapses,
+    lease_expiry_limit: LeaseExpiryLimit,
     pub sink: Sink,
     pub faults: Arc<FaultLog>,
     starter: Starter,
@@ -103,28 +108,28 @@ pub struct Stage {
 }
 
 impl Stage {
-    /// Makes a stage. `database` is a URL, or nothing for an SQLite file in the stage's folder.
-    pub fn new(database: Option<String>, lapses: Lapses, think_max: Duration) -> Stage {
-        Stage::of(Build::of_today(), database, lapses, think_max)
+    /// Makes a stage. `database` is a URL, or `None` for an SQLite file in the stage's folder.
+    pub fn new(database: Option<String>, lease_expiry_limit: LeaseExpiryLimit, response_time_max: Duration) -> Stage {
+        Stage::of(Build::current(), database, lease_expiry_limit, response_time_max)
     }
 
     /// Makes a stage whose schema and relays are those of `build`.
-    pub fn of(build: Build, database: Option<String>, lapses: Lapses, think_max: Duration) -> Stage {
+    pub fn of(build: Build, database: Option<String>, lease_expiry_limit: LeaseExpiryLimit, response_time_max: Duration) -> Stage {
         let dir = TempDir::new().expect("a temporary folder");
         let database = database.unwrap_or_else(|| format!("sqlite:{}", dir.path().join("outbox.db").display()));
-        let sink = Sink::start(&dir.path().join("deliveries.csv"), think_max);
+        let sink = Sink::start(&dir.path().join("deliveries.csv"), response_time_max);
         let stage = Stage {
             build,
             dir,
             database,
-            lapses,
+            lease_expiry_limit,
             sink,
             faults: Arc::default(),
             starter: Starter::new(),
             pids: Arc::default(),
             relays: AtomicU32::new(0),
         };
-        standstill::watch(stage.path(), &stage.faults);
+        stalls::watch(stage.path(), &stage.faults);
         let migrated =
             stage.command(&stage.build.program, stage.path()).arg("migrate").status().expect("outboxd starts");
         assert!(migrated.success(), "outboxd migrate fails");
@@ -144,22 +149,22 @@ impl Stage {
         self.pids.clone()
     }
 
-    /// A relay, not started yet, that reaches the database by `database`.
-    pub fn relay_by(&self, database: &str) -> Relay<'_> {
+    /// Prepares a relay that connects to the URL `database`, without starting it.
+    pub fn relay_via(&self, database: &str) -> Relay<'_> {
         let number = self.relays.fetch_add(1, Ordering::Relaxed);
         let folder = self.path().join(format!("relay-{number}"));
         fs::create_dir_all(folder.join("plugins")).expect("a folder");
         for name in ["webhook", "ordered"] {
             fs::copy(&self.build.webhook, folder.join(format!("plugins/{name}.wasm"))).expect("the plugin");
         }
-        let lapses = match self.lapses {
-            Lapses::Default => "",
-            Lapses::Many => "max_lapses = 1000",
+        let lease_expiry_limit = match self.lease_expiry_limit {
+            LeaseExpiryLimit::Default => "",
+            LeaseExpiryLimit::High => "max_lapses = 1000",
         };
         let concurrency = if is_automatic() { "'auto'".into() } else { CONCURRENCY.to_string() };
         let config = format!(
             "database = {database:?}\nplugins = \"plugins\"\nadmin = \"off\"\n\
-             [relay]\nlease = \"{}ms\"\npoll_interval = \"{}ms\"\ngrace = \"{}s\"\nconcurrency = {concurrency}\n{lapses}\n\
+             [relay]\nlease = \"{}ms\"\npoll_interval = \"{}ms\"\ngrace = \"{}s\"\nconcurrency = {concurrency}\n{lease_expiry_limit}\n\
              [retry]\nmax_attempts = 1000\nbase = \"50ms\"\nmax = \"500ms\"\n\
              [sandbox]\nprivate_networks = [\"127.0.0.0/8\"]\n[secrets]\nSENDER = {{ env = \"SENDER\" }}\n",
             lease().as_millis(),
@@ -181,7 +186,7 @@ impl Stage {
     }
 
     pub fn relay(&self) -> Relay<'_> {
-        self.relay_by(&self.database)
+        self.relay_via(&self.database)
     }
 
     fn command(&self, program: &Path, folder: &Path) -> Command {
@@ -192,7 +197,7 @@ impl Stage {
         command
     }
 
-    /// Keeps the folder of a failed run, and answers its path.
+    /// Keeps the folder of a failed run, and returns its path.
     pub fn keep(mut self) -> PathBuf {
         self.keep_folder()
     }
@@ -230,8 +235,8 @@ impl Drop for Stage {
     }
 }
 
-/// A relay's place, filled by one process after another. Every process has a number of its own, the incarnation, by
-/// which the sink tells the senders apart.
+/// One relay, with its folder and configuration. Each restart is a new process with a new
+/// incarnation.
 pub struct Relay<'s> {
     stage: &'s Stage,
     pub number: u32,
@@ -260,7 +265,8 @@ impl Relay<'_> {
         let log = File::options().create(true).append(true).open(self.folder.join("log")).expect("a log file");
         self.log_start = log.metadata().expect("the log's size").len() as usize;
         let mut command = self.stage.command(&self.program, &self.folder);
-        // The manifest cannot name the process: a relay may begin with the last good version, which is its predecessor's.
+        // The incarnation is in the environment and not in the manifest, because a relay may start
+        // with the last good version of a plugin, which has the previous process's manifest.
         command.env("SENDER", format!("{SENDER}{}", self.incarnation)).envs(self.environment.iter().cloned());
         // This shows whether a relay saw the response to a request that it sent again.
         command.env("OUTBOXD_LOG", "info,outboxd_relay::delivery=debug");
@@ -300,7 +306,7 @@ impl Relay<'_> {
         assert!(wait_for(STARTS_WITHIN, || self.has_started()), "a relay does not start:\n{}", self.log());
         let served = || self.log().matches(" serves ").count();
         assert!(wait_for(LIVE_WITHIN, || served() > before), "a relay does not swap its plugins:\n{}", self.log());
-        self.stage.faults.note(Kind::Swapped, Some(self.incarnation), from);
+        self.stage.faults.record(FaultKind::Swapped, Some(self.incarnation), from);
     }
 
     fn has_started(&self) -> bool {
@@ -308,7 +314,7 @@ impl Relay<'_> {
         String::from_utf8_lossy(&log[self.log_start..]).contains("delivering from")
     }
 
-    /// Chooses the program, and its setting `migrate`, for the processes that are started from now on.
+    /// Chooses the binary, and its setting `migrate`, for the processes that start from now on.
     pub fn install(&mut self, program: &Path, migrate: &str) {
         self.program = program.into();
         let path = self.folder.join("outboxd.toml");
@@ -318,7 +324,7 @@ impl Relay<'_> {
     }
 
     /// Sets a variable for the processes that are started from now on.
-    pub fn set(&mut self, name: &str, value: &str) {
+    pub fn set_env(&mut self, name: &str, value: &str) {
         self.environment.push((name.into(), value.into()));
     }
 
@@ -331,42 +337,42 @@ impl Relay<'_> {
         self.child.as_ref().expect("a relay that was started").id()
     }
 
-    /// SIGKILL, and reaps it.
+    /// Sends SIGKILL, and waits until the process has ended.
     pub fn kill(&mut self) {
         let from = SystemTime::now();
-        let mut child = self.running();
+        let mut child = self.take_running_process();
         send_signal(child.id(), SIGKILL);
         child.wait().expect("our child");
-        self.stage.faults.note(Kind::Killed, Some(self.incarnation), from);
+        self.stage.faults.record(FaultKind::Killed, Some(self.incarnation), from);
     }
 
     /// Sends SIGSTOP, and SIGCONT after `duration`.
     pub fn pause(&mut self, duration: Duration) {
         let from = SystemTime::now();
-        let child = self.running();
+        let child = self.take_running_process();
         send_signal(child.id(), SIGSTOP);
         // The sleep is the fault itself, not a wait for an event.
         std::thread::sleep(duration);
         send_signal(child.id(), SIGCONT);
-        self.stage.faults.note(Kind::Paused, Some(self.incarnation), from);
+        self.stage.faults.record(FaultKind::Paused, Some(self.incarnation), from);
         if self.stage.database.starts_with("sqlite") {
-            self.stage.faults.note(Kind::WriterPaused, None, from);
+            self.stage.faults.record(FaultKind::WriterPaused, None, from);
         }
         self.child = Some(child);
     }
 
-    /// Sends SIGTERM, and waits until the relay has left.
-    pub fn leave(&mut self) -> ExitStatus {
+    /// Sends SIGTERM, and waits until the relay has exited.
+    pub fn shut_down(&mut self) -> ExitStatus {
         let from = SystemTime::now();
-        let mut child = self.running();
+        let mut child = self.take_running_process();
         send_signal(child.id(), SIGTERM);
         let mut status = None;
-        let left = wait_for(LEAVES_WITHIN, || {
+        let left = wait_for(SHUTDOWN_TIMEOUT, || {
             status = child.try_wait().expect("our child");
             status.is_some()
         });
         assert!(left, "relay {} (incarnation {}) did not leave", self.number, self.incarnation);
-        self.stage.faults.note(Kind::Left, Some(self.incarnation), from);
+        self.stage.faults.record(FaultKind::ShutDown, Some(self.incarnation), from);
         status.expect("it left")
     }
 
@@ -375,7 +381,7 @@ impl Relay<'_> {
     }
 
     /// Starts the relay again if its process has ended, as a supervisor would.
-    pub fn revive(&mut self) {
+    pub fn restart_if_exited(&mut self) {
         if !self.is_running() {
             self.child = None;
             self.start();
@@ -386,8 +392,8 @@ impl Relay<'_> {
         self.incarnation
     }
 
-    /// Takes the process out of its place. A relay that ended by itself breaks a promise.
-    fn running(&mut self) -> Child {
+    /// Takes the child process, and fails the test if it has exited by itself.
+    fn take_running_process(&mut self) -> Child {
         let mut child = self.child.take().expect("a relay that was started");
         let ended = child.try_wait().expect("our child");
         assert!(ended.is_none(), "relay {} ended by itself: {ended:?}, see {:?}", self.number, self.folder.join("log"));

@@ -1,5 +1,5 @@
-//! An upgrade under load, and its rollback: released relays and today's share a database, and are killed all the while.
-//! All run the released plugin.
+//! An upgrade under load, and its rollback. Relays of a release and of the current build share a
+//! database, and are killed throughout. All of them run the released plugin.
 
 use std::path::Path;
 use std::thread;
@@ -8,23 +8,23 @@ use std::time::{Duration, Instant, UNIX_EPOCH};
 use outboxd_test_support::tools::tool;
 use outboxd_test_support::wait_for;
 
-use crate::nemesis::{Curfew, Numbers, harass_database, harass_relay};
-use crate::round::{Market, Rare, Round, alone, block_on};
-use crate::scenario::{RELAYS, ROUND_MAX, THINK_MAX, duplicates_max};
+use crate::fault_injection::{Deadline, FaultCounts, inject_database_faults, inject_relay_faults};
+use crate::round::{Producers, RareEvent, Round, run_exclusively, block_on};
+use crate::scenario::{RELAYS, ROUND_MAX, RESPONSE_TIME_MAX, duplicates_max};
 use crate::seed::Seed;
 use crate::server::Server;
-use crate::stage::{Build, Lapses, Relay, Stage};
-use crate::{sqlite, truth};
+use crate::stage::{Build, LeaseExpiryLimit, Relay, Stage};
+use crate::{sqlite, database};
 
 /// The faults of each step.
-const FAULTS: Numbers = Numbers { kills: 60, pauses: 4, leaves: 4, database_kills: 3, ..Numbers::NONE };
-/// The first process of a program compiles the plugin within this time.
+const FAULTS: FaultCounts = FaultCounts { kills: 60, pauses: 4, shutdowns: 4, database_kills: 3, ..FaultCounts::NONE };
+/// The first process of each build needs a part of this time to compile the plugin.
 const DELIVERS_WITHIN: Duration = Duration::from_secs(120);
 
 struct Step {
     upgraded_percent: usize,
     migrate: &'static str,
-    /// Whether the schema is today's at the end of the step.
+    /// Whether the database has the current schema at the end of the step.
     is_migrated: bool,
 }
 
@@ -102,16 +102,16 @@ fn nothing_is_lost_on_sqlite_from_release_0_4() {
 }
 
 fn from_release(release: &str, schema: i64, name: &'static str, server: fn() -> Option<Server>) {
-    let _alone = alone();
+    let _exclusive = run_exclusively();
     let released = tool(release);
     Round::repeat(name, |seed| upgrade(&released, schema, server().as_ref(), seed));
 }
 
 fn upgrade(released: &Path, old_schema: i64, server: Option<&Server>, seed: Seed) -> Round {
-    let (old, new) = (released.join("outboxd"), Build::of_today().program);
+    let (old, new) = (released.join("outboxd"), Build::current().program);
     let build = Build { program: old.clone(), webhook: released.join("webhook.wasm") };
-    let stage = Stage::of(build, server.map(|server| server.url.clone()), Lapses::Many, THINK_MAX);
-    let market = Market::open(&stage, stage.database(), seed);
+    let stage = Stage::of(build, server.map(|server| server.url.clone()), LeaseExpiryLimit::High, RESPONSE_TIME_MAX);
+    let producers = Producers::start(&stage, stage.database(), seed);
     let count = if server.is_some() { RELAYS } else { sqlite::RELAYS };
     let mut relays: Vec<_> = (0..count).map(|_| stage.relay()).collect();
     relays.iter_mut().for_each(Relay::start);
@@ -119,29 +119,29 @@ fn upgrade(released: &Path, old_schema: i64, server: Option<&Server>, seed: Seed
 
     let (began, mut seeds) = (Instant::now(), seed.stream("steps"));
     for step in STEPS {
-        let (seed, curfew) = (Seed(seeds.u64(..)), Curfew(Instant::now() + ROUND_MAX));
+        let (seed, deadline) = (Seed(seeds.u64(..)), Deadline(Instant::now() + ROUND_MAX));
         thread::scope(|scope| {
             for (index, relay) in relays.iter_mut().enumerate() {
                 relay.kill();
                 relay.install(if index < count * step.upgraded_percent / 100 { &new } else { &old }, step.migrate);
                 relay.start();
-                scope.spawn(|| harass_relay(relay, count, &FAULTS, seed, curfew));
+                scope.spawn(|| inject_relay_faults(relay, count, &FAULTS, seed, deadline));
             }
             if let Some(server) = server {
-                harass_database(server, &stage.faults, &FAULTS, seed, curfew);
+                inject_database_faults(server, &stage.faults, &FAULTS, seed, deadline);
             }
         });
         relays.iter().for_each(|relay| wait_for_a_delivery(&stage, relay));
         let schema = if step.is_migrated { outboxd_store::Schema::NEW.version } else { old_schema };
-        assert_eq!(block_on(truth::schema_version(stage.database())), schema);
+        assert_eq!(block_on(database::schema_version(stage.database())), schema);
     }
 
-    let round = market.reckon(&stage, seed, began.elapsed());
+    let round = producers.stop_and_check(&stage, seed, began.elapsed());
     drop(relays);
-    round.judged(stage, duplicates_max(count)).must_have_seen(&[Rare::Recovered, Rare::Duplicate, Rare::InOrder])
+    round.fail_on_violations(stage, duplicates_max(count)).require_events(&[RareEvent::Recovered, RareEvent::Duplicate, RareEvent::InOrder])
 }
 
-/// A relay that never works would lose nothing either.
+/// Checks that the relay delivers at all, because one that does nothing would lose nothing either.
 fn wait_for_a_delivery(stage: &Stage, relay: &Relay<'_>) {
     let has_sent = || stage.sink.first_since(UNIX_EPOCH, |sent| sent.incarnation == relay.incarnation()).is_some();
     assert!(wait_for(DELIVERS_WITHIN, has_sent), "relay {} delivers nothing:\n{}", relay.number, relay.log());

@@ -59,7 +59,7 @@ pub fn post(port: u16, path: &str, headers: &str, body: &str) -> Option<String> 
 /// Number of ids for which requests race.
 const RACES: i64 = 5;
 
-/// Posts one message eight times at once and answers the statuses.
+/// Posts one message eight times at once and returns the statuses.
 fn eight_at_once(port: u16, id: &str, body: &str) -> Vec<Option<String>> {
     let start = Barrier::new(8);
     let send = || {
@@ -72,12 +72,12 @@ fn eight_at_once(port: u16, id: &str, body: &str) -> Vec<Option<String>> {
     })
 }
 
-fn works_once(heading: &str, file: &str, command: impl FnOnce(&std::path::Path) -> Command) {
+fn assert_handles_each_message_once(heading: &str, file: &str, command: impl FnOnce(&std::path::Path) -> Command) {
     use std::os::unix::process::CommandExt as _;
     let stage = Stage::postgres();
     execute(&stage.database, block(PAGE, "Make receivers idempotent"));
     execute(&stage.database, "create table invoices (order_id bigint not null)");
-    let proxy = Proxy::before_postgres(TestPostgres::shared().socket_folder());
+    let proxy = Proxy::for_postgres(TestPostgres::shared().socket_folder());
     let port = reserve_port();
     let program = stage.path().join(file);
     std::fs::write(&program, block(PAGE, heading).replace("8080", &port.to_string())).expect("written");
@@ -97,8 +97,8 @@ fn works_once(heading: &str, file: &str, command: impl FnOnce(&std::path::Path) 
     stage.wait_until(&id, "delivered");
 
     let again = eight_at_once(port, &id, r#"{"order": 7}"#);
-    // None of the requests finds the id committed, so a receiver that looks before it works would do the work several
-    // times.
+    // None of the requests finds the id committed, so a receiver that checks for the ID before it
+    // works would do the work several times.
     let fresh: Vec<_> = (8..8 + RACES)
         .flat_map(|order| eight_at_once(port, &uuid::Uuid::now_v7().to_string(), &format!("{{\"order\": {order}}}")))
         .collect();
@@ -116,7 +116,7 @@ fn works_once(heading: &str, file: &str, command: impl FnOnce(&std::path::Path) 
 #[test]
 fn python() {
     let python = tool("python");
-    works_once("Python", "receiver.py", |program| {
+    assert_handles_each_message_once("Python", "receiver.py", |program| {
         let mut command = Command::new(python.join("bin/python"));
         command.arg(program);
         command
@@ -126,7 +126,7 @@ fn python() {
 #[test]
 fn javascript() {
     let node = tool("node");
-    works_once("JavaScript", "receiver.js", |program| {
+    assert_handles_each_message_once("JavaScript", "receiver.js", |program| {
         let mut command = Command::new("node");
         command.env("NODE_PATH", node.join("node_modules")).arg(program);
         command
@@ -136,7 +136,7 @@ fn javascript() {
 #[test]
 #[ignore = "tests/long frameworks"]
 fn go() {
-    works_once("Go", "receiver.go", |program| {
+    assert_handles_each_message_once("Go", "receiver.go", |program| {
         let folder = program.parent().expect("a folder");
         crate::go::build(folder, &["-o", "receiver", "receiver.go"]);
         Command::new(folder.join("receiver"))

@@ -31,7 +31,7 @@ const ORDERS: &str = "create table orders (id bigint primary key deferrable init
 impl Shop {
     fn postgres() -> Shop {
         let stage = Stage::postgres();
-        let proxy = Proxy::before_postgres(TestPostgres::shared().socket_folder());
+        let proxy = Proxy::for_postgres(TestPostgres::shared().socket_folder());
         let url = tcp_url(&proxy, &stage.database);
         execute(&stage.database, ORDERS);
         Shop { stage, proxy: Some(proxy), url }
@@ -45,12 +45,13 @@ impl Shop {
         execute(&stage.database, ORDERS);
         stage.replace_setting("admin = ", "table = 'app.outbox'\nadmin = ");
         stage.outboxd(&["migrate"]).ok();
-        let proxy = Proxy::before(TestPgBouncer::shared().socket());
+        let proxy = Proxy::for_socket(TestPgBouncer::shared().socket());
         let url = tcp_url(&proxy, &stage.database) + parameters;
         Shop { stage, proxy: Some(proxy), url }
     }
 
-    /// `url` is a driver's address of the shop, with PORT and NAME. User NAME has the rights that the page names.
+    /// `url` is a driver's address of the shop, with PORT and NAME. User NAME has the privileges
+    /// that the page names.
     fn mysql(url: &str) -> Shop {
         let server = TestMySql::shared();
         let stage = Stage::on(server.database());
@@ -231,14 +232,14 @@ fn migrated_by(file: &str, heading: &str, environment: &[(&str, &str)]) {
 }
 
 #[test]
-fn alembic_holds_the_table() {
+fn an_alembic_migration_creates_the_outbox() {
     for mode in ["psycopg", "asyncpg", "sql"] {
         migrated_by("alembic.py", "Alembic", &[("MODE", mode)]);
     }
 }
 
 #[test]
-fn django_holds_the_table() {
+fn a_django_migration_creates_the_outbox() {
     migrated_by("django_migration.py", "Django migrations", &[]);
 }
 

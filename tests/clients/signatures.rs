@@ -27,9 +27,9 @@ const PAYLOAD: &str = r#"{"order": 7,  "note": "naïve – “quoted”", "total
 /// Secrets by name.
 const SECRETS: [(&str, &str); 5] = [("NEW", NEW), ("OLD", OLD), ("PRIVATE", PRIVATE), ("BARE", BARE), ("HEX", HEX)];
 
-/// Delivers a message that is signed with the [`SECRETS`] in `setting`, and answers the requests. The receiver gives
-/// `answers` first.
-fn sent(setting: &str, answers: Vec<Answer>) -> Vec<Received> {
+/// Delivers a message that is signed with the [`SECRETS`] in `setting`, and returns the requests.
+/// The receiver sends `answers` as its first responses.
+fn deliver_signed(setting: &str, answers: Vec<Answer>) -> Vec<Received> {
     let stage = Stage::sqlite();
     let receiver = Receiver::start();
     receiver.script(answers);
@@ -55,7 +55,7 @@ fn request(received: &Received, secret: &str) -> Value {
 }
 
 /// Checks a request with a verifier, which must then have read the body.
-fn takes(verifier: &mut Command, request: &Value) -> Result<(), String> {
+fn run_verifier(verifier: &mut Command, request: &Value) -> Result<(), String> {
     verifier.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut child = verifier.spawn().expect("the verifier starts");
     child.stdin.take().expect("a pipe").write_all(request.to_string().as_bytes()).expect("written");
@@ -74,11 +74,11 @@ fn script(program: impl AsRef<Path>, name: &str) -> Command {
     command
 }
 
-fn in_python() -> Command {
+fn python_verifier() -> Command {
     script(tool("python").join("bin/python"), "official.py")
 }
 
-fn in_javascript() -> Command {
+fn javascript_verifier() -> Command {
     let folder = tool("node");
     let mut command = script(program("node", "nodejs"), "official.js");
     command.env("NODE_PATH", folder.join("node_modules"));
@@ -86,34 +86,34 @@ fn in_javascript() -> Command {
 }
 
 #[test]
-fn the_official_libraries_of_two_languages_take_what_is_signed_and_nothing_else() {
-    let [received] = &sent("NEW", vec![])[..] else { panic!("one request") };
+fn the_official_python_and_javascript_libraries_accept_only_a_valid_signature() {
+    let [received] = &deliver_signed("NEW", vec![])[..] else { panic!("one request") };
     let genuine = request(received, NEW);
     let (mut forged, mut late) = (genuine.clone(), genuine.clone());
     forged["body"] = json!(PAYLOAD.replace('7', "8"));
     late["headers"]["webhook-timestamp"] = json!("1700000000");
 
-    for verifier in [in_python, in_javascript] {
-        assert_eq!(takes(&mut verifier(), &genuine), Ok(()), "{genuine:#}");
+    for verifier in [python_verifier, javascript_verifier] {
+        assert_eq!(run_verifier(&mut verifier(), &genuine), Ok(()), "{genuine:#}");
         for (refused, why) in
             [(&forged, "No matching signature"), (&late, "too old"), (&request(received, OLD), "No matching signature")]
         {
-            let error = takes(&mut verifier(), refused).expect_err(why);
+            let error = run_verifier(&mut verifier(), refused).expect_err(why);
             assert!(error.contains(why), "{error}");
         }
     }
 }
 
 #[test]
-fn while_keys_are_rotated_receivers_with_either_key_are_served() {
-    let [received] = &sent("NEW OLD PRIVATE", vec![])[..] else { panic!("one request") };
+fn during_a_key_rotation_receivers_can_verify_with_either_key() {
+    let [received] = &deliver_signed("NEW OLD PRIVATE", vec![])[..] else { panic!("one request") };
 
     let signatures = received.header("webhook-signature").expect("signed");
     let kinds: Vec<&str> = signatures.split(' ').filter_map(|one| Some(one.split_once(',')?.0)).collect();
     assert_eq!(kinds, ["v1", "v1", "v1a"], "{signatures}");
-    for verifier in [in_python, in_javascript] {
+    for verifier in [python_verifier, javascript_verifier] {
         for secret in [NEW, OLD] {
-            assert_eq!(takes(&mut verifier(), &request(received, secret)), Ok(()), "{secret}");
+            assert_eq!(run_verifier(&mut verifier(), &request(received, secret)), Ok(()), "{secret}");
         }
     }
 }
@@ -121,10 +121,10 @@ fn while_keys_are_rotated_receivers_with_either_key_are_served() {
 #[test]
 fn a_key_without_its_prefix_is_verified_by_the_official_libraries_and_by_receivers_that_use_its_text() {
     for (name, key) in [("BARE", BARE), ("HEX", HEX)] {
-        let [received] = &sent(name, vec![])[..] else { panic!("one request") };
+        let [received] = &deliver_signed(name, vec![])[..] else { panic!("one request") };
 
-        for verifier in [in_python, in_javascript] {
-            assert_eq!(takes(&mut verifier(), &request(received, key)), Ok(()), "{name}");
+        for verifier in [python_verifier, javascript_verifier] {
+            assert_eq!(run_verifier(&mut verifier(), &request(received, key)), Ok(()), "{name}");
         }
         assert_eq!(received.verify(&format!("whsec_{key}")), Ok(()), "decoded, as the libraries do");
         assert_eq!(received.verify(key), Ok(()), "as text");
@@ -132,7 +132,7 @@ fn a_key_without_its_prefix_is_verified_by_the_official_libraries_and_by_receive
 }
 
 #[test]
-fn a_refusal_of_two_readings_says_how_to_sign_by_one() {
+fn a_401_explains_that_the_secret_can_be_read_as_text_or_base64() {
     let stage = Stage::sqlite();
     let receiver = Receiver::start();
     receiver.answer(|_| Answer::status(401).body("bad signature"));
@@ -157,20 +157,20 @@ fn a_refusal_of_two_readings_says_how_to_sign_by_one() {
 
 #[test]
 fn an_asymmetric_signature_is_verified_with_the_public_key() {
-    let [received] = &sent("PRIVATE", vec![])[..] else { panic!("one request") };
+    let [received] = &deliver_signed("PRIVATE", vec![])[..] else { panic!("one request") };
     let genuine = request(received, PUBLIC);
     let mut forged = genuine.clone();
     forged["body"] = json!("{}");
 
     assert!(received.header("webhook-signature").is_some_and(|signature| signature.starts_with("v1a,")));
-    assert_eq!(takes(&mut script(program("node", "nodejs"), "ed25519.js"), &genuine), Ok(()));
-    let refusal = takes(&mut script(program("node", "nodejs"), "ed25519.js"), &forged).expect_err("forged");
+    assert_eq!(run_verifier(&mut script(program("node", "nodejs"), "ed25519.js"), &genuine), Ok(()));
+    let refusal = run_verifier(&mut script(program("node", "nodejs"), "ed25519.js"), &forged).expect_err("forged");
     assert!(refusal.contains("no matching signature"), "{refusal}");
 }
 
 #[test]
-fn every_attempt_has_the_same_id_and_a_time_and_signature_of_its_own() {
-    let received = sent("NEW", vec![Answer::status(503).header("retry-after", "2")]);
+fn every_attempt_has_the_same_id_but_its_own_timestamp_and_signature() {
+    let received = deliver_signed("NEW", vec![Answer::status(503).header("retry-after", "2")]);
     let [first, second] = &received[..] else { panic!("two requests") };
 
     let header = |received: &Received, name: &str| received.header(name).unwrap_or_default().to_owned();
@@ -205,7 +205,7 @@ fn each_format_of_the_migration_guide_is_accepted_by_its_vendors_library() {
             stage.outboxd(&["run", "--once"]).ok();
             let mut verifier = script(program("node", "nodejs"), "vendors.js");
             verifier.arg(vendor).env("NODE_PATH", tool("node").join("node_modules"));
-            takes(&mut verifier, &request(receiver.received().last().unwrap(), secret))
+            run_verifier(&mut verifier, &request(receiver.received().last().unwrap(), secret))
         };
 
         let added: Value = serde_json::from_str(&with_secret(&["add", "acme", &receiver.url("/")], secret)).unwrap();

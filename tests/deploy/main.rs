@@ -24,7 +24,7 @@ fn systemd_understands_the_unit() {
 }
 
 #[test]
-fn alerts_and_dashboard_name_only_metrics_that_there_are() {
+fn alerts_and_the_dashboard_use_only_documented_metrics() {
     let metrics = include_str!("../../docs/reference/metrics.md");
     let dashboard: serde_json::Value =
         serde_json::from_str(include_str!("../../docs/deploy/dashboard.json")).expect("JSON");
@@ -59,7 +59,7 @@ fn prometheus_understands_the_rules_and_they_fire_when_they_should() {
 }
 
 #[test]
-fn the_files_for_containers_please_their_linters() {
+fn the_container_files_pass_their_linters() {
     let tools = outboxd_test_support::tools::tool("deploy");
     let folder = outboxd_test_support::repository().join("docs/deploy");
     for args in [
@@ -76,7 +76,7 @@ fn the_files_for_containers_please_their_linters() {
 }
 
 #[test]
-fn the_kubernetes_manifests_configuration_is_one() {
+fn the_configuration_in_the_kubernetes_manifest_is_valid() {
     let manifest = include_str!("../../docs/deploy/kubernetes.yml");
     let (_, config) = manifest.split_once("outboxd.toml: |\n").expect("the configuration");
     let config: String =

@@ -1,86 +1,61 @@
-//! Random input for everything that reads texts, names and bytes from outside. A target panics if a rule is broken.
+//! Fuzz targets for the code that parses outside input. Each target's `try_one` takes one input,
+//! and panics if it breaks a rule.
 //!
-//! `tests/fuzz/run` searches, guided by coverage. Inputs worth keeping are in `corpus/TARGET/`, and a plain `cargo
-//! test` tries them.
+//! `tests/fuzz/run` searches for such inputs, guided by coverage. Inputs worth keeping are saved in
+//! `corpus/TARGET/`, and a plain `cargo test` replays them.
 
 use std::path::{Path, PathBuf};
 
-/// Addresses in every notation.
 #[path = "targets/address.rs"]
 mod address;
-/// The answers of targets, as the host and the ready plugins read them.
 #[path = "targets/answer.rs"]
 mod answer;
-/// Requests that are signed for AWS.
 #[path = "targets/aws.rs"]
 mod aws;
-/// URLs of brokers, and messages to them.
 #[path = "targets/broker.rs"]
 mod broker;
-/// `outboxd.toml`.
 #[path = "targets/config.rs"]
 mod config;
-/// Token responses, key files, origins, and the signatures and uploads of AWS SDKs.
 #[path = "targets/credential.rs"]
 mod credential;
-/// URLs of databases, and discovered names.
 #[path = "targets/database_url.rs"]
 mod database_url;
-/// Messages of handlers, subscriptions and checkpoints.
 #[path = "targets/follow_up.rs"]
 mod follow_up;
-/// Golden messages.
 #[path = "targets/golden.rs"]
 mod golden;
-/// Emails, and the replies of SMTP servers.
 #[path = "targets/mail.rs"]
 mod mail;
-/// `NAME.toml`.
 #[path = "targets/manifest.rs"]
 mod manifest;
-/// Patterns of hosts and of topics.
 #[path = "targets/pattern.rs"]
 mod pattern;
-/// Files in the plugins folder.
 #[path = "targets/plugin_file.rs"]
 mod plugin_file;
-/// A proxy's URL, exceptions and responses.
 #[path = "targets/proxy.rs"]
 mod proxy;
-/// Text with secrets in it.
 #[path = "targets/redact.rs"]
 mod redact;
-/// Pages and texts that show the words of outsiders.
 #[path = "targets/render.rs"]
 mod render;
-/// Requests to the admin address.
 #[path = "targets/router.rs"]
 mod router;
-/// Cron expressions and time zones.
 #[path = "targets/schedule.rs"]
 mod schedule;
-/// Terms of searches, and causes of failures.
 #[path = "targets/search.rs"]
 mod search;
-/// Source files and code sections.
 #[path = "targets/source.rs"]
 mod source;
-/// Operations on the store.
 #[path = "targets/store.rs"]
 mod store;
-/// Names of tables.
 #[path = "targets/table.rs"]
 mod table;
-/// Settings with places for a message's values and for secrets.
 #[path = "targets/template.rs"]
 mod template;
-/// URLs that plugins ask for.
 #[path = "targets/url.rs"]
 mod url;
-/// Binary payloads, exact JSON, selections and the fields of endpoints.
 #[path = "targets/value.rs"]
 mod value;
-/// The results of calls.
 #[path = "targets/verdict.rs"]
 mod verdict;
 
@@ -152,7 +127,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_input_that_was_kept_holds_again() {
+    fn every_saved_input_still_passes() {
         for (name, try_one) in TARGETS {
             let files: Vec<_> =
                 std::fs::read_dir(corpus(name)).expect(name).map(|file| file.expect(name).path()).collect();
@@ -165,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn no_corpus_is_without_a_target() {
+    fn every_corpus_has_a_target() {
         for folder in std::fs::read_dir(corpus("")).expect("corpus") {
             let name = folder.expect("corpus").file_name().into_string().expect("a name");
             assert!(TARGETS.iter().any(|(target, _)| *target == name), "{name}");

@@ -19,7 +19,8 @@ fn install(file: &str, source: &str, target: &str) -> Stage {
     stage
 }
 
-fn does(target: &Receiver) -> Stage {
+/// Installs `engine/does.js`, which runs the action that its payload's field `do` names.
+fn install_actions(target: &Receiver) -> Stage {
     install("orders.js", include_str!("engine/does.js"), &target.url(""))
 }
 
@@ -97,7 +98,7 @@ fn a_source_that_cannot_run_is_rejected_with_its_line() {
 #[test]
 fn a_named_key_ignores_checkpoints_and_each_instance_has_its_own_random_values() {
     let target = Receiver::start();
-    let stage = does(&target);
+    let stage = install_actions(&target);
     let mut random = BTreeSet::new();
 
     for round in 0..2 {
@@ -135,7 +136,7 @@ fn fetch_uploads_a_form_and_returns_a_redirect_as_it_is() {
     let redirect = Answer::status(307).header("location", "/b").header("set-cookie", "a=1");
     target.script([redirect.body(vec![0xff; 3])]);
 
-    assert_eq!(invoke(&does(&target), "orders.js", "upload"), "cancel: 307,1,3 [redirected to /b]");
+    assert_eq!(invoke(&install_actions(&target), "orders.js", "upload"), "cancel: 307,1,3 [redirected to /b]");
 
     let [request] = &target.received()[..] else { panic!("{:?}", target.received()) };
     let boundary =
@@ -151,7 +152,7 @@ fn fetch_uploads_a_form_and_returns_a_redirect_as_it_is() {
 fn fetch_sends_the_same_with_and_without_a_request_object() {
     let target = Receiver::start();
 
-    assert_eq!(invoke(&does(&target), "orders.js", "fetch-both-ways"), "success: ");
+    assert_eq!(invoke(&install_actions(&target), "orders.js", "fetch-both-ways"), "success: ");
 
     let received = target.received();
     let sent: Vec<_> = received.iter().map(|sent| (&sent.method, &sent.path, &sent.headers, &sent.body)).collect();
@@ -165,7 +166,7 @@ fn the_timeout_of_a_signal_ends_a_request_with_a_retry() {
     let target = Receiver::start();
     target.script([Answer::status(200).after(Duration::from_secs(3600))]);
 
-    let result = invoke(&does(&target), "orders.js", "timeout");
+    let result = invoke(&install_actions(&target), "orders.js", "timeout");
 
     assert_eq!(result, "retry: TimeoutError: The operation was aborted due to timeout [the request timed out]");
 }
@@ -174,7 +175,7 @@ fn the_timeout_of_a_signal_ends_a_request_with_a_retry() {
 fn of_the_remaining_timers_only_a_forgotten_timeout_fires() {
     let target = Receiver::start();
 
-    assert_eq!(invoke(&does(&target), "orders.js", "leave-timers"), "success: ");
+    assert_eq!(invoke(&install_actions(&target), "orders.js", "leave-timers"), "success: ");
 
     assert_eq!(target.received().iter().map(|request| request.json()).collect::<Vec<_>>(), ["forgotten"]);
 }
@@ -183,14 +184,14 @@ fn of_the_remaining_timers_only_a_forgotten_timeout_fires() {
 fn remaining_timers_keep_their_order() {
     let target = Receiver::start();
 
-    assert_eq!(invoke(&does(&target), "orders.js", "leave-a-chain"), "success: ");
+    assert_eq!(invoke(&install_actions(&target), "orders.js", "leave-a-chain"), "success: ");
 
     assert_eq!(target.received().iter().map(|request| request.json()).collect::<Vec<_>>(), [2, 3, 4]);
 }
 
 #[test]
 fn an_interval_that_is_left_running_is_reported_unless_it_has_no_ref() {
-    let stage = does(&Receiver::start());
+    let stage = install_actions(&Receiver::start());
     for (action, warnings) in [("leave-timers", 1), ("leave-an-interval-without-a-ref", 0)] {
         let payload = json!({ "do": action }).to_string();
 
@@ -244,14 +245,14 @@ fn an_imported_json_file_is_part_of_the_digest_and_must_be_valid() {
 fn post_sends_bytes_unchanged() {
     let target = Receiver::start();
 
-    assert_eq!(invoke(&does(&target), "orders.js", "forward"), "success: ");
+    assert_eq!(invoke(&install_actions(&target), "orders.js", "forward"), "success: ");
 
     assert_eq!(target.received()[0].json(), json!({ "do": "forward" }));
 }
 
 #[test]
 fn a_returned_response_is_named_by_its_class() {
-    let result = invoke(&does(&Receiver::start()), "orders.js", "return-a-response");
+    let result = invoke(&install_actions(&Receiver::start()), "orders.js", "return-a-response");
 
     assert!(result.starts_with("fault: ") && result.contains("returned an object of class Response"), "{result}");
 }
@@ -259,7 +260,7 @@ fn a_returned_response_is_named_by_its_class() {
 #[test]
 fn mistakes_and_unsupported_calls_are_faults_that_name_their_line() {
     let target = Receiver::start();
-    let stage = does(&target);
+    let stage = install_actions(&target);
     for (action, words) in [
         ("fail-in-a-microtask", "SyntaxError"),
         ("circular-cause", "Error: circular"),

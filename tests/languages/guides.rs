@@ -1,5 +1,6 @@
-//! Plugins in each language, made by the commands of their guides, with a handler that does what its
-//! message says.
+//! Builds a plugin in each language with the commands of its guide, and checks it through a relay.
+//! The template's handler is wrapped in one that runs the action that the payload's field `do`
+//! names.
 
 mod batches;
 mod pages;
@@ -19,29 +20,31 @@ use outboxd_test_support::redis::Redis;
 use outboxd_test_support::stage::{PATIENCE, RelayProcess, Stage, cache};
 
 const MESSAGES: usize = 1000;
-const LONG_ANSWERS: usize = 50;
+const LARGE_RESPONSES: usize = 50;
 
 struct Language {
     page: String,
     /// Folders with the tools of the language, for the path.
     tools: Vec<PathBuf>,
-    /// Path of the template's handler, and the path that it is moved to. The test's own handler calls it there.
+    /// The path of the template's handler, and the path that it is moved to. The test's own handler
+    /// calls it there.
     template: (&'static str, &'static str),
+    /// The paths and contents of the files of the test's own handler.
     handler: &'static [(&'static str, &'static str)],
-    /// Largest answer in bytes that the template's handler can read in time.
-    answer_bytes: usize,
+    /// The largest response, in bytes, that the template's handler can read in time.
+    response_bytes: usize,
     /// Messages that must fail: payload, outcome and a part of the error.
     mistakes: &'static [(&'static str, &'static str, &'static str)],
 }
 
-/// A size above the limit for texts in a call.
+/// A size above the limit for strings in a call.
 const LARGE: usize = 4 << 20;
-/// QuickJS needs too much of a call's CPU budget for an answer of megabytes.
-const QUICKJS_ANSWER_BYTES: usize = 16 << 10;
+/// QuickJS needs too much of a call's CPU budget for a response of megabytes.
+const QUICKJS_RESPONSE_BYTES: usize = 16 << 10;
 
 #[test]
 fn rust() {
-    works(&Language {
+    check_language(&Language {
         page: RUST.into(),
         tools: vec![],
         template: ("src/lib.rs", "src/template.rs"),
@@ -51,7 +54,7 @@ fn rust() {
             ("src/payment.rs", include_str!("guides/payment.rs")),
             ("src/rows.rs", include_str!("guides/rows.rs")),
         ],
-        answer_bytes: LARGE,
+        response_bytes: LARGE,
         mistakes: &[
             ("panic", "fault", "panic: boom, at src/lib.rs:"),
             ("print", "fault", "the end of the output"),
@@ -90,7 +93,7 @@ const JS_MISTAKES: &[(&str, &str, &str)] = &[
 #[test]
 fn js() {
     program("npm", "npm");
-    works(&Language {
+    check_language(&Language {
         page: JS.into(),
         tools: vec![],
         template: ("plugin.js", "template.js"),
@@ -101,7 +104,7 @@ fn js() {
             ("payment.js", include_str!("guides/payment.js")),
             ("rows.js", include_str!("guides/rows.js")),
         ],
-        answer_bytes: QUICKJS_ANSWER_BYTES,
+        response_bytes: QUICKJS_RESPONSE_BYTES,
         mistakes: JS_MISTAKES,
     });
 }
@@ -110,7 +113,7 @@ fn js() {
 #[test]
 fn ts() {
     program("npm", "npm");
-    works(&Language {
+    check_language(&Language {
         page: JS.replace("--lang js", "--lang ts"),
         tools: vec![],
         template: ("plugin.ts", "template.ts"),
@@ -121,7 +124,7 @@ fn ts() {
             ("payment.js", include_str!("guides/payment.js")),
             ("rows.js", include_str!("guides/rows.js")),
         ],
-        answer_bytes: QUICKJS_ANSWER_BYTES,
+        response_bytes: QUICKJS_RESPONSE_BYTES,
         mistakes: &[],
     });
 }
@@ -129,7 +132,7 @@ fn ts() {
 #[test]
 fn python() {
     program("python3", "python3");
-    works(&Language {
+    check_language(&Language {
         page: PYTHON.into(),
         tools: vec![],
         template: ("app.py", "template.py"),
@@ -145,7 +148,7 @@ fn python() {
             (".env", "KEY=secret\n"),
             ("build.ignore", "draft.*\n"),
         ],
-        answer_bytes: LARGE,
+        response_bytes: LARGE,
         mistakes: &[
             ("return-a-cancel", "cancel", "no order"),
             ("return-a-retry", "retry", "not now"),
@@ -172,7 +175,7 @@ fn python() {
 #[test]
 fn go() {
     let go = tool("go");
-    works(&Language {
+    check_language(&Language {
         page: GO.into(),
         tools: vec![go.join("bin")],
         template: ("plugin.go", "template/template.go"),
@@ -182,7 +185,7 @@ fn go() {
             ("invoice.go", include_str!("guides/invoice.go")),
             ("payment.go", include_str!("guides/payment.go")),
         ],
-        answer_bytes: LARGE,
+        response_bytes: LARGE,
         mistakes: &[
             ("elsewhere", "retry", "denied: https://elsewhere.example"),
             ("dial", "retry", "a plugin has no sockets: import _ \"outboxd/nethttp\""),
@@ -199,7 +202,7 @@ fn go() {
 #[test]
 fn c() {
     let programs = tool("clang");
-    works(&Language {
+    check_language(&Language {
         page: C.into(),
         tools: vec![programs],
         template: ("handler.c", "template.inc"),
@@ -208,7 +211,7 @@ fn c() {
             ("invoice.inc", include_str!("guides/invoice.c")),
             ("payment.inc", include_str!("guides/payment.c")),
         ],
-        answer_bytes: LARGE,
+        response_bytes: LARGE,
         mistakes: &[
             ("forget-a-cancel", "cancel", "an order cannot cost less than nothing"),
             ("forget-a-request", "retry", "no response: "),
@@ -221,7 +224,8 @@ fn c() {
     });
 }
 
-fn works(language: &Language) {
+/// Builds one language's plugin, and runs every check on it.
+fn check_language(language: &Language) {
     let redis = Redis::start();
     let stage = Stage::postgres();
     let receiver = Receiver::start();
@@ -231,7 +235,7 @@ fn works(language: &Language) {
         redis.address()
     );
     stage.configure(&(peers + "[secrets]\nJWT_KEY = { file = 'jwt-key' }\nBILLING_KEY = { env = \"BILLING_KEY\" }"));
-    follow_the_page(language, &stage, &receiver);
+    follow_the_guide(language, &stage, &receiver);
     grant_more(&stage, &receiver, (language.page == RUST).then_some(&redis));
     mistakes_are_named(&stage, language.mistakes);
     steps::options_arrive_and_only_a_refusal_cancels(&stage, &receiver);
@@ -243,8 +247,8 @@ fn works(language: &Language) {
 
     two_requests_of_each_message_arrive_once(&stage, &receiver);
     the_api_with_a_token_gets_one_invoice(&stage, &receiver);
-    what_is_no_order_is_refused(&stage);
-    odd_answers_are_told(&stage, &receiver, language.answer_bytes);
+    a_payload_that_is_not_an_order_is_cancelled(&stage);
+    unusual_response_bodies_appear_in_the_error(&stage, &receiver, language.response_bytes);
     steps::a_resumed_step_sends_the_keys_that_it_sent_before(&stage, &receiver, &redis);
     if ![GO, C].contains(&language.page.as_str()) {
         relay.terminate();
@@ -252,8 +256,9 @@ fn works(language: &Language) {
     }
 }
 
-/// Runs every command of the page except the last, which starts the relay. The plugin is then in the relay's folder.
-fn follow_the_page(language: &Language, stage: &Stage, receiver: &Receiver) {
+/// Runs every command of the guide except the last, which starts the relay. The plugin is then in
+/// the relay's folder.
+fn follow_the_guide(language: &Language, stage: &Stage, receiver: &Receiver) {
     let mut commands = commands(&language.page);
     assert_eq!(commands.pop().as_deref(), Some("outboxd run"), "the page ends with the relay");
 
@@ -288,7 +293,7 @@ fn replace_handler(language: &Language, project: &Path) {
     }
 }
 
-/// Runs a command of a page in the stage's folder, with `tools` on the path.
+/// Runs a command of a guide in the stage's folder, with `tools` on the path.
 fn run(stage: &Stage, tools: &[PathBuf], command: &str) {
     let bin = Path::new(env!("CARGO_BIN_EXE_outboxd")).parent().expect("a folder").to_owned();
     let path = std::env::var_os("PATH").unwrap_or_default();
@@ -302,8 +307,8 @@ fn run(stage: &Stage, tools: &[PathBuf], command: &str) {
     assert!(output.status.success(), "{command}\n{}\n{}", said(&output.stdout), said(&output.stderr));
 }
 
-/// Extends the page's manifest: an instance serves many messages, each message has one attempt, and the examples get
-/// their settings and grants.
+/// Extends the guide's manifest: an instance serves many messages, each message has one attempt,
+/// and the examples get their settings and grants.
 fn grant_more(stage: &Stage, receiver: &Receiver, tcp_peer: Option<&Redis>) {
     let file = stage.plugins().join("orders.toml");
     let grants =
@@ -330,7 +335,7 @@ fn two_requests_of_each_message_arrive_once(stage: &Stage, receiver: &Receiver) 
     let all = wait_for(PATIENCE * 4, || {
         let stats: Value = serde_json::from_str(&stage.outboxd(&["stats", "--json"]).ok()).expect("JSON");
         delivered = stats[0]["delivered"].clone();
-        // A command of the page has published a message before.
+        // A command of the guide has published a message before.
         delivered == MESSAGES + 1
     });
     assert!(all, "{delivered} of {MESSAGES} messages were delivered");
@@ -360,7 +365,8 @@ fn mistakes_are_named(stage: &Stage, mistakes: &[(&str, &str, &str)]) {
     }
 }
 
-/// Runs the example of the pages: two requests with a secret, each with its own key, and an answer without a receipt.
+/// Runs the guides' invoice example: two requests with a secret, each with its own idempotency key.
+/// It also checks a 200 response that contains an error, and a 422.
 fn the_api_with_a_token_gets_one_invoice(stage: &Stage, receiver: &Receiver) {
     receiver.answer(|request| match (request.path.as_str(), request.json()["customer"].as_str()) {
         ("/customers", _) if request.json()["email"] == "error@shop.example" => {
@@ -393,36 +399,37 @@ fn the_api_with_a_token_gets_one_invoice(stage: &Stage, receiver: &Receiver) {
 }
 
 /// Checks that the template's handler gives up on a payload that is not an order, and names the reason.
-fn what_is_no_order_is_refused(stage: &Stage) {
+fn a_payload_that_is_not_an_order_is_cancelled(stage: &Stage) {
     let payloads = ["null", "7", r#""order""#, "[1]", "{}"];
     let ids = stage.publish_lines("orders", &payloads.map(str::to_owned));
     for (id, payload) in ids.iter().zip(payloads) {
         let message = stage.wait_until(id, "dead");
 
-        let told = message["last_error"].as_str().is_some_and(|error| error.starts_with("the payload is "));
-        assert!(told && message["reason"] == "cancelled", "{payload}: {message:#}");
+        let has_expected_error = message["last_error"].as_str().is_some_and(|error| error.starts_with("the payload is "));
+        assert!(has_expected_error && message["reason"] == "cancelled", "{payload}: {message:#}");
     }
 }
 
-/// Checks answers that are not UTF-8, or whose text is cut within a character. They must not count as a fault of the
-/// plugin.
-fn odd_answers_are_told(stage: &Stage, receiver: &Receiver, answer_bytes: usize) {
+/// Checks responses that are not UTF-8, or whose text is cut within a character. They must not
+/// count as a fault of the plugin.
+fn unusual_response_bodies_appear_in_the_error(stage: &Stage, receiver: &Receiver, response_bytes: usize) {
     // These are Latin-1, an overlong encoding, a surrogate, a character beyond the last, and half a character.
     let no_utf8 = b"told: \xe9 \xc0\xaf \xed\xa0\x80 \xf4\x90\x80\x80 \xe2\x82".to_vec();
-    for body in [no_utf8, format!("told: {}", "€".repeat(answer_bytes / "€".len())).into_bytes()] {
+    for body in [no_utf8, format!("told: {}", "€".repeat(response_bytes / "€".len())).into_bytes()] {
         receiver.script([Answer::status(400).body(body)]);
 
         let id = stage.publish("orders", r#"{"id": 7, "total": 1.5}"#);
 
         let message = stage.wait_until(&id, "dead");
-        let told = message["last_error"].as_str().is_some_and(|error| error.starts_with("HTTP 400: told: "));
-        assert!(told, "{message:#}");
+        let has_expected_error = message["last_error"].as_str().is_some_and(|error| error.starts_with("HTTP 400: told: "));
+        assert!(has_expected_error, "{message:#}");
     }
 
-    // Many large answers would fill the memory of an instance that does not free it after each message.
-    let long = Answer::status(400).body("x".repeat(answer_bytes / 3));
-    receiver.script(vec![long; LONG_ANSWERS]);
-    for id in stage.publish_lines("orders", &vec![r#"{"id": 7, "total": 1.5}"#.to_owned(); LONG_ANSWERS]) {
+    // Many large responses would fill the memory of an instance that does not free it after each
+    // message.
+    let long = Answer::status(400).body("x".repeat(response_bytes / 3));
+    receiver.script(vec![long; LARGE_RESPONSES]);
+    for id in stage.publish_lines("orders", &vec![r#"{"id": 7, "total": 1.5}"#.to_owned(); LARGE_RESPONSES]) {
         let message = stage.wait_until(&id, "dead");
         assert_eq!(message["reason"], "cancelled", "{message:#}");
     }

@@ -1,8 +1,8 @@
 //! Handlers in each language: the guides' projects, the JavaScript engine, and the plugins in `plugins/`.
 
+mod bundled_plugins;
 mod engine;
 mod guides;
-mod ready;
 mod requests;
 mod sdk_batches;
 mod secrets;

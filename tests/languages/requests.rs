@@ -57,7 +57,7 @@ fn an_uncaught_abort_is_a_retry_and_a_forgotten_request_is_still_sent() {
 }
 
 #[test]
-fn keys_and_test_cases_follow_the_order_in_which_requests_start() {
+fn idempotency_keys_and_test_cases_follow_the_order_in_which_requests_start() {
     let source = Source::new();
     let body = "const all = Promise.all([1, 2, 3, 4, 5].map((n) => send(`/${n}`)));
         const last = o.post(`${api}/6`, {});
@@ -77,7 +77,7 @@ fn keys_and_test_cases_follow_the_order_in_which_requests_start() {
 }
 
 #[test]
-fn a_key_names_the_same_request_whichever_response_comes_first() {
+fn a_request_keeps_its_idempotency_key_whichever_response_comes_first() {
     let source = Source::new();
     let chains =
         "await Promise.all(['a', 'b'].map(async (name) => { await send(`/${name}`); await send(`/${name}-next`); }));";

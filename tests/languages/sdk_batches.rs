@@ -1,4 +1,5 @@
-//! Batches in the JavaScript SDK and in `builtin:broker`. languages.rs, aws.rs and clickhouse.rs have those of the others.
+//! Batches in the JavaScript SDK and in `builtin:broker`. `guides/batches.rs` and the suite
+//! `services` test the other batch handlers.
 
 use std::collections::BTreeSet;
 
@@ -76,7 +77,7 @@ fn an_exception_fails_only_the_message_that_causes_it() {
 }
 
 #[test]
-fn mistakes_in_a_batch_handler_are_no_deliveries() {
+fn mistakes_in_a_batch_handler_do_not_count_as_deliveries() {
     let stage = install(&Receiver::start(), BATCH);
     for (action, outcome, words) in [
         ("forget-an-outcome", "fault", "handleBatch returned 0 outcomes for a batch of 1"),

@@ -57,7 +57,7 @@ fn a_placeholder_that_cannot_be_filled_in_is_never_sent() {
 }
 
 #[test]
-fn text_from_a_message_or_a_response_never_gains_a_secret() {
+fn a_placeholder_from_a_message_or_a_response_is_never_filled_in() {
     let source = Source::new();
     source.target.answer(|_| Answer::status(200).body("{{secret:KEY}}"));
     let payload = json!({ "plain": "{{secret:KEY}}", "encoded": "e3tzZWNyZXQ6S0VZfX0=" }).to_string();

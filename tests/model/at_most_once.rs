@@ -1,5 +1,6 @@
-//! One message under `retry.at_most_once`. Two relays claim, flush, write and settle; they and the database crash, and a lease may
-//! expire at any moment. The core's own `Writes` and `decide` conclude an attempt.
+//! Models one message under `retry.at_most_once`. Two relays claim it, flush the lease, write to
+//! the target and settle. They and the database can crash, and a lease may expire at any moment.
+//! The core's own `Writes` and `decide` conclude each attempt.
 
 use outboxd_core::in_doubt::{self, Arrival, Writes};
 use outboxd_core::{Attempt, Blame, Jitter, Outcome, Reason, RetryPolicy, Transition, decide};
@@ -14,8 +15,8 @@ const FAULTS: [&str; 6] = ["relay crashed", "database crashed", "refused", "unan
 enum Rules {
     AsBuilt,
     CallsBeforeTheFlush,
-    CallsAfterALapse,
-    ReleaseForgetsALapse,
+    CallsAfterLeaseExpiry,
+    ReleaseForgetsLeaseExpiry,
     RetriesInDoubt,
 }
 
@@ -79,7 +80,7 @@ impl World {
                 let calling = self.with_task(relay, Some(Task::Calling));
                 steps.push(("interrupted", ended(interrupted())));
                 steps.push(match self.rules {
-                    rules if has_lapsed && rules != Rules::CallsAfterALapse => {
+                    rules if has_lapsed && rules != Rules::CallsAfterLeaseExpiry => {
                         ("lapsed into doubt", ended(in_doubt::outcome(in_doubt::LOST_LEASE, None)))
                     }
                     Rules::CallsBeforeTheFlush => ("called", calling),
@@ -87,7 +88,7 @@ impl World {
                     _ => ("found its lease lost", ended(interrupted())),
                 });
             }
-            // A relay that stood still writes without its lease.
+            // A relay that has stalled may write to the target after losing its lease.
             Some(Task::Calling) => {
                 let sent = |outcome| World { sends: self.sends + 1, ..ended(outcome) };
                 let retry = || Outcome::Retry { error: String::new(), after: None };
@@ -105,7 +106,7 @@ impl World {
                     Write::Dead => RowState::Dead,
                     Write::Pending | Write::Released => RowState::Pending,
                 };
-                let keeps_lapse = write == Write::Released && self.rules != Rules::ReleaseForgetsALapse;
+                let keeps_lapse = write == Write::Released && self.rules != Rules::ReleaseForgetsLeaseExpiry;
                 let row = Row { state, has_lapsed: self.row.has_lapsed && keeps_lapse, holder: None };
                 steps.push(("settled", self.committed(row).with_task(relay, None)));
             }
@@ -147,7 +148,7 @@ impl Model for World {
         steps
     }
 
-    fn broken(&self) -> Option<&'static str> {
+    fn broken_invariant(&self) -> Option<&'static str> {
         (self.sends > 1 + u8::from(self.is_redriven)).then_some("sent again without an operator")
     }
 
@@ -165,9 +166,9 @@ fn only_an_operator_causes_a_second_send() {
 }
 
 #[test]
-fn the_checks_find_a_lease_that_is_not_durable_an_ignored_lapse_and_a_retry_in_doubt() {
+fn the_checks_find_a_lease_that_is_not_durable_an_ignored_lease_expiry_and_a_retry_in_doubt() {
     use Rules::*;
-    for rules in [CallsBeforeTheFlush, CallsAfterALapse, ReleaseForgetsALapse, RetriesInDoubt] {
+    for rules in [CallsBeforeTheFlush, CallsAfterLeaseExpiry, ReleaseForgetsLeaseExpiry, RetriesInDoubt] {
         let found = explore(World::new(rules), &FAULTS).err().unwrap_or_default();
 
         assert!(found.starts_with("sent again without an operator"), "{rules:?}: {found}");

@@ -44,7 +44,7 @@ fn done(column: &[u8]) -> u8 {
 }
 
 impl World {
-    /// Lets a relay do the next thing, and answers the event.
+    /// Performs a relay's next step, and returns the name of the event.
     fn work(&mut self, relay: usize) -> &'static str {
         let has_lease = self.lease == Some(relay);
         let Some(Call { column, has_sent }) = self.calls[relay].take() else {
@@ -89,7 +89,7 @@ impl Model for World {
         steps
     }
 
-    fn broken(&self) -> Option<&'static str> {
+    fn broken_invariant(&self) -> Option<&'static str> {
         let (requests, keys): (BTreeSet<_>, BTreeSet<_>) = self.sent.iter().cloned().unzip();
         let invariants = [
             (self.follow_ups == u8::from(self.is_delivered), "a follow-up does not share its cause's fate"),
@@ -106,7 +106,7 @@ impl Model for World {
 }
 
 #[test]
-fn a_follow_up_comes_once_and_each_step_keeps_its_key() {
+fn a_follow_up_is_published_once_and_each_step_keeps_its_idempotency_key() {
     let events = explore(World::default(), &FAULTS).unwrap_or_else(|broken| panic!("{broken}"));
 
     assert!(FAULTS.iter().all(|fault| events.contains(fault)), "{events:?}");

@@ -1,4 +1,5 @@
-//! The messages of one key, whose turns the core's own rule gives. Any number of relays look, claim and settle.
+//! Models the messages of one key. The core's own rule assigns the key's slots, and any number of
+//! relays read the key, claim and settle.
 
 use outboxd_core::State::{self, *};
 use outboxd_core::{Key, KeyMessage, OnDead, Order};
@@ -13,7 +14,7 @@ struct World {
     /// None for an ordered key.
     limit: Option<u32>,
     /// A bug that the checks must find.
-    claims_without_a_turn: bool,
+    claims_without_a_slot: bool,
     /// Each message's state, and whether it is due.
     messages: Vec<(State, bool)>,
     has_row: bool,
@@ -23,7 +24,7 @@ struct World {
 }
 
 impl World {
-    fn look(&mut self, holds_all: bool) {
+    fn assign_slots(&mut self, holds_all: bool) {
         let order = self.limit.map_or(Order::ByKey { on_dead: OnDead::Block }, |per_key| Order::Limited { per_key });
         let messages =
             (0..).zip(&self.messages).map(|(id, &(state, is_due))| KeyMessage { id, state, is_due }).collect();
@@ -39,9 +40,9 @@ impl World {
     }
 
     fn may_claim(&self, id: usize) -> bool {
-        let has_turn =
+        let has_slot =
             if self.limit.is_some() { self.turns.contains(&id) && !self.rests } else { self.head == Some(id) };
-        has_turn || self.claims_without_a_turn
+        has_slot || self.claims_without_a_slot
     }
 
     fn settle(&mut self, id: usize, state: State) {
@@ -67,8 +68,8 @@ impl Model for World {
         // A relay finds a key only by a due message, or among the free keys.
         let is_found =
             self.messages.iter().any(|(_, is_due)| *is_due) || self.has_row && self.head.is_none() && !self.rests;
-        step("looked", is_found, &|world| world.look(false));
-        step("held", is_found, &|world| world.look(true));
+        step("looked", is_found, &|world| world.assign_slots(false));
+        step("held", is_found, &|world| world.assign_slots(true));
         step("rested", self.rests, &|world| world.rests = false);
         for (id, &(state, is_due)) in self.messages.iter().enumerate() {
             step("claimed", is_due && self.may_claim(id), &|world| world.messages[id] = (Processing, false));
@@ -86,7 +87,7 @@ impl Model for World {
         steps
     }
 
-    fn broken(&self) -> Option<&'static str> {
+    fn broken_invariant(&self) -> Option<&'static str> {
         let runs = |message: &&(State, bool)| **message == (Processing, false);
         let mut behind_the_first = self.messages.iter().skip_while(|(state, _)| *state == Delivered).skip(1);
         match self.limit {
@@ -110,9 +111,9 @@ fn order_and_limits_always_hold_and_no_message_is_held_for_ever() {
 }
 
 #[test]
-fn the_checks_find_a_claim_without_a_turn() {
+fn the_checks_find_a_claim_without_a_slot() {
     for (limit, broken) in [(None, "out of order"), (Some(2), "too many at once")] {
-        let found = explore(World { limit, claims_without_a_turn: true, ..World::default() }, &FAULTS).unwrap_err();
+        let found = explore(World { limit, claims_without_a_slot: true, ..World::default() }, &FAULTS).unwrap_err();
 
         assert!(found.starts_with(broken), "{found}");
     }

@@ -1,9 +1,10 @@
-//! Checks every state that the lease protocol can reach, with the core's own decisions. Two relays claim, call, settle
-//! and renew; they crash, stand still, lose answers, lose their leases and are told to leave. People discard and
-//! redrive.
+//! Checks every state that the lease protocol can reach, using the core's own decision functions.
+//! Two relays claim, call, settle and renew. They also crash, stall, lose responses, lose their
+//! leases and shut down. Operators discard and redrive messages.
 //!
-//! The search is breadth first, so a failure is found on a shortest path. Time has two effects: a lease may end when no
-//! relay that is awake trusts it, and a relay may cease to trust its lease at any moment.
+//! The search is breadth first, so a failure is found on a shortest path. The model has no clock,
+//! only two rules about time: a lease may expire once no running relay trusts it, and a relay may
+//! stop trusting its lease at any moment.
 
 mod at_most_once;
 mod effects;
@@ -16,8 +17,8 @@ use std::collections::{BTreeSet, HashSet, VecDeque};
 
 use protocol::{Event, MAX_ATTEMPTS, MAX_LAPSES, RELAYS, Rules, World};
 
-/// Visits every state, each in the form that `form` gives it. Answers the number of states and the events in them, or
-/// the first step that breaks an invariant.
+/// Visits every state, after normalizing it with `form`. Returns the number of states and the
+/// events that occurred, or the first step that breaks an invariant.
 fn explore<const N: usize>(rules: Rules, form: fn(World<N>) -> World<N>) -> Result<(u64, BTreeSet<Event>), String> {
     let start = form(World::new());
     let (mut known, mut waiting) = (HashSet::from([start.packed()]), VecDeque::from([start]));
@@ -45,7 +46,8 @@ fn explore<const N: usize>(rules: Rules, form: fn(World<N>) -> World<N>) -> Resu
 fn check<const N: usize>(world: &World<N>, event: Event, next: &World<N>) -> Result<(), String> {
     let fail = |what: &str| Err(format!("{what}: {event:?}\nfrom {world:?}\nto {next:?}"));
     for (row, new) in world.rows.iter().zip(&next.rows) {
-        // A spent message may be claimed, and again if the answer is lost; only a call of it breaks the rule.
+        // A message that has exhausted its attempts or lease expiries may be claimed, even
+        // repeatedly if the response is lost. Only calling its handler breaks the rule.
         let is_called = event == Event::Claimed && row != new;
         if is_called && (u32::from(new.attempts) > MAX_ATTEMPTS || u32::from(new.lapses) >= MAX_LAPSES) {
             return fail("a message that was spent is called");
@@ -54,7 +56,7 @@ fn check<const N: usize>(world: &World<N>, event: Event, next: &World<N>) -> Res
     match event {
         Event::FailedAndDelivered => return fail("delivered without a success"),
         Event::SettledWithoutLease => return fail("a lost lease changes nothing"),
-        Event::CameTwice => return fail("a message came twice without a cause"),
+        Event::UnexplainedDuplicate => return fail("a message came twice without a cause"),
         _ => {}
     }
     let at_work = next.relays.iter().filter(|relay| !relay.is_paused).filter_map(|relay| relay.task);
@@ -73,7 +75,7 @@ fn assert_sound<const N: usize>() {
     println!("{N} messages, {RELAYS} relays, {MAX_ATTEMPTS} attempts: {states} states");
     use Event::*;
     for rare in
-        [Refused, Interrupted, SettledLate, Fenced, SettleAnswerLost, GivenUp, FoundLost, LapsedInACall, Redriven]
+        [Refused, Interrupted, SettledLate, Fenced, SettleResponseLost, ResultDropped, NoticedLostLease, LeaseExpiredDuringCall, Redriven]
     {
         assert!(events.contains(&rare), "the space holds no {rare:?}");
     }
@@ -113,12 +115,12 @@ fn the_reduced_space_behaves_like_the_whole_space() {
 }
 
 #[test]
-fn the_checks_find_a_missing_fence_a_fence_by_attempts_a_lease_trusted_too_long_and_a_call_of_the_spent() {
+fn the_checks_find_each_deliberate_bug_in_the_lease_protocol() {
     for (rules, broken) in [
         (Rules::NoFence, "a lost lease changes nothing"),
         (Rules::FenceByAttempts, "a lost lease changes nothing"),
         (Rules::TrustsTooLong, "two relays work on one message, and both trust their leases"),
-        (Rules::CallsTheSpent, "a message that was spent is called"),
+        (Rules::CallsExhaustedMessages, "a message that was spent is called"),
     ] {
         let found = explore::<1>(rules, World::sorted).err().unwrap_or_default();
 

@@ -1,8 +1,9 @@
-//! A small model of the protocol: the effects of claims, calls, settles, renewals and faults on rows and relays. The
-//! core's own `admit` and `decide` decide the fate of a message.
+//! A small model of the lease protocol: how claims, calls, settles, renewals and faults change rows
+//! and relays. The core's own `admit` and `decide` determine each message's next state.
 //!
-//! The model is kinder than the real relay in one way: a relay that wakes up notices at once that it has lost its
-//! lease. The real one looks every thirtieth of a lease, and may go on that long with a call that is no longer its own.
+//! The model is more forgiving than the real relay in one way: a relay that resumes after a stall
+//! notices at once that it has lost its lease. The real one checks every thirtieth of a lease, so
+//! it may continue a call for that long.
 
 use std::time::Duration;
 
@@ -25,7 +26,7 @@ pub enum Rules {
     NoFence,
     FenceByAttempts,
     TrustsTooLong,
-    CallsTheSpent,
+    CallsExhaustedMessages,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -42,9 +43,9 @@ pub struct Row {
     pub attempts: u8,
     pub lapses: u8,
     /// The lease has ended, on the database's clock.
-    pub is_over: bool,
+    pub is_lease_expired: bool,
     pub has_succeeded: bool,
-    /// A lapse or a person may make the message come again.
+    /// Whether a lease expiry or an operator's action would explain a duplicate.
     pub may_repeat: bool,
 }
 
@@ -63,7 +64,7 @@ pub struct Task {
     pub message: u8,
     pub attempt: u8,
     pub has_the_lease: bool,
-    /// A person discarded the message: the relay learns it at the next renewal.
+    /// An operator discarded the message. The relay learns that at its next renewal.
     pub was_discarded: bool,
     /// The relay trusts its lease, by its own clock.
     pub is_trusted: bool,
@@ -88,32 +89,33 @@ pub struct World<const N: usize> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Event {
     Claimed,
-    ClaimAnswerLost,
+    ClaimResponseLost,
     Refused,
     Succeeded,
     /// The call did not succeed, and the result says delivered.
     FailedAndDelivered,
     /// The message succeeded twice, and no event explains it.
-    CameTwice,
+    UnexplainedDuplicate,
     Failed,
     Interrupted,
     Settled,
     SettledLate,
     Fenced,
-    /// A settle found the row although its relay had lost the lease, whether the answer arrived or not.
+    /// A settle found the row although its relay had lost the lease, whether or not the response
+    /// arrived.
     SettledWithoutLease,
-    SettleAnswerLost,
-    GivenUp,
+    SettleResponseLost,
+    ResultDropped,
     Renewed,
-    FoundLost,
+    NoticedLostLease,
     TrustEnded,
-    Lapsed,
-    LapsedInACall,
+    LeaseExpired,
+    LeaseExpiredDuringCall,
     Crashed,
     Paused,
     Resumed,
     Stopping,
-    Left,
+    Exited,
     Discarded,
     Redriven,
 }
@@ -124,7 +126,7 @@ impl Event {
         use Event::*;
         !matches!(
             self,
-            ClaimAnswerLost | SettleAnswerLost | Failed | Crashed | Paused | Stopping | Discarded | Redriven
+            ClaimResponseLost | SettleResponseLost | Failed | Crashed | Paused | Stopping | Discarded | Redriven
         )
     }
 }
@@ -135,7 +137,7 @@ impl<const N: usize> World<N> {
             state: RowState::Pending,
             attempts: 0,
             lapses: 0,
-            is_over: false,
+            is_lease_expired: false,
             has_succeeded: false,
             may_repeat: false,
         };
@@ -171,7 +173,7 @@ impl<const N: usize> World<N> {
         if me.is_paused {
             let mut world = with(&|relay| relay.is_paused = false);
             if let Some(task) = &mut world.relays[relay].task {
-                task.is_trusted &= task.has_the_lease && !self.rows[task.message as usize].is_over;
+                task.is_trusted &= task.has_the_lease && !self.rows[task.message as usize].is_lease_expired;
             }
             next.push((Event::Resumed, world));
             return;
@@ -179,7 +181,7 @@ impl<const N: usize> World<N> {
         next.push((Event::Paused, with(&|relay| relay.is_paused = true)));
         let Some(task) = me.task else {
             if me.is_stopping {
-                next.push((Event::Left, with(&|relay| relay.is_stopping = false)));
+                next.push((Event::Exited, with(&|relay| relay.is_stopping = false)));
             } else {
                 (0..N).for_each(|message| self.claim(relay, message, rules, next));
             }
@@ -198,28 +200,28 @@ impl<const N: usize> World<N> {
                     let result = decided(outcome, task.attempt);
                     let mut world = with_task(Some(Task { result: Some(result), ..task }));
                     let row = &mut world.rows[task.message as usize];
-                    let came_twice = event == Event::Succeeded && row.has_succeeded && !row.may_repeat;
+                    let is_duplicate = event == Event::Succeeded && row.has_succeeded && !row.may_repeat;
                     row.has_succeeded |= event == Event::Succeeded;
                     let is_wrong = result == Write::Delivered && event != Event::Succeeded;
-                    next.push(match (came_twice, is_wrong) {
-                        (true, _) => (Event::CameTwice, world),
+                    next.push(match (is_duplicate, is_wrong) {
+                        (true, _) => (Event::UnexplainedDuplicate, world),
                         (_, true) => (Event::FailedAndDelivered, world),
                         _ => (event, world),
                     });
                 }
                 if !task.is_trusted {
-                    next.push((Event::FoundLost, with_task(None)));
+                    next.push((Event::NoticedLostLease, with_task(None)));
                 }
                 self.renew(task, with_task(Some(Task { is_trusted: true, ..task })), with_task(None), next);
             }
             Some(write) => {
                 let (found, world) = self.settled(task, write, rules);
-                let is_late = self.rows[task.message as usize].is_over;
+                let is_late = self.rows[task.message as usize].is_lease_expired;
                 let (event, unanswered) = match found {
                     true if !task.has_the_lease => (Event::SettledWithoutLease, Event::SettledWithoutLease),
-                    true if is_late => (Event::SettledLate, Event::SettleAnswerLost),
-                    true => (Event::Settled, Event::SettleAnswerLost),
-                    false => (Event::Fenced, Event::SettleAnswerLost),
+                    true if is_late => (Event::SettledLate, Event::SettleResponseLost),
+                    true => (Event::Settled, Event::SettleResponseLost),
+                    false => (Event::Fenced, Event::SettleResponseLost),
                 };
                 let done = |mut world: World<N>| {
                     world.relays[relay].task = None;
@@ -228,7 +230,7 @@ impl<const N: usize> World<N> {
                 next.push((event, done(world)));
                 next.push((unanswered, world));
                 if !task.is_trusted {
-                    next.push((Event::GivenUp, with_task(None)));
+                    next.push((Event::ResultDropped, with_task(None)));
                 }
             }
         }
@@ -237,21 +239,21 @@ impl<const N: usize> World<N> {
     fn claim(&self, relay: usize, message: usize, rules: Rules, next: &mut Vec<(Event, World<N>)>) {
         let row = self.rows[message];
         let has_lapsed = row.state == RowState::Processing;
-        if !(row.state == RowState::Pending || has_lapsed && row.is_over) {
+        if !(row.state == RowState::Pending || has_lapsed && row.is_lease_expired) {
             return;
         }
         let mut world = *self;
         world.forget_leases_of(message);
-        // Claims whose answers are lost can repeat for ever, so counts stop above the limits. A higher count changes
-        // nothing, since a refused message gives no attempt back.
+        // Claims whose responses are lost can repeat forever, so the counts are capped. A higher
+        // count would change nothing, since a refused message never gets an attempt back.
         let attempts = (row.attempts + 1).min(MAX_ATTEMPTS as u8 + 1);
         let lapses = (row.lapses + u8::from(has_lapsed)).min(MAX_LAPSES as u8);
         world.rows[message] =
-            Row { state: RowState::Processing, attempts, lapses, is_over: false, ..self.rows[message] };
-        next.push((Event::ClaimAnswerLost, world));
+            Row { state: RowState::Processing, attempts, lapses, is_lease_expired: false, ..self.rows[message] };
+        next.push((Event::ClaimResponseLost, world));
         let refused = admit(&claim(attempts, lapses), &policy(), MAX_LAPSES).err();
         let (event, result) = match refused {
-            Some(refused) if rules != Rules::CallsTheSpent => (Event::Refused, Some(decided(refused, attempts))),
+            Some(refused) if rules != Rules::CallsExhaustedMessages => (Event::Refused, Some(decided(refused, attempts))),
             _ => (Event::Claimed, None),
         };
         let message = message as u8;
@@ -266,17 +268,19 @@ impl<const N: usize> World<N> {
         next.push((event, world));
     }
 
-    /// `kept` and `lost` are the worlds in which the relay has received the answer.
+    /// `kept` and `lost` are the worlds after the relay has learned that it has kept or lost its
+    /// lease.
     fn renew(&self, task: Task, mut kept: World<N>, lost: World<N>, next: &mut Vec<(Event, World<N>)>) {
         if task.has_the_lease {
-            kept.rows[task.message as usize].is_over = false;
+            kept.rows[task.message as usize].is_lease_expired = false;
             next.push((Event::Renewed, kept));
         } else {
-            next.push((Event::FoundLost, lost));
+            next.push((Event::NoticedLostLease, lost));
         }
     }
 
-    /// Applies a settle that has reached the database: answers whether it found its row, and the world after it.
+    /// Applies a settle that has reached the database. Returns whether it found its row, and the
+    /// world after it.
     fn settled(&self, task: Task, write: Write, rules: Rules) -> (bool, World<N>) {
         let mut world = *self;
         let row = &mut world.rows[task.message as usize];
@@ -289,7 +293,7 @@ impl<const N: usize> World<N> {
         if !is_found {
             return (false, world);
         }
-        row.is_over = false;
+        row.is_lease_expired = false;
         match write {
             Write::Delivered => row.state = RowState::Delivered,
             Write::Dead => row.state = RowState::Dead,
@@ -313,15 +317,15 @@ impl<const N: usize> World<N> {
             |relay: &&Relay| relay.task.is_some_and(|task| task.message as usize == message && task.has_the_lease);
         let holder = self.relays.iter().find(of_it);
         match row.state {
-            RowState::Processing if !row.is_over => {
-                // A relay trusts its lease for a shorter time than the database grants it, unless the relay stands
-                // still.
+            RowState::Processing if !row.is_lease_expired => {
+                // A relay trusts its lease for a shorter time than the database grants it, unless
+                // the relay has stalled.
                 let is_trusted =
                     holder.is_some_and(|relay| !relay.is_paused && relay.task.is_some_and(|task| task.is_trusted));
                 if !is_trusted || rules == Rules::TrustsTooLong {
-                    world.rows[message] = Row { is_over: true, may_repeat: true, ..row };
+                    world.rows[message] = Row { is_lease_expired: true, may_repeat: true, ..row };
                     let in_a_call = holder.and_then(|relay| relay.task).is_some_and(|task| task.result.is_none());
-                    next.push((if in_a_call { Event::LapsedInACall } else { Event::Lapsed }, world));
+                    next.push((if in_a_call { Event::LeaseExpiredDuringCall } else { Event::LeaseExpired }, world));
                 }
             }
             RowState::Dead => {
@@ -333,7 +337,7 @@ impl<const N: usize> World<N> {
         }
         if matches!(row.state, RowState::Pending | RowState::Processing) {
             world = *self;
-            world.rows[message] = Row { state: RowState::Dead, is_over: false, may_repeat: true, ..row };
+            world.rows[message] = Row { state: RowState::Dead, is_lease_expired: false, may_repeat: true, ..row };
             for relay in &mut world.relays {
                 let task = relay.task.as_mut().filter(|task| task.message as usize == message && task.has_the_lease);
                 task.into_iter().for_each(|task| task.was_discarded = true);

@@ -1,5 +1,6 @@
-//! Fewer states for the same behaviour: facts without further effect are forgotten, and states that differ only in
-//! numbering become one. `main.rs` compares this with the whole space of one message, step by step.
+//! Reduces the number of states without changing the model's behaviour. Facts that have no further
+//! effect are forgotten, and states that differ only in numbering are merged. `main.rs` checks this
+//! reduction against the full state space of one message.
 
 use crate::protocol::{MAX_ATTEMPTS, MAX_LAPSES, MAX_MESSAGES, RELAYS, Relay, Row, RowState, Task, World, Write};
 
@@ -42,7 +43,7 @@ impl<const N: usize> World<N> {
     pub fn packed(&self) -> u64 {
         const { assert!(10 * MAX_MESSAGES + 13 * RELAYS <= 64 && N <= MAX_MESSAGES) };
         let rows = self.rows.iter().fold(0, |packed, row| {
-            let flags = [row.is_over, row.has_succeeded, row.may_repeat];
+            let flags = [row.is_lease_expired, row.has_succeeded, row.may_repeat];
             bits(
                 packed << 7 | u64::from(row.state as u8) << 5 | u64::from(row.attempts) << 2 | u64::from(row.lapses),
                 flags,
@@ -64,20 +65,20 @@ fn bits<const N: usize>(packed: u64, flags: [bool; N]) -> u64 {
 
 impl Row {
     fn forget_counts(&mut self) {
-        let is_spent = u32::from(self.attempts) > MAX_ATTEMPTS || u32::from(self.lapses) >= MAX_LAPSES;
+        let is_exhausted = u32::from(self.attempts) > MAX_ATTEMPTS || u32::from(self.lapses) >= MAX_LAPSES;
         match self.state {
-            // Nobody claims a finished message, and a redrive counts anew.
+            // Nobody claims a finished message, and a redrive resets the counts.
             RowState::Delivered | RowState::Dead => (self.attempts, self.lapses) = (0, 0),
-            // The host refuses the message; which count is spent makes no difference.
-            _ if is_spent => (self.attempts, self.lapses) = (MAX_ATTEMPTS as u8 + 1, MAX_LAPSES as u8),
+            // The host refuses the message, whichever count is exhausted.
+            _ if is_exhausted => (self.attempts, self.lapses) = (MAX_ATTEMPTS as u8 + 1, MAX_LAPSES as u8),
             _ => {}
         }
-        // A message that may come again has its explanation, however often it succeeded.
+        // Once a duplicate is explained, it doesn't matter whether the message has succeeded.
         self.has_succeeded &= !self.may_repeat;
     }
 
-    /// Forgets successes of finished messages that no relay works on: only a redrive makes them come again, and that
-    /// explains all that follows.
+    /// Forgets the successes of finished messages that no relay works on. Only a redrive can
+    /// deliver them again, and that explains any later duplicate.
     fn forget_successes(&mut self) {
         if matches!(self.state, RowState::Delivered | RowState::Dead) {
             (self.has_succeeded, self.may_repeat) = (false, true);
@@ -96,19 +97,20 @@ impl Task {
         }
         if self.result.is_some() {
             self.was_discarded = false;
-            // Giving the result up has the same effect as being fenced.
+            // Dropping the result has the same effect as being fenced.
             self.is_trusted &= self.has_the_lease;
         }
         if is_paused {
             // The relay notices the loss when it wakes up.
-            self.is_trusted &= self.has_the_lease && !row.is_over;
+            self.is_trusted &= self.has_the_lease && !row.is_lease_expired;
         }
         self
     }
 }
 
 impl<const N: usize> World<N> {
-    /// The most steps to the end after the last fault: each state except the last has a successor that is nearer.
+    /// An upper bound on the steps that remain if no more faults occur. Every unfinished state must
+    /// have a successor with a smaller distance.
     pub fn distance(&self) -> u32 {
         let held = |message: usize| {
             let mut tasks = self.relays.iter().filter_map(|relay| relay.task);
@@ -117,7 +119,7 @@ impl<const N: usize> World<N> {
         let row = |(message, row): (usize, &Row)| match row.state {
             RowState::Delivered | RowState::Dead => 0,
             RowState::Processing if held(message) => 0,
-            RowState::Processing if !row.is_over => 9,
+            RowState::Processing if !row.is_lease_expired => 9,
             _ => 8,
         };
         let relay = |relay: &Relay| {

@@ -1,4 +1,4 @@
-//! Visits every state of a model that is small enough to keep all its steps.
+//! Explores every state of a model that is small enough to keep all its transitions in memory.
 
 use std::collections::{BTreeSet, HashMap};
 use std::fmt::Debug;
@@ -8,17 +8,18 @@ pub trait Model: Clone + Debug + Eq + Hash {
     /// The events that may happen, each with the state after it.
     fn steps(&self) -> Vec<(&'static str, Self)>;
     /// The invariant that this state breaks.
-    fn broken(&self) -> Option<&'static str>;
+    fn broken_invariant(&self) -> Option<&'static str>;
     fn is_finished(&self) -> bool;
 }
 
-/// Answers the events that happened. Fails on a state that breaks an invariant, or from which only `faults` lead to an end.
+/// Returns the events that occurred. Fails on a state that breaks an invariant, or that can't reach
+/// an end without one of the `faults`.
 pub fn explore<M: Model>(start: M, faults: &[&str]) -> Result<BTreeSet<&'static str>, String> {
     let mut comes_from = HashMap::from([(start.clone(), Vec::new())]);
     let (mut waiting, mut events) = (vec![start], BTreeSet::new());
     while let Some(state) = waiting.pop() {
         for (event, next) in state.steps() {
-            if let Some(invariant) = next.broken() {
+            if let Some(invariant) = next.broken_invariant() {
                 return Err(format!("{invariant}: {event}\nfrom {state:?}\nto {next:?}"));
             }
             events.insert(event);

@@ -1,8 +1,8 @@
 //! `retry.at_most_once`: a write that may have arrived is not repeated, and everything else is retried as usual.
 
 mod chaos;
+mod edge_cases;
 mod email;
-mod traps;
 
 use std::collections::BTreeSet;
 use std::sync::Mutex;
@@ -262,7 +262,7 @@ fn a_shutdown_puts_only_the_calls_that_outlast_its_grace_period_in_doubt() {
     assert!(wait_for(PATIENCE, || receiver.count() == 9));
     relay.terminate();
     // On a busy machine, the relay may exit before its result is written.
-    traps::expire_leases(&stage);
+    edge_cases::expire_leases(&stage);
     stage.outboxd(&["run", "--once"]).ok();
 
     assert_end(&stage, &slow, "in doubt: ");
@@ -270,7 +270,7 @@ fn a_shutdown_puts_only_the_calls_that_outlast_its_grace_period_in_doubt() {
 }
 
 #[test]
-fn plugin_check_refuses_what_cannot_keep_the_promise() {
+fn plugin_check_rejects_features_that_conflict_with_at_most_once() {
     let stage = Stage::any();
     let brokers = "[brokers]\nevents = { url = 'nats://127.0.0.1:1' }\nmail = { url = 'smtp://127.0.0.1:1' }";
     stage.configure(&format!("tcp = ['127.0.0.1:1']\n{brokers}"));

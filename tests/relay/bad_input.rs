@@ -12,7 +12,7 @@ on_every_database! {
 }
 
 #[test]
-fn a_message_without_a_plugin_waits_is_counted_and_spends_no_attempt() {
+fn a_message_without_a_plugin_waits_as_unrouted_and_uses_no_attempt() {
     let stage = Stage::any();
     let id = stage.publish("nobody.listens", "{}");
 
@@ -26,7 +26,7 @@ fn a_message_without_a_plugin_waits_is_counted_and_spends_no_attempt() {
 }
 
 #[test]
-fn a_payload_that_is_no_json_is_refused_at_publish() {
+fn publish_rejects_a_payload_that_is_not_json() {
     let stage = Stage::any();
     let complaint = stage.outboxd(&["publish", "orders", "--payload", "{broken"]).fails(1);
 
@@ -64,7 +64,7 @@ fn an_oversize_payload_is_refused_at_publish() {
 }
 
 #[test]
-fn a_byte_order_mark_is_no_part_of_a_payload() {
+fn publish_strips_a_byte_order_mark_from_the_payload() {
     let stage = Stage::sqlite();
     std::fs::write(stage.path().join("marked.json"), "\u{feff}[1]").expect("written");
 
@@ -78,7 +78,7 @@ fn a_byte_order_mark_is_no_part_of_a_payload() {
 }
 
 /// Finds the log line about a bad file in the plugins folder, while the relay delivers with a good plugin.
-fn complaint_about(name: &str, content: &[u8]) -> String {
+fn log_line_about(name: &str, content: &[u8]) -> String {
     let stage = Stage::sqlite();
     stage.install_verbs("");
     std::fs::write(stage.plugins().join(format!("{name}.wasm")), content).expect("written");
@@ -97,35 +97,35 @@ fn complaint_about(name: &str, content: &[u8]) -> String {
 }
 
 #[test]
-fn a_file_that_is_no_component_is_named_with_what_it_should_be() {
-    let line = complaint_about("text", b"hello");
+fn the_log_names_a_plugin_file_that_is_not_a_component() {
+    let line = log_line_about("text", b"hello");
 
     assert!(line.contains("text, not a component"), "{line}");
 }
 
 #[test]
-fn a_core_module_is_told_how_to_become_a_component() {
-    let line = complaint_about("core", b"\0asm\x01\0\0\0");
+fn the_error_for_a_core_module_says_that_a_component_is_needed() {
+    let line = log_line_about("core", b"\0asm\x01\0\0\0");
 
     assert!(line.contains("core WebAssembly module") && line.contains("component"), "{line}");
 }
 
 #[test]
-fn a_component_of_another_world_is_told_what_to_export() {
-    let line = complaint_about("other", &std::fs::read(guests::guest("no-export")).expect("built"));
+fn the_error_for_a_component_of_another_world_names_the_missing_export() {
+    let line = log_line_about("other", &std::fs::read(guests::guest("no-export")).expect("built"));
 
     assert!(line.contains("no outboxd:plugin/handler") && line.contains("wit/v1"), "{line}");
 }
 
 #[test]
-fn a_component_of_another_version_is_told_both_versions() {
-    let line = complaint_about("newer", &std::fs::read(guests::guest("wrong-version")).expect("built"));
+fn the_error_for_an_unsupported_interface_version_names_both_versions() {
+    let line = log_line_about("newer", &std::fs::read(guests::guest("wrong-version")).expect("built"));
 
     assert!(line.contains("2.0.0") && line.contains("1.3"), "{line}");
 }
 
 #[test]
-fn an_unknown_key_is_named_with_its_line_and_the_nearest_one() {
+fn the_error_for_an_unknown_key_has_its_line_and_suggests_a_similar_key() {
     let stage = Stage::sqlite();
     std::fs::write(stage.config(), "[relay]\nconcurency = 3\n").expect("written");
 
@@ -135,7 +135,7 @@ fn an_unknown_key_is_named_with_its_line_and_the_nearest_one() {
 }
 
 #[test]
-fn a_database_that_is_down_is_waited_for_and_once_exits_with_1() {
+fn a_relay_waits_for_an_unavailable_database_but_run_once_exits_with_1() {
     let stage = Stage::sqlite();
     let down = "postgres://nobody@127.0.0.1:1/none";
 

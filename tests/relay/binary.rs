@@ -73,7 +73,7 @@ fn bytes_reach_webhooks_signed_through_fan_out_and_follow_ups(stage: Stage) {
 }
 
 #[test]
-fn a_dead_letter_is_shown_safely_recorded_tried_and_redriven() {
+fn a_binary_dead_letter_can_be_shown_safely_recorded_dry_run_and_redriven() {
     let (stage, receiver) = (Stage::sqlite(), Receiver::start());
     receiver.script([Answer::status(410)]);
     install_webhook(&stage, "orders", "", &receiver, "");

@@ -10,7 +10,7 @@ use crate::on_every_database;
 use outboxd_test_support::stage::{PATIENCE, Stage};
 
 on_every_database! {
-    publish_prints_the_id_and_show_tells_the_story,
+    publish_prints_the_id_and_show_prints_the_message,
     lines_are_published_in_one_transaction,
     migrate_can_be_run_again_and_printed,
 }
@@ -19,7 +19,7 @@ fn json(text: &str) -> Value {
     serde_json::from_str(text).unwrap_or_else(|error| panic!("{error}: {text}"))
 }
 
-fn publish_prints_the_id_and_show_tells_the_story(stage: Stage) {
+fn publish_prints_the_id_and_show_prints_the_message(stage: Stage) {
     let args = ["publish", "orders.created", "--payload", r#"{"n": 1}"#, "--key", "shop-7", "--header", "trace=abc"];
     let id = stage.outboxd(&args).ok().trim().to_owned();
 
@@ -34,7 +34,7 @@ fn publish_prints_the_id_and_show_tells_the_story(stage: Stage) {
 }
 
 #[test]
-fn a_second_publish_with_the_same_dedup_key_answers_the_first_id() {
+fn a_second_publish_with_the_same_dedup_key_returns_the_first_id() {
     let stage = Stage::any();
     let args = ["publish", "orders", "--payload", "{}", "--dedup-key", "order-1"];
 
@@ -58,7 +58,7 @@ fn lines_are_published_in_one_transaction(stage: Stage) {
 
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
-fn any_number_of_lines_is_published_in_the_same_memory() {
+fn the_memory_of_publish_does_not_grow_with_the_number_of_lines() {
     outboxd_test_support::tools::linux_only();
     let stage = Stage::any();
     let peak_kib = |lines: usize| {
@@ -84,7 +84,7 @@ fn any_number_of_lines_is_published_in_the_same_memory() {
 }
 
 #[test]
-fn list_filters_and_pages() {
+fn messages_list_filters_and_paginates() {
     let stage = Stage::any();
     stage.publish_lines("a", &vec!["{}".into(); 5]);
     stage.publish_lines("b", &vec!["{}".into(); 2]);
@@ -138,7 +138,7 @@ fn a_dead_letter_is_redriven_and_delivered() {
 }
 
 #[test]
-fn discard_makes_a_live_message_dead() {
+fn discard_dead_letters_a_pending_message() {
     let stage = Stage::any();
     let id = stage.publish("orders", "{}");
 
@@ -206,7 +206,7 @@ fn check_prints_the_resolved_configuration_without_secrets() {
     assert_eq!(stage.outboxd(&["run", "--check"]).ok(), printed);
 }
 
-/// Runs a command on a terminal and answers everything that it shows.
+/// Runs a command on a terminal and returns everything that it shows.
 fn on_a_terminal(stage: &Stage, args: &[&str]) -> String {
     outboxd_test_support::tools::linux_only();
     let outboxd = stage.command(args);
@@ -223,7 +223,7 @@ fn on_a_terminal(stage: &Stage, args: &[&str]) -> String {
 
 #[test]
 #[ignore = "needs the program script"]
-fn long_work_shows_its_progress_on_a_terminal_and_nowhere_else() {
+fn long_commands_show_progress_only_on_a_terminal() {
     let stage = Stage::sqlite();
     let ids = stage.publish_lines("orders", &vec!["{}".into(); 1200]);
     let discard: Vec<&str> = ["messages", "discard"].into_iter().chain(ids.iter().map(String::as_str)).collect();
@@ -244,7 +244,7 @@ fn long_work_shows_its_progress_on_a_terminal_and_nowhere_else() {
 }
 
 #[test]
-fn stats_tells_parked_topics_of_a_relay_on_the_same_outbox() {
+fn stats_reports_parked_topics_only_from_a_relay_on_the_same_outbox() {
     let (stage, other) = (Stage::sqlite(), Stage::sqlite());
     stage.install_verbs("");
     stage.publish("verbs", r#"{"do":"trap"}"#);

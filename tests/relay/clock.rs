@@ -8,7 +8,7 @@ use sqlx::{Connection as _, SqliteConnection};
 use outboxd_test_support::stage::{PATIENCE, Stage};
 
 /// Makes every lease look as if it had expired an hour ago, like a clock that jumps forward.
-fn leap(stage: &Stage) {
+fn expire_leases(stage: &Stage) {
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
     runtime.block_on(async {
         let mut connection = SqliteConnection::connect(&stage.database).await.expect("the outbox");
@@ -18,7 +18,7 @@ fn leap(stage: &Stage) {
 }
 
 #[test]
-fn a_relay_does_not_take_over_what_it_still_runs() {
+fn a_relay_does_not_repeat_its_own_running_call_after_the_lease_expires() {
     let stage = Stage::sqlite();
     let receiver = Receiver::start();
     let ((tell, called), (go, gone)) = (channel::<()>(), channel::<()>());
@@ -32,7 +32,7 @@ fn a_relay_does_not_take_over_what_it_still_runs() {
     let relay = stage.relay();
     called.recv_timeout(PATIENCE).expect("a call");
 
-    leap(&stage);
+    expire_leases(&stage);
     relay.wait_for_log("expired while its call was running here");
     go.send(()).expect("the receiver waits");
 

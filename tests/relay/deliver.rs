@@ -9,8 +9,8 @@ use crate::on_every_database;
 use outboxd_test_support::stage::{PATIENCE, Stage};
 
 on_every_database! {
-    what_was_rolled_back_is_never_delivered,
-    the_webhook_plugin_delivers_the_very_bytes_signed_by_the_host,
+    a_rolled_back_message_is_never_delivered,
+    the_webhook_plugin_delivers_the_exact_payload_with_a_valid_signature,
 }
 
 const SECRET: &str = "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw";
@@ -61,7 +61,7 @@ async fn publish_three(url: &str) {
     }
 }
 
-fn what_was_rolled_back_is_never_delivered(stage: Stage) {
+fn a_rolled_back_message_is_never_delivered(stage: Stage) {
     let receiver = Receiver::start();
     install_webhook(&stage, &receiver);
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
@@ -73,7 +73,7 @@ fn what_was_rolled_back_is_never_delivered(stage: Stage) {
     assert_eq!(bodies, ["\"committed\""]);
 }
 
-fn the_webhook_plugin_delivers_the_very_bytes_signed_by_the_host(stage: Stage) {
+fn the_webhook_plugin_delivers_the_exact_payload_with_a_valid_signature(stage: Stage) {
     let receiver = Receiver::start();
     install_webhook(&stage, &receiver);
     let payload = r#"{"b":1,"a":1.0,"n":12345678901234567890,"d":1,"d":2,"z":"\u0000"}"#;

@@ -12,16 +12,16 @@ use tempfile::TempDir;
 use outboxd_test_support::stage::{PATIENCE, cache};
 
 /// A plugins folder, and a folder for temporary files that must be empty in the end.
-struct Place {
+struct Folders {
     plugins: TempDir,
     temporary: TempDir,
 }
 
-impl Place {
-    fn new() -> Place {
+impl Folders {
+    fn new() -> Folders {
         let plugins = TempDir::new().expect("a temporary folder");
         std::fs::copy(guests::plugin("webhook"), plugins.path().join("webhook.wasm")).expect("copied");
-        Place { plugins, temporary: TempDir::new().expect("a temporary folder") }
+        Folders { plugins, temporary: TempDir::new().expect("a temporary folder") }
     }
 
     fn demo(&self, args: &[&str]) -> Command {
@@ -39,7 +39,7 @@ impl Place {
     }
 }
 
-fn keeps_its_promise(output: &Output) {
+fn assert_nothing_was_lost(output: &Output) {
     let (table, story) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
     assert_eq!(output.status.code(), Some(0), "{story}\n{table}");
     let number = |name: &str| {
@@ -58,37 +58,37 @@ fn keeps_its_promise(output: &Output) {
 }
 
 #[test]
-fn on_sqlite_it_keeps_its_promise_and_leaves_nothing_behind() {
-    let place = Place::new();
+fn on_sqlite_the_demo_loses_nothing_and_cleans_up() {
+    let folders = Folders::new();
 
-    let output = place.demo(&["--orders", "300"]).output().expect("outboxd starts");
+    let output = folders.demo(&["--orders", "300"]).output().expect("outboxd starts");
 
-    keeps_its_promise(&output);
-    assert_eq!(place.left_behind(), Vec::<PathBuf>::new());
+    assert_nothing_was_lost(&output);
+    assert_eq!(folders.left_behind(), Vec::<PathBuf>::new());
 }
 
 #[test]
 #[ignore = "needs PostgreSQL"]
-fn on_postgres_it_keeps_its_promise_and_leaves_nothing_behind() {
-    let (place, url) = (Place::new(), TestPostgres::shared().database());
+fn on_postgres_the_demo_loses_nothing_and_cleans_up() {
+    let (folders, url) = (Folders::new(), TestPostgres::shared().database());
 
-    let output = place.demo(&["--orders", "300", "--database", &url]).output().expect("outboxd starts");
+    let output = folders.demo(&["--orders", "300", "--database", &url]).output().expect("outboxd starts");
 
-    keeps_its_promise(&output);
-    assert_eq!(place.left_behind(), Vec::<PathBuf>::new());
+    assert_nothing_was_lost(&output);
+    assert_eq!(folders.left_behind(), Vec::<PathBuf>::new());
     assert_eq!(schemas(&url), Vec::<String>::new());
 }
 
 #[tokio::test]
 #[ignore = "needs MariaDB"]
-async fn on_mysql_it_keeps_its_promise_and_leaves_nothing_behind() {
+async fn on_mysql_the_demo_loses_nothing_and_cleans_up() {
     const LEFT: &str = "select 1 from information_schema.tables where table_schema = database()
         union all select 1 from information_schema.routines where routine_schema = database()";
-    let (place, url) = (Place::new(), TestMySql::shared().database());
+    let (folders, url) = (Folders::new(), TestMySql::shared().database());
 
-    let output = place.demo(&["--orders", "300", "--database", &url]).output().expect("outboxd starts");
+    let output = folders.demo(&["--orders", "300", "--database", &url]).output().expect("outboxd starts");
 
-    keeps_its_promise(&output);
+    assert_nothing_was_lost(&output);
     let database = sqlx::MySqlPool::connect(&url).await.expect("connects");
     assert_eq!(sqlx::query(LEFT).fetch_all(&database).await.expect("answers").len(), 0);
 }
@@ -107,23 +107,23 @@ fn schemas(url: &str) -> Vec<String> {
 }
 
 #[test]
-fn interrupted_it_ends_its_relay_and_leaves_nothing_behind() {
-    let place = Place::new();
-    let log = place.plugins.path().join("story");
+fn an_interrupted_demo_stops_its_relay_and_cleans_up() {
+    let folders = Folders::new();
+    let log = folders.plugins.path().join("story");
     let story = std::fs::File::create(&log).expect("a file");
     let mut demo =
-        place.demo(&["--orders", "100000"]).stdout(Stdio::null()).stderr(story).spawn().expect("outboxd starts");
+        folders.demo(&["--orders", "100000"]).stdout(Stdio::null()).stderr(story).spawn().expect("outboxd starts");
     let said = |text: &str| std::fs::read_to_string(&log).unwrap_or_default().contains(text);
     assert!(wait_for(PATIENCE, || said("the shop opens")), "{:?}", std::fs::read_to_string(&log));
-    let relays = relays_of(place.temporary.path());
+    let relays = relays_of(folders.temporary.path());
 
     send_signal(demo.id(), SIGINT);
     let status = demo.wait().expect("our child");
 
     assert_eq!(status.code(), Some(1), "{:?}", std::fs::read_to_string(&log));
     assert_eq!(relays.len(), 1, "one relay was running");
-    assert_eq!(relays_of(place.temporary.path()), Vec::<u32>::new());
-    assert_eq!(place.left_behind(), Vec::<PathBuf>::new());
+    assert_eq!(relays_of(folders.temporary.path()), Vec::<u32>::new());
+    assert_eq!(folders.left_behind(), Vec::<PathBuf>::new());
 }
 
 /// Lists running processes whose configuration is in `folder`.
@@ -141,11 +141,11 @@ fn relays_of(folder: &Path) -> Vec<u32> {
 }
 
 #[test]
-fn it_needs_no_file_but_the_program() {
-    let place = Place::new();
-    std::fs::remove_file(place.plugins.path().join("webhook.wasm")).expect("removed");
+fn the_demo_needs_no_file_except_the_binary() {
+    let folders = Folders::new();
+    std::fs::remove_file(folders.plugins.path().join("webhook.wasm")).expect("removed");
 
-    let output = place.demo(&["--orders", "300"]).output().expect("outboxd starts");
+    let output = folders.demo(&["--orders", "300"]).output().expect("outboxd starts");
 
-    keeps_its_promise(&output);
+    assert_nothing_was_lost(&output);
 }

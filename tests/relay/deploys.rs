@@ -1,4 +1,5 @@
-//! What runs is what is in the folder, however it got there. These relays have the default settings.
+//! A relay runs the plugins that are in its folder, however they were deployed. These relays have
+//! the default settings.
 
 mod gaps;
 mod seeded;
@@ -117,7 +118,7 @@ fn a_rollout_sees_each_state_and_is_ready_only_with_a_live_version_of_every_plug
 }
 
 #[test]
-fn a_single_run_delivers_what_it_can_and_fails_for_a_plugin_only_if_they_are_required() {
+fn run_once_delivers_despite_a_broken_plugin_and_fails_only_with_require_plugins() {
     let stage = Stage::any();
     stage.install_verbs("");
     write(&stage.plugins().join("broken.wasm"), "half a file");
@@ -136,7 +137,7 @@ fn a_single_run_delivers_what_it_can_and_fails_for_a_plugin_only_if_they_are_req
 }
 
 #[test]
-fn a_single_run_delivers_while_another_plugin_loads_and_can_be_stopped() {
+fn run_once_delivers_while_another_plugin_loads_and_can_be_stopped() {
     let stage = Stage::any();
     stage.install_verbs("");
     install_slow(&stage);

@@ -1,5 +1,5 @@
 //! `outboxd doctor` on databases and machines with a fault. Faults that a test cannot cause on a server (an old
-//! version, a standby, a full notify queue) are tested in `host/store/src/postgres/doctor/judge.rs`.
+//! version, a standby, a full notify queue) are tested in `host/store/src/postgres/doctor/evaluate.rs`.
 
 use std::os::unix::fs::PermissionsExt as _;
 
@@ -13,13 +13,13 @@ use crate::on_every_database;
 use outboxd_test_support::stage::Stage;
 
 on_every_database! {
-    a_sound_outbox_is_told_to_be_so,
-    what_is_missing_is_a_failure_that_says_how_to_make_it,
-    what_waits_for_a_person_is_told,
-    the_size_of_kept_messages_is_projected,
+    doctor_finds_no_problem_in_a_healthy_outbox,
+    doctor_fails_for_a_missing_outbox_and_suggests_migrate,
+    doctor_warns_about_paused_topics_and_dead_letters,
+    doctor_estimates_the_size_of_retained_messages,
 }
 
-/// Runs doctor and answers its findings.
+/// Runs doctor and returns its findings.
 fn findings(stage: &Stage, args: &[&str]) -> Vec<Value> {
     let output = stage.outboxd(&[&["doctor", "--json"], args].concat());
     let findings = serde_json::from_str(&output.stdout).unwrap_or_else(|error| panic!("{error}: {}", output.stderr));
@@ -63,7 +63,7 @@ fn block_on<T>(work: impl Future<Output = T>) -> T {
     runtime().block_on(work)
 }
 
-/// Opens a transaction that holds a snapshot, and answers its session and pid.
+/// Opens a transaction that holds a snapshot, and returns its session and pid.
 async fn long_report(database: &str) -> (PgConnection, i32) {
     let mut connection = PgConnection::connect(database).await.expect("connects");
     sqlx::raw_sql("set application_name = 'report'; begin isolation level repeatable read; select 'the long report'")
@@ -82,7 +82,7 @@ pub fn as_role(stage: &Stage, role: &str) -> String {
     stage.database.replace("user=postgres", &format!("user={role}"))
 }
 
-fn the_size_of_kept_messages_is_projected(stage: Stage) {
+fn doctor_estimates_the_size_of_retained_messages(stage: Stage) {
     stage.install_verbs("");
     stage.publish_lines("verbs", &vec![r#"{"do":"succeed"}"#.to_owned(); 3]);
     let relay = stage.relay();
@@ -92,7 +92,7 @@ fn the_size_of_kept_messages_is_projected(stage: Stage) {
     assert_says(&finding(&stage, "retention"), "ok", "rate of 3 messages, they take about ", "");
 }
 
-fn a_sound_outbox_is_told_to_be_so(stage: Stage) {
+fn doctor_finds_no_problem_in_a_healthy_outbox(stage: Stage) {
     // The shared test servers run without fsync on purpose.
     let on_purpose = |finding: &Value| {
         finding["found"] == "fsync is off" || finding["advice"] == "set innodb_flush_log_at_trx_commit = 1"
@@ -108,7 +108,7 @@ fn a_sound_outbox_is_told_to_be_so(stage: Stage) {
     assert!(text.starts_with("ok    configuration   complete\n") && !text.contains('\x1b'), "{text}");
 }
 
-fn what_is_missing_is_a_failure_that_says_how_to_make_it(stage: Stage) {
+fn doctor_fails_for_a_missing_outbox_and_suggests_migrate(stage: Stage) {
     if stage.database.starts_with("sqlite:") {
         std::fs::remove_file(stage.path().join("outbox.db")).expect("there was one");
         assert_says(&finding(&stage, "database"), "fail", "cannot be opened", "outboxd migrate");
@@ -118,7 +118,7 @@ fn what_is_missing_is_a_failure_that_says_how_to_make_it(stage: Stage) {
     }
 }
 
-fn what_waits_for_a_person_is_told(stage: Stage) {
+fn doctor_warns_about_paused_topics_and_dead_letters(stage: Stage) {
     assert_says(&finding(&stage, "messages"), "ok", "none", "");
 
     stage.install_verbs("");
@@ -133,7 +133,7 @@ fn what_waits_for_a_person_is_told(stage: Stage) {
 }
 
 #[test]
-fn a_plugins_folder_that_everybody_may_write_is_a_failure() {
+fn doctor_fails_for_a_world_writable_plugins_folder() {
     let stage = Stage::any();
     let chmod = |mode| std::fs::set_permissions(stage.plugins(), std::fs::Permissions::from_mode(mode)).expect("set");
 
@@ -146,7 +146,7 @@ fn a_plugins_folder_that_everybody_may_write_is_a_failure() {
 }
 
 #[test]
-fn a_secret_without_a_value_and_an_authority_that_cannot_be_read_are_failures() {
+fn doctor_fails_for_an_unset_secret_and_an_unreadable_ca_file() {
     let stage = Stage::any();
     stage.configure("extra_ca = [\"/nowhere/ca.pem\"]\n[secrets]\nSHOP_KEY = { env = \"OUTBOXD_TEST_ABSENT\" }");
 
@@ -155,7 +155,7 @@ fn a_secret_without_a_value_and_an_authority_that_cannot_be_read_are_failures() 
 }
 
 #[test]
-fn a_file_without_a_write_ahead_log_fails_and_is_left_as_it_is() {
+fn doctor_fails_for_a_database_file_without_a_wal_and_does_not_change_it() {
     let stage = Stage::sqlite();
     let journal = |pragma: &'static str| {
         block_on(async {
@@ -174,7 +174,7 @@ fn a_file_without_a_write_ahead_log_fails_and_is_left_as_it_is() {
 }
 
 #[test]
-fn a_file_whose_commits_do_not_wait_for_the_disk_says_what_that_costs() {
+fn doctor_explains_the_cost_of_commits_that_do_not_wait_for_the_disk() {
     let stage = Stage::sqlite();
     assert_says(&finding(&stage, "durability"), "ok", "each commit is on disk", "");
 
@@ -185,7 +185,7 @@ fn a_file_whose_commits_do_not_wait_for_the_disk_says_what_that_costs() {
 }
 
 #[test]
-fn a_file_that_stays_locked_is_a_failure() {
+fn doctor_fails_for_a_database_file_that_stays_locked() {
     let stage = Stage::sqlite();
     let runtime = runtime();
     let mut connection = runtime.block_on(SqliteConnection::connect(&stage.database)).expect("connects");
@@ -200,7 +200,7 @@ fn a_file_that_stays_locked_is_a_failure() {
 }
 
 #[test]
-fn a_write_ahead_log_that_nobody_takes_over_is_warned_of() {
+fn doctor_warns_about_a_large_wal_file() {
     let stage = Stage::sqlite();
     let log = std::fs::File::create(stage.path().join("outbox.db-wal")).expect("created");
     log.set_len(65 << 20).expect("a log that is long and sparse");
@@ -209,7 +209,7 @@ fn a_write_ahead_log_that_nobody_takes_over_is_warned_of() {
 }
 
 #[test]
-fn a_machine_without_authorities_is_told() {
+fn doctor_fails_without_root_certificates() {
     let stage = Stage::sqlite();
     stage.configure("tls_roots = \"native\"");
     let mut command = stage.command(&["doctor", "--json"]);
@@ -223,7 +223,7 @@ fn a_machine_without_authorities_is_told() {
 
 #[test]
 #[ignore = "needs Linux namespaces"]
-fn a_host_without_inotify_instances_is_told() {
+fn doctor_warns_if_no_inotify_instance_is_available() {
     let stage = Stage::sqlite();
     let outboxd = stage.command(&["doctor", "--json"]);
     // A user namespace has its own limits.
@@ -241,7 +241,7 @@ fn a_host_without_inotify_instances_is_told() {
 
 #[test]
 #[ignore = "needs Linux namespaces"]
-fn a_plugins_folder_that_is_mounted_read_only_is_nobodys_to_write() {
+fn doctor_accepts_a_world_writable_plugins_folder_that_is_mounted_read_only() {
     let stage = Stage::sqlite();
     std::fs::set_permissions(stage.plugins(), std::fs::Permissions::from_mode(0o777)).expect("set");
     let outboxd = stage.command(&["doctor", "--json"]);
@@ -260,7 +260,7 @@ fn a_plugins_folder_that_is_mounted_read_only_is_nobodys_to_write() {
 
 #[test]
 #[ignore = "needs PostgreSQL"]
-fn a_database_that_is_away_is_a_failure_and_the_host_is_examined_all_the_same() {
+fn doctor_fails_for_an_unavailable_database_and_still_checks_the_host() {
     let stage = Stage::postgres();
     let nowhere = "postgres:///shop?host=/nowhere&user=shop&password=s3cret-canary";
 
@@ -273,7 +273,7 @@ fn a_database_that_is_away_is_a_failure_and_the_host_is_examined_all_the_same() 
 
 #[test]
 #[ignore = "needs PostgreSQL"]
-fn what_weakens_a_server_is_said() {
+fn doctor_reports_unsafe_server_settings() {
     let server = TestPostgres::start_with(&["autovacuum=off", "synchronous_commit=off"]);
     let stage = Stage::on(server.database());
 
@@ -294,7 +294,7 @@ fn what_weakens_a_server_is_said() {
 
 #[test]
 #[ignore = "needs PostgreSQL"]
-fn what_weakens_the_table_is_said() {
+fn doctor_reports_missing_and_unused_indexes_and_disabled_autovacuum() {
     let stage = Stage::postgres();
 
     execute(
@@ -317,7 +317,7 @@ fn what_weakens_the_table_is_said() {
 
 #[test]
 #[ignore = "needs PostgreSQL"]
-fn dead_rows_that_pile_up_are_said() {
+fn doctor_warns_when_dead_rows_pile_up() {
     let stage = Stage::postgres();
 
     execute(&stage.database, "alter table outbox set (autovacuum_vacuum_threshold = 1000000000)");
@@ -332,7 +332,7 @@ fn dead_rows_that_pile_up_are_said() {
 
 #[test]
 #[ignore = "needs PostgreSQL"]
-fn a_role_that_may_not_vacuum_the_table_is_told_so() {
+fn doctor_notes_that_a_role_cannot_vacuum_the_table() {
     let stage = Stage::postgres();
     execute(&stage.database, "create role relay_guest login");
 
@@ -345,7 +345,7 @@ fn a_role_that_may_not_vacuum_the_table_is_told_so() {
 
 #[test]
 #[ignore = "needs PostgreSQL"]
-fn who_holds_a_snapshot_is_named_with_pid_age_and_query() {
+fn doctor_names_the_pid_age_and_query_of_a_session_that_holds_a_snapshot() {
     let stage = Stage::postgres();
     let runtime = runtime();
     let (mut connection, pid) = runtime.block_on(long_report(&stage.database));
@@ -362,7 +362,7 @@ fn who_holds_a_snapshot_is_named_with_pid_age_and_query() {
 
 #[test]
 #[ignore = "needs PostgreSQL"]
-fn a_role_that_may_not_see_other_sessions_is_told_who_holds_a_snapshot_and_what_to_ask_for() {
+fn doctor_suggests_a_grant_if_it_cannot_see_the_session_that_holds_a_snapshot() {
     let stage = Stage::postgres();
     execute(
         &stage.database,
@@ -385,7 +385,7 @@ fn a_role_that_may_not_see_other_sessions_is_told_who_holds_a_snapshot_and_what_
 
 #[test]
 #[ignore = "needs PostgreSQL"]
-fn a_prepared_transaction_that_holds_a_snapshot_is_named() {
+fn doctor_names_a_prepared_transaction_that_holds_a_snapshot() {
     let stage = Stage::postgres();
 
     execute(
@@ -400,7 +400,7 @@ fn a_prepared_transaction_that_holds_a_snapshot_is_named() {
 
 #[test]
 #[ignore = "needs PostgreSQL and PgBouncer"]
-fn a_pooler_that_was_not_configured_is_found() {
+fn doctor_detects_a_pooler_that_is_not_configured() {
     let stage = Stage::postgres();
     let pooler = TestPgBouncer::shared();
     let pooled = ["--database", &pooler.url_of(&stage.database)];
@@ -429,7 +429,7 @@ fn a_pooler_that_was_not_configured_is_found() {
 
 #[test]
 #[ignore = "needs PostgreSQL"]
-fn a_relay_that_listens_is_seen_and_a_role_that_lacks_a_right_is_told_which() {
+fn doctor_sees_a_listening_relay_and_names_the_privileges_that_a_role_lacks() {
     let stage = Stage::postgres();
     let relay = stage.relay();
     relay.wait_for_log("delivering from");
@@ -456,7 +456,7 @@ fn a_relay_that_listens_is_seen_and_a_role_that_lacks_a_right_is_told_which() {
 
 #[test]
 #[ignore = "needs PostgreSQL"]
-fn a_role_that_may_not_enter_the_tables_schema_is_told_so_and_the_rest_is_examined() {
+fn doctor_reports_a_missing_schema_privilege_and_continues_with_other_checks() {
     let stage = Stage::postgres();
     execute(&stage.database, "create role relay_outside login; revoke usage on schema public from public");
     let outside = as_role(&stage, "relay_outside");

@@ -123,20 +123,20 @@ impl Shop {
     }
 
     /// The copies' states and reasons, such as `dead no-endpoint`, sorted.
-    fn ends(&self) -> Vec<String> {
+    fn copy_states(&self) -> Vec<String> {
         let end = |copy: &Value| match copy["state"].as_str().unwrap() {
             "dead" => format!("dead {}", copy["reason"].as_str().unwrap()),
             state => state.to_owned(),
         };
-        let mut ends: Vec<_> = self.messages(COPIES).iter().map(end).collect();
-        ends.sort();
-        ends
+        let mut copy_states: Vec<_> = self.messages(COPIES).iter().map(end).collect();
+        copy_states.sort();
+        copy_states
     }
 
     #[track_caller]
-    fn wait_for_ends(&self, expected: &[&str]) {
-        wait_for(PATIENCE, || self.ends() == expected);
-        assert_eq!(self.ends(), expected);
+    fn wait_for_copy_states(&self, expected: &[&str]) {
+        wait_for(PATIENCE, || self.copy_states() == expected);
+        assert_eq!(self.copy_states(), expected);
     }
 
     fn at(&self, path: &str) -> Vec<Received> {
@@ -201,7 +201,7 @@ fn a_waiting_copy_follows_a_new_url_and_secret_and_ends_with_its_endpoint() {
     let signs = |request: &Received| [&moved.secret, &second, &third].map(|secret| request.verify(secret).is_ok());
     assert_eq!((waited.id(), signs(waited), signs(later)), (&*id, [true, true, false], [false, false, true]));
     assert_eq!((shop.at("/old").len(), shop.at("/deleted").len()), (1, 1));
-    assert_eq!(shop.ends(), ["dead no-endpoint", "delivered", "delivered"]);
+    assert_eq!(shop.copy_states(), ["dead no-endpoint", "delivered", "delivered"]);
 }
 
 #[test]
@@ -218,7 +218,7 @@ fn a_dedup_key_applies_per_endpoint_and_topic() {
     shop.publish("users", "acme", &["--dedup-key", "7"]);
     shop.run_once();
 
-    assert_eq!(shop.ends(), ["pending"; 4]);
+    assert_eq!(shop.copy_states(), ["pending"; 4]);
 }
 
 #[test]
@@ -264,7 +264,7 @@ fn a_custom_plugin_gets_its_own_body_signed_for_the_current_endpoint_only() {
 
     let _relay = shop.stage.relay();
 
-    shop.wait_for_ends(&["delivered"; 2]);
+    shop.wait_for_copy_states(&["delivered"; 2]);
     for (tenant, customer, id) in customers {
         let [request] = &shop.at(&format!("/{tenant}"))[..] else { panic!("one request") };
         assert_eq!((request.id(), request.json()), (&*id, json!({ "type": "orders.paid" })));

@@ -1,4 +1,5 @@
-//! Checking a plugin folder, settings per environment, and the stamp that keeps a copy of an outbox from delivering.
+//! Checking a plugin folder, settings per environment, and `environment stamp`, which assigns an
+//! outbox to one environment so that a copy of the database delivers nothing.
 
 mod guards;
 
@@ -9,7 +10,7 @@ use outboxd_test_support::stage::{Finished, Stage};
 use crate::on_every_database;
 
 on_every_database! {
-    only_the_stamped_environment_delivers_until_a_copy_is_adopted,
+    only_the_owning_environment_delivers_until_a_copy_is_adopted,
 }
 
 const HANDLER: &str = "import { post, setting } from 'outboxd'; export function handle() { post(setting('url'), {}); }";
@@ -20,7 +21,7 @@ fn write(stage: &Stage, file: &str, text: &str) {
     std::fs::write(path, text).unwrap();
 }
 
-fn with(stage: &Stage, variables: &[(&str, &str)], line: &str) -> Finished {
+fn run_with(stage: &Stage, variables: &[(&str, &str)], line: &str) -> Finished {
     let output = stage.command(&Vec::from_iter(line.split(' '))).envs(variables.iter().copied()).output().unwrap();
     let text = |bytes| String::from_utf8(bytes).unwrap();
     Finished { status: output.status, stdout: text(output.stdout), stderr: text(output.stderr) }
@@ -129,24 +130,24 @@ fn a_relay_uses_its_environments_settings_and_test_cases_use_their_own() {
     let variables = [("URL", &*url), ("HOSTS", &*hosts)];
     stage.publish("orders", "1");
 
-    assert!(with(&stage, &[], "run --once").fails(2).contains("\"URL\" is not set"));
-    assert!(with(&stage, &[], "plugin check plugins").ok().contains("checked without its overrides"));
-    assert!(!with(&stage, &variables, "run --check").ok().contains(&url));
+    assert!(run_with(&stage, &[], "run --once").fails(2).contains("\"URL\" is not set"));
+    assert!(run_with(&stage, &[], "plugin check plugins").ok().contains("checked without its overrides"));
+    assert!(!run_with(&stage, &variables, "run --check").ok().contains(&url));
     for line in ["plugin check plugins", "plugin test plugins", "run --once"] {
-        with(&stage, &variables, line).ok();
+        run_with(&stage, &variables, line).ok();
     }
 
     assert_eq!(receiver.received()[0].path, "/staging");
     stage.replace_setting("plugin.shop", "plugin.shpo");
     assert!(
-        with(&stage, &variables, "plugin check plugins")
+        run_with(&stage, &variables, "plugin check plugins")
             .stdout
             .contains("[plugin.shpo] of outboxd.toml names no plugin")
     );
 }
 
 #[test]
-fn a_test_case_runs_on_its_own_clock_or_else_on_the_real_one_or_at_its_creation() {
+fn a_test_case_runs_at_its_now_ms_or_else_at_the_real_time_or_its_creation_time() {
     let stage = Stage::sqlite();
     let handler = "import { cancel } from 'outboxd'; export function handle(m) { if (Date.now() - m.createdAtMs > 60000) throw cancel('old'); }";
     write(&stage, "code.ts", handler);
@@ -164,36 +165,36 @@ fn a_test_case_runs_on_its_own_clock_or_else_on_the_real_one_or_at_its_creation(
     }
 }
 
-fn only_the_stamped_environment_delivers_until_a_copy_is_adopted(stage: Stage) {
-    let of = |environment, line| with(&stage, &[("OUTBOXD_ENVIRONMENT", environment)], line);
+fn only_the_owning_environment_delivers_until_a_copy_is_adopted(stage: Stage) {
+    let run_in = |environment, line| run_with(&stage, &[("OUTBOXD_ENVIRONMENT", environment)], line);
     write(&stage, "orders.toml", &built_in("print", ""));
     stage.outboxd(&["endpoints", "add", "acme", "https://acme.example"]).ok();
-    of("production", "environment stamp").ok();
+    run_in("production", "environment stamp").ok();
     let delivered = stage.publish("orders", "1");
-    of("production", "run --once").ok();
+    run_in("production", "run --once").ok();
     let waiting = stage.publish("orders", "2");
 
     for environment in ["staging", ""] {
-        assert!(of(environment, "run --once").fails(1).contains("outboxd environment adopt"));
+        assert!(run_in(environment, "run --once").fails(1).contains("outboxd environment adopt"));
     }
-    assert!(of("staging", "doctor").stdout.contains("belongs to the environment \"production\""));
-    of("staging", "environment stamp").fails(1);
-    of("staging", "environment adopt --discard-waiting").fails(2);
+    assert!(run_in("staging", "doctor").stdout.contains("belongs to the environment \"production\""));
+    run_in("staging", "environment stamp").fails(1);
+    run_in("staging", "environment adopt --discard-waiting").fails(2);
     for environment in ["production", ""] {
-        of(environment, "environment adopt --discard-waiting --yes").fails(1);
+        run_in(environment, "environment adopt --discard-waiting --yes").fails(1);
     }
     assert_eq!(stage.show(&waiting)["state"], "pending");
-    of("staging", "environment adopt --discard-waiting --disable-endpoints --yes").ok();
+    run_in("staging", "environment adopt --discard-waiting --disable-endpoints --yes").ok();
 
-    of("staging", "run --once").ok();
-    of("production", "run --once").fails(1);
+    run_in("staging", "run --once").ok();
+    run_in("production", "run --once").fails(1);
     assert_eq!([&stage.show(&delivered)["state"], &stage.show(&waiting)["reason"]], ["delivered", "discarded"]);
     assert_eq!(number(&stage.database, "select count(*) from outbox_endpoints where state = 'disabled'"), 1);
-    assert!(of("", "environment adopt --yes").ok().contains("has no stamp"));
+    assert!(run_in("", "environment adopt --yes").ok().contains("has no stamp"));
 }
 
 #[test]
-fn a_running_relay_stops_at_another_environments_stamp_with_one_outbox_or_several() {
+fn a_running_relay_stops_delivering_when_its_outbox_is_assigned_to_another_environment() {
     for has_several in [false, true] {
         let stage = Stage::sqlite();
         if has_several {
@@ -203,7 +204,7 @@ fn a_running_relay_stops_at_another_environments_stamp_with_one_outbox_or_severa
         let relay = stage.relay();
         relay.wait_for_log(if has_several { "delivering from table" } else { "delivering from" });
 
-        with(&stage, &[("OUTBOXD_ENVIRONMENT", "production")], "environment stamp").ok();
+        run_with(&stage, &[("OUTBOXD_ENVIRONMENT", "production")], "environment stamp").ok();
         let id = stage.publish("orders", "1");
 
         relay.wait_for_log("belongs to the environment");

@@ -37,7 +37,7 @@ fn an_error_about_the_database_names_it_and_the_setting_it_came_from() {
 }
 
 #[test]
-fn a_relay_says_which_outbox_it_has_just_made_and_that_it_has_no_plugin() {
+fn a_relay_reports_that_it_created_the_database_and_has_no_plugin() {
     let stage = Stage::sqlite();
     let misspelt = stage.path().join("outbx.db");
 
@@ -54,7 +54,7 @@ fn a_relay_says_which_outbox_it_has_just_made_and_that_it_has_no_plugin() {
 }
 
 #[test]
-fn a_run_of_what_is_due_ends_with_what_became_of_it() {
+fn run_once_ends_with_a_summary_and_names_a_missing_component() {
     let stage = Stage::sqlite();
     let receiver = Receiver::start();
     stage.install_webhook(&receiver.url("/hooks"));
@@ -71,7 +71,7 @@ fn a_run_of_what_is_due_ends_with_what_became_of_it() {
 }
 
 #[test]
-fn golden_messages_pass_where_the_secret_has_no_value() {
+fn test_cases_pass_although_a_secret_is_unset() {
     let stage = Stage::sqlite();
     stage.configure("[secrets]\nSHOP_KEY = { env = \"NOT_SET_HERE\" }\nSHOP_URL = { env = \"NOT_SET_HERE\" }");
     let manifest = "topics = [\"orders\"]\n[grants]\nhosts = [\"https://hooks.example.com\"]\n\
@@ -89,7 +89,7 @@ fn golden_messages_pass_where_the_secret_has_no_value() {
 }
 
 #[test]
-fn the_help_of_run_names_the_variable_that_sets_the_log() {
+fn the_help_of_run_names_the_log_level_variable() {
     let stage = Stage::sqlite();
 
     assert!(stage.outboxd(&["run", "--help"]).ok().contains("OUTBOXD_LOG"));

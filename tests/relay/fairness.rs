@@ -12,7 +12,8 @@ use outboxd_test_support::stage::{PATIENCE, Stage};
 
 const COUNT: usize = 150;
 
-/// Publishes short messages at 100 per second and answers the sorted delivery times in milliseconds.
+/// Publishes short messages at 100 per second and returns the sorted delivery times in
+/// milliseconds.
 fn latencies(stage: &Stage, topic: &str) -> Vec<i64> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
     runtime.block_on(async {
@@ -39,8 +40,9 @@ fn latencies(stage: &Stage, topic: &str) -> Vec<i64> {
     times
 }
 
-/// Answers median and 99th percentile of the middle of three runs, since the machine may be busy during one of them.
-fn middle_of_three(stage: &Stage, topics: &str) -> (i64, i64) {
+/// Measures the median and the 99th percentile in three runs, and returns the middle value of each,
+/// since the machine may be busy during one run.
+fn median_of_three_runs(stage: &Stage, topics: &str) -> (i64, i64) {
     let runs = [1, 2, 3].map(|run| latencies(stage, &format!("{topics}.{run}")));
     let middle = |share: f64| {
         let mut times = runs.each_ref().map(|times| times[((times.len() - 1) as f64 * share) as usize]);
@@ -52,7 +54,7 @@ fn middle_of_three(stage: &Stage, topics: &str) -> (i64, i64) {
 
 #[test]
 #[ignore = "compares times, which needs a quiet machine; tests/long runs it"]
-fn a_topic_that_computes_in_all_its_slots_leaves_the_others_their_pace() {
+fn a_cpu_bound_topic_does_not_slow_other_topics() {
     let stage = Stage::postgres();
     for (name, topics) in [("calm", "calm.*"), ("quick", "quick.*"), ("burn", "burn")] {
         let manifest =
@@ -62,12 +64,12 @@ fn a_topic_that_computes_in_all_its_slots_leaves_the_others_their_pace() {
     let relay = stage.relay();
     relay.wait_for_log("delivering from");
 
-    let alone = middle_of_three(&stage, "calm");
+    let alone = median_of_three_runs(&stage, "calm");
     stage.publish_lines("burn", &vec![r#"{"do":"burn","ms":100}"#.to_owned(); 5000]);
     // The goal is at most twice the time without the other topic. The allowance is for machines that run other tests;
     // it is shorter than a wait for the eight computing calls.
     let is_fair = ["quick.a", "quick.b", "quick.c"].iter().any(|topics| {
-        let beside = middle_of_three(&stage, topics);
+        let beside = median_of_three_runs(&stage, topics);
         println!("p50 and p99, ms: alone {alone:?}, beside a topic that computes {beside:?}");
         beside.0 <= 2 * alone.0 + 50 && beside.1 <= 2 * alone.1 + 200
     });

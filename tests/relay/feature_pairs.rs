@@ -1,4 +1,4 @@
-//! Pairs of features that the driver in `combinations` does not draw.
+//! Pairs of features that the random scenarios in `combinations` do not cover.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! The first minutes of a newcomer who has the program and nothing else: `init`, `publish`, `run`, `receive`.
+//! The first minutes of a newcomer who has only the binary: `init`, `publish`, `run`, `receive`.
 
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
@@ -11,15 +11,15 @@ use tempfile::TempDir;
 
 use outboxd_test_support::stage::{Finished, PATIENCE, RelayProcess, Stage, cache};
 
-/// A shell in `folder` of somebody who has set no variable.
-fn typed(folder: &Path, args: &[&str]) -> Command {
+/// Returns the command as a new user would run it in `folder`, without any configuration flag.
+fn fresh_command(folder: &Path, args: &[&str]) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_outboxd"));
     command.args(args).current_dir(folder).env("OUTBOXD_CACHE", cache()).stdin(Stdio::null());
     outboxd_test_support::isolation::without_proxy(&mut command);
     command
 }
 
-fn finished(mut command: Command) -> Finished {
+fn run_to_end(mut command: Command) -> Finished {
     let output = command.output().expect("outboxd starts");
     Finished {
         status: output.status,
@@ -29,16 +29,16 @@ fn finished(mut command: Command) -> Finished {
 }
 
 fn outboxd(folder: &Path, args: &[&str]) -> Finished {
-    finished(typed(folder, args))
+    run_to_end(fresh_command(folder, args))
 }
 
 /// Starts the relay as a newcomer does, except for the port, which another test may use.
 fn relay(stage: &Stage, folder: &Path) -> RelayProcess {
-    stage.spawn(typed(folder, &["run", "--admin", "127.0.0.1:0"]))
+    stage.spawn(fresh_command(folder, &["run", "--admin", "127.0.0.1:0"]))
 }
 
 #[test]
-fn three_lines_lead_to_a_first_message_and_a_changed_manifest_serves_at_once() {
+fn three_commands_deliver_a_first_message_and_edits_are_hot_reloaded() {
     let stage = Stage::sqlite();
     let place = TempDir::new().expect("a folder");
 
@@ -68,7 +68,7 @@ fn three_lines_lead_to_a_first_message_and_a_changed_manifest_serves_at_once() {
     outboxd(&shop, &["publish", "orders.created", "--payload", r#"{"order": 8}"#]).ok();
     relay.wait_for_log(r#"{"order": 8}"#);
 
-    // A mistake is named by its file, and the version before it goes on.
+    // The error names the file, and the previous version keeps serving.
     std::fs::write(&manifest, text.replace("builtin:print", "builtin:pirnt")).expect("written");
     relay.wait_for_log(
         "plugin print.toml is not loaded: print.toml:2: component: \"builtin:pirnt\" is not a built-in plugin",
@@ -78,7 +78,7 @@ fn three_lines_lead_to_a_first_message_and_a_changed_manifest_serves_at_once() {
 }
 
 #[test]
-fn the_programs_own_component_serves_whatever_lies_beside_its_manifest() {
+fn a_built_in_component_is_used_although_a_wasm_file_is_beside_its_manifest() {
     let stage = Stage::sqlite();
     std::fs::write(stage.plugins().join("print.wasm"), "another component").expect("written");
     std::fs::write(stage.plugins().join("print.toml"), "component = \"builtin:print\"\ntopics = [\"hello\"]\n")
@@ -96,13 +96,13 @@ fn the_programs_own_component_serves_whatever_lies_beside_its_manifest() {
 
 #[test]
 #[ignore = "needs PostgreSQL"]
-fn init_takes_the_postgres_that_is_there() {
+fn init_uses_the_postgres_in_database_url() {
     let place = TempDir::new().expect("a folder");
     let url = TestPostgres::shared().database();
     let typed = |args: &[&str]| {
-        let mut command = typed(place.path(), args);
+        let mut command = fresh_command(place.path(), args);
         command.env("DATABASE_URL", &url);
-        finished(command)
+        run_to_end(command)
     };
 
     typed(&["init"]).ok();
@@ -125,7 +125,7 @@ fn a_relative_database_is_the_same_file_from_inside_the_new_folder() {
 }
 
 #[test]
-fn init_writes_over_nothing_and_leaves_nothing_behind_when_it_fails() {
+fn init_overwrites_nothing_and_cleans_up_when_it_fails() {
     let place = TempDir::new().expect("a folder");
     let taken = place.path().join("taken");
     std::fs::create_dir_all(taken.join("plugins")).expect("a folder");
@@ -150,7 +150,7 @@ fn init_writes_over_nothing_and_leaves_nothing_behind_when_it_fails() {
     assert!(!place.path().join("away").exists() && !place.path().join("wrong").exists());
 }
 
-/// Sends a POST to the address and answers the whole response.
+/// Sends a POST to the address and returns the whole response.
 fn post(address: &str, body: &str) -> String {
     let mut stream = TcpStream::connect(address).expect("connects");
     let length = body.len();
@@ -161,7 +161,8 @@ fn post(address: &str, body: &str) -> String {
     answer
 }
 
-/// Starts `outboxd receive` on a free port. Answers it with its address; requests are printed to `printed`.
+/// Starts `outboxd receive` on a free port. Returns the process and its address. Requests are
+/// printed to `printed`.
 fn receiver(stage: &Stage, printed: &Path, args: &[&str]) -> (RelayProcess, String) {
     // `spawn` throws stdout away, so the shell sends it to the file.
     let mut command = Command::new("sh");
@@ -177,7 +178,7 @@ fn receiver(stage: &Stage, printed: &Path, args: &[&str]) -> (RelayProcess, Stri
 }
 
 #[test]
-fn receive_prints_requests_and_answers_as_told() {
+fn receive_prints_requests_and_responds_with_the_given_status() {
     let stage = Stage::sqlite();
     let printed = stage.path().join("printed");
     let (receiver, address) = receiver(&stage, &printed, &["--status", "503", "--retry-after", "5"]);

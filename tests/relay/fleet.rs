@@ -172,7 +172,7 @@ fn outboxes_on_every_database_deliver_beside_ones_that_are_down_unmigrated_or_na
 
 #[test]
 #[ignore = "needs PostgreSQL"]
-fn a_removed_tenant_finishes_its_call_lets_go_of_its_database_and_can_return() {
+fn a_removed_tenant_finishes_its_call_closes_its_connections_and_can_be_added_again() {
     let server = TestPostgres::shared();
     let fleet = Fleet::new("");
     let [stays, leaves] = [(); 2].map(|()| fleet.migrated(server.database()));
@@ -266,7 +266,7 @@ fn a_frozen_server_stops_only_its_outboxes_and_the_relay_is_ready_while_one_work
 
 #[test]
 #[ignore = "needs PostgreSQL"]
-fn hung_tenants_keep_neither_the_relay_nor_the_commands_from_a_healthy_one_at_their_address() {
+fn hung_tenants_do_not_block_the_relay_or_commands_for_a_healthy_tenant_at_the_same_address() {
     let (server, fleet) = (TestPostgres::shared(), Fleet::printing(""));
     let (pooler, healthy) =
         (pausing::Pausing::before(server.socket(), pausing::Hang::AtLogin), fleet.migrated(server.database()));
@@ -310,7 +310,7 @@ fn sighup_adds_and_removes_outboxes_and_names_a_changed_one() {
 
 #[test]
 #[ignore = "needs PostgreSQL"]
-fn a_single_run_covers_all_outboxes_and_fails_for_one_that_is_down() {
+fn run_once_covers_all_outboxes_and_fails_if_one_is_down() {
     let fleet = Fleet::new("");
     let [postgres, sqlite] = [TestPostgres::shared().database(), fleet.sqlite("a")].map(|url| fleet.migrated(url));
     let outboxes = discovered("tenants", &postgres) + &entry("lite", &sqlite);
@@ -333,7 +333,7 @@ fn a_single_run_covers_all_outboxes_and_fails_for_one_that_is_down() {
 #[ignore = "needs PostgreSQL"]
 fn a_plugin_cannot_reach_the_server_of_a_new_entry_even_before_it_has_an_outbox() {
     let server = TestPostgres::shared();
-    let proxy = Proxy::before_postgres(server.socket_folder());
+    let proxy = Proxy::for_postgres(server.socket_folder());
     let fleet = Fleet::new("");
     let sqlite = fleet.migrated(fleet.sqlite("lite"));
     fleet.configure(&entry("lite", &sqlite));

@@ -1,9 +1,9 @@
 //! Messages from a handler, subscribers and checkpoints.
 
-mod changes;
 mod chaos;
-mod page;
-mod rehearsal;
+mod guides;
+mod manifest_changes;
+mod plugin_commands;
 mod subscribers;
 mod upgrade;
 
@@ -17,7 +17,7 @@ use outboxd_test_support::stage::Stage;
 const LOOPBACK: &str = "[grants]\nhosts = [\"http://127.0.0.1:*\"]\n";
 
 on_every_database! {
-    a_success_publishes_and_nothing_else_does,
+    only_a_successful_attempt_publishes_its_follow_ups,
 }
 
 /// Installs the guest `verbs` with the grant to publish to `next` and to `verbs`. `head` begins its manifest.
@@ -52,7 +52,7 @@ fn assert_says(text: impl ToString, words: &str) {
     assert!(text.contains(words), "{words:?} is missing in: {text}");
 }
 
-fn a_success_publishes_and_nothing_else_does(stage: Stage) {
+fn only_a_successful_attempt_publishes_its_follow_ups(stage: Stage) {
     install_publisher(&stage, "instances.reuse = 9");
     let _relay = stage.relay();
 
@@ -91,7 +91,7 @@ fn messages_that_exceed_a_limit_of_follow_ups_or_checkpoints_do_not_park_the_plu
 }
 
 #[test]
-fn a_loop_ends_at_its_limit_of_hops() {
+fn a_loop_of_follow_ups_ends_at_the_hop_limit() {
     let stage = Stage::any();
     install_publisher(&stage, "limits.hops = 3");
     stage.publish("verbs", r#"{"do": "loop"}"#);
@@ -105,7 +105,7 @@ fn a_loop_ends_at_its_limit_of_hops() {
 }
 
 #[test]
-fn a_step_that_was_saved_is_not_repeated_and_the_next_keeps_its_own_key() {
+fn a_saved_step_is_not_repeated_and_the_next_has_its_own_idempotency_key() {
     let stage = Stage::any();
     let receiver = Receiver::start();
     receiver.script([503, 200, 503, 503].map(Answer::status));

@@ -12,7 +12,7 @@ use sqlx::{Connection as _, PgConnection};
 
 use outboxd_test_support::stage::{PATIENCE, RelayProcess, Stage};
 
-/// Starts a relay and answers the address of its health checks.
+/// Starts a relay and returns the address of its health checks.
 fn relay(stage: &Stage) -> (RelayProcess, String) {
     let relay = stage.relay_with(&["--admin", "127.0.0.1:0"]);
     let address = relay.health();
@@ -56,11 +56,11 @@ fn a_relay_without_a_plugin_is_not_ready() {
 
 #[test]
 #[ignore = "needs PostgreSQL"]
-fn a_listener_that_is_lost_shows_in_the_metrics_until_it_is_back() {
+fn a_lost_notification_listener_shows_in_the_metrics_and_the_admin_ui() {
     let server = TestPostgres::shared();
     let stage = Stage::postgres();
     let name = stage.database.split(['/', '?']).nth(3).expect("the database's name").to_owned();
-    let mut proxy = Some(Proxy::before_postgres(server.socket_folder()));
+    let mut proxy = Some(Proxy::for_postgres(server.socket_folder()));
     let listen = proxy.as_ref().expect("there").postgres_url(&name);
     let config = std::fs::read_to_string(stage.config()).expect("the configuration");
     std::fs::write(stage.config(), format!("listen_database = {listen:?}\n{config}")).expect("written");
@@ -75,8 +75,8 @@ fn a_listener_that_is_lost_shows_in_the_metrics_until_it_is_back() {
 
 #[test]
 #[ignore = "needs PostgreSQL"]
-fn who_holds_dead_rows_back_is_a_metric_and_named_by_the_page_and_by_doctor() {
-    // The page warns after a minute.
+fn a_transaction_that_blocks_vacuum_shows_in_the_metrics_the_admin_ui_and_doctor() {
+    // The admin UI warns after a minute.
     let seconds = std::env::var("OUTBOXD_SNAPSHOT_SECONDS").ok();
     let held = Duration::from_secs(seconds.map_or(61, |number| number.parse().expect("a number of seconds")));
     let stage = Stage::postgres();

@@ -99,7 +99,7 @@ fn an_existing_outbox_keeps_its_grants_and_each_warning_has_the_fix() {
 
 #[test]
 #[ignore = "needs PostgreSQL"]
-fn a_sequence_that_has_started_again_is_advanced_with_what_was_published_since() {
+fn a_restarted_sequence_is_advanced_with_the_messages_that_were_published_since() {
     let stage = Stage::postgres();
     let receiver = Receiver::start();
     stage.install_ordered_webhook(&receiver.url("/"));

@@ -85,7 +85,8 @@ fn the_fields_of_every_json_output_stay_as_they_are() {
         json("keys", &[]),
         "[].depth [].due_in_ms [].error [].head [].key [].reason [].since_ms [].state [].topic"
     );
-    // Some fields are absent here: findings without a problem have no advice, and no plugin version is on trial.
+    // Some fields are absent here: findings without a problem have no advice, and no plugin version
+    // is a canary.
     assert_eq!(json("doctor", &["--plugins", "nowhere"]), "[].advice [].check [].found [].verdict");
     assert_eq!(
         json("plugin list", &["--admin", &admin]),

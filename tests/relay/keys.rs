@@ -10,7 +10,7 @@ use crate::on_every_database;
 use outboxd_test_support::stage::{PATIENCE, Stage};
 
 on_every_database! {
-    once_delivers_every_message_of_a_key_in_order,
+    run_once_delivers_every_message_of_a_key_in_order,
 }
 
 const ORDERED: &str = "topics = [\"verbs\"]\nordered = true\n";
@@ -27,7 +27,7 @@ fn keys(stage: &Stage, state: &str) -> Vec<Value> {
     serde_json::from_str(&stage.outboxd(&["keys", "--state", state, "--json"]).ok()).expect("JSON")
 }
 
-fn once_delivers_every_message_of_a_key_in_order(stage: Stage) {
+fn run_once_delivers_every_message_of_a_key_in_order(stage: Stage) {
     install(&stage, ORDERED);
     let mut published: BTreeMap<&str, Vec<String>> = BTreeMap::new();
     for _ in 0..8 {
@@ -47,7 +47,7 @@ fn once_delivers_every_message_of_a_key_in_order(stage: Stage) {
 }
 
 #[test]
-fn a_key_whose_target_hangs_holds_up_no_other() {
+fn a_key_whose_target_hangs_delays_no_other_key() {
     let stage = Stage::any();
     install(&stage, &format!("{ORDERED}[limits]\nconcurrency = 4\ndeadline = \"60s\"\n"));
     publish(&stage, "hung", &json!({ "do": "sleep", "ms": 60_000 }));
@@ -73,7 +73,7 @@ fn publish_many(stage: &Stage, key: &str, payload: &Value, count: usize) {
 }
 
 #[test]
-fn a_blocked_key_is_listed_and_goes_on_when_it_is_skipped() {
+fn a_blocked_key_is_listed_and_continues_when_its_dead_letter_is_skipped() {
     let stage = Stage::any();
     install(&stage, ORDERED);
     let head = publish(&stage, "customer-7", &json!({ "do": "cancel", "reason": "no such customer" }));
@@ -98,7 +98,7 @@ fn a_blocked_key_is_listed_and_goes_on_when_it_is_skipped() {
 }
 
 #[test]
-fn a_key_rests_when_its_plugin_says_so_until_a_person_resumes_it() {
+fn a_plugin_can_pause_a_key_until_an_operator_resumes_it() {
     let stage = Stage::any();
     install(&stage, &format!("{ORDERED}[retry]\nmax = \"1h\"\n"));
     let first = publish(&stage, "a", &json!({ "do": "pause-key", "ms": 3_000_000 }));
@@ -120,7 +120,7 @@ fn a_key_rests_when_its_plugin_says_so_until_a_person_resumes_it() {
 }
 
 #[test]
-fn a_manifest_that_is_not_ordered_any_more_lets_go_of_what_was_held() {
+fn removing_ordered_from_a_manifest_releases_held_messages() {
     let stage = Stage::any();
     install(&stage, ORDERED);
     let head = publish(&stage, "a", &json!({ "do": "cancel" }));
@@ -136,9 +136,9 @@ fn a_manifest_that_is_not_ordered_any_more_lets_go_of_what_was_held() {
     drop(relay);
 }
 
-/// Runs the commands of the page.
+/// Runs the commands of `docs/guides/ordering.md`.
 #[test]
-fn the_commands_of_the_page_run() {
+fn the_commands_of_the_ordering_guide_work() {
     let page = include_str!("../../docs/guides/ordering.md");
     let commands: Vec<&str> =
         page.split("```sh\n").skip(1).take(3).filter_map(|rest| rest.split("```").next()).map(str::trim).collect();

@@ -23,7 +23,7 @@ fn sources(folder: &str) -> Vec<(PathBuf, String)> {
 }
 
 /// Checks that no file of `folder` has a line of code with `word`, except for paths that contain one of `except`.
-fn absent(folder: &str, word: &str, except: &[&str]) {
+fn assert_absent(folder: &str, word: &str, except: &[&str]) {
     for (path, text) in sources(folder) {
         let shown = path.display().to_string();
         if except.iter().any(|except| shown.contains(except)) {
@@ -37,10 +37,10 @@ fn absent(folder: &str, word: &str, except: &[&str]) {
 }
 
 #[test]
-fn the_core_does_no_io_waits_for_nothing_and_draws_nothing() {
+fn the_core_uses_no_io_async_clock_or_randomness() {
     for word in ["async ", "tokio", "std::fs", "std::net", "SystemTime", "Instant::now", "sqlx", "rand::"] {
         // A test may read a clock to have a moment to start from.
-        absent("host/core/src", word, if word == "Instant::now" { &["failure/mod.rs"] } else { &[] });
+        assert_absent("host/core/src", word, if word == "Instant::now" { &["failure/mod.rs"] } else { &[] });
     }
 }
 
@@ -63,16 +63,16 @@ const LIBRARIES: [&str; 13] = [
 
 #[test]
 fn only_commands_print() {
-    absent("host/src", "println!", &["/cli/"]);
+    assert_absent("host/src", "println!", &["/cli/"]);
     for library in LIBRARIES {
-        absent(&format!("host/{library}/src"), "println!", &[]);
+        assert_absent(&format!("host/{library}/src"), "println!", &[]);
     }
 }
 
 #[test]
 fn the_relays_next_step_is_decided_without_io_a_clock_or_a_wait() {
     let is_pure =
-        |name: &Module| (name[0] == "capacity" || *name == ["delivery", "next"]) && *name != ["capacity", "tests"];
+        |name: &Module| (name[0] == "capacity" || *name == ["delivery", "planner"]) && *name != ["capacity", "tests"];
     for (name, code) in modules("host/relay/src").into_iter().filter(|(name, _)| is_pure(name)) {
         for word in ["async ", "Instant::now", "DeliveryStore", "fastrand"] {
             assert!(!code.contains(word), "{name:?}: {word:?} has no place here");
@@ -81,35 +81,35 @@ fn the_relays_next_step_is_decided_without_io_a_clock_or_a_wait() {
 }
 
 #[test]
-fn unsafe_stands_in_one_file() {
-    absent("host/src", "unsafe ", &[]);
+fn unsafe_code_is_confined_to_one_file() {
+    assert_absent("host/src", "unsafe ", &[]);
     for library in LIBRARIES {
-        absent(&format!("host/{library}/src"), "unsafe ", &["plugin/src/cache/compiled.rs"]);
+        assert_absent(&format!("host/{library}/src"), "unsafe ", &["plugin/src/cache/compiled.rs"]);
     }
 }
 
 /// A type check for macOS would miss most of these: they compile there, and then fail or mean something else.
 #[test]
-fn what_only_linux_has_stands_in_the_platform_module() {
+fn linux_only_code_is_confined_to_the_platform_module() {
     for folder in LIBRARIES.map(|library| format!("host/{library}/src")).into_iter().chain(["host/src".into()]) {
         for word in ["\"/proc/", "\"/sys/", "os::linux", "target_os", "Resource::As", "Resource::Nofile"] {
             // The store does not depend on `base`.
-            absent(&folder, word, &["base/src/platform/", "src/allocator.rs", "store/src/sqlite/file.rs"]);
+            assert_absent(&folder, word, &["base/src/platform/", "src/allocator.rs", "store/src/sqlite/file.rs"]);
         }
     }
 }
 
 #[test]
 fn only_the_core_compares_an_attempt_with_a_maximum() {
-    absent("host/relay/src", ">= policy.max_attempts", &[]);
-    absent("host/store/src", "max_attempts", &[]);
+    assert_absent("host/relay/src", ">= policy.max_attempts", &[]);
+    assert_absent("host/store/src", "max_attempts", &[]);
 }
 
 #[test]
 fn only_the_core_knows_how_lineage_is_stored() {
     for folder in ["admin", "daemon", "files", "operations", "plugin", "relay", "store"] {
         for word in ["ORIGINAL_HEADER", "TOPIC_HEADER", "COPY_TOPIC_SUFFIX"] {
-            absent(&format!("host/{folder}/src"), word, &[]);
+            assert_absent(&format!("host/{folder}/src"), word, &[]);
         }
     }
 }
@@ -117,7 +117,7 @@ fn only_the_core_knows_how_lineage_is_stored() {
 #[test]
 fn templates_take_their_urls_from_the_context() {
     for attribute in ["href=\"/", "action=\"/", "src=\"/", "href={", "action={", "href=(link"] {
-        absent("host/admin/src/ui", attribute, &[]);
+        assert_absent("host/admin/src/ui", attribute, &[]);
     }
 }
 
@@ -180,17 +180,17 @@ fn imports(modules: &BTreeMap<Module, String>, module: &Module) -> BTreeSet<Modu
     trees.flat_map(paths).map(resolve).filter(|found| !found.is_empty() && found != module).collect()
 }
 
-/// The way from `start` back to `end` through other files, if there is one.
-fn way_back(imports: &BTreeMap<&Module, BTreeSet<Module>>, start: &Module, end: &Module) -> Option<Vec<Module>> {
-    let mut ways = VecDeque::from([vec![start.clone()]]);
+/// Returns the chain of imports from `start` back to `end` through other files, if there is one.
+fn route_back(imports: &BTreeMap<&Module, BTreeSet<Module>>, start: &Module, end: &Module) -> Option<Vec<Module>> {
+    let mut routes = VecDeque::from([vec![start.clone()]]);
     let mut seen = BTreeSet::from([start]);
-    while let Some(way) = ways.pop_front() {
-        for next in &imports[&way[way.len() - 1]] {
-            if next == end && way.len() > 1 {
-                return Some(way);
+    while let Some(route) = routes.pop_front() {
+        for next in &imports[&route[route.len() - 1]] {
+            if next == end && route.len() > 1 {
+                return Some(route);
             }
             if next != end && seen.insert(next) {
-                ways.push_back([&way[..], std::slice::from_ref(next)].concat());
+                routes.push_back([&route[..], std::slice::from_ref(next)].concat());
             }
         }
     }
@@ -223,7 +223,7 @@ fn assert_no_cycle(modules: &BTreeMap<Module, String>) {
 
     for (from, found) in &imports {
         for to in found {
-            let circle = way_back(&imports, to, from);
+            let circle = route_back(&imports, to, from);
             assert!(circle.is_none(), "{from:?} imports {to:?}, which leads back: {circle:?}");
         }
     }

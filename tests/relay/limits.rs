@@ -13,7 +13,7 @@ use crate::on_every_database;
 use outboxd_test_support::stage::{PATIENCE, Stage};
 
 on_every_database! {
-    no_more_calls_of_a_key_than_its_limit_are_under_way,
+    a_key_has_no_more_calls_in_flight_than_its_limit,
 }
 
 /// After this interim status, the receiver closes the connection without a response.
@@ -52,7 +52,7 @@ fn metrics(address: &str) -> String {
 }
 
 #[test]
-fn a_key_whose_target_asks_for_rest_gets_it_though_its_plugin_says_nothing() {
+fn retry_after_pauses_a_key_although_its_plugin_does_not_ask_for_it() {
     let stage = Stage::any();
     let receiver = Receiver::start();
     receiver.script([Answer::status(429).header("retry-after", "30000")]);
@@ -85,7 +85,7 @@ fn a_key_whose_target_asks_for_rest_gets_it_though_its_plugin_says_nothing() {
 }
 
 #[test]
-fn a_key_whose_target_gives_no_response_five_times_in_a_row_rests_until_one_call_succeeds() {
+fn five_calls_without_a_response_open_a_keys_circuit_breaker_until_one_succeeds() {
     let stage = Stage::any();
     let receiver = Receiver::start();
     receiver.answer(|_| Answer::status(NO_RESPONSE));
@@ -108,7 +108,7 @@ fn a_key_whose_target_gives_no_response_five_times_in_a_row_rests_until_one_call
     drop(relay);
 }
 
-fn no_more_calls_of_a_key_than_its_limit_are_under_way(stage: Stage) {
+fn a_key_has_no_more_calls_in_flight_than_its_limit(stage: Stage) {
     install(&stage, "[limits]\nconcurrency = 8\nper_key = 2\ndeadline = \"60s\"\n");
     for _ in 0..6 {
         publish(&stage, "slow", &json!({ "do": "sleep", "ms": 60_000 }));
@@ -128,7 +128,7 @@ fn no_more_calls_of_a_key_than_its_limit_are_under_way(stage: Stage) {
 }
 
 #[test]
-fn calls_of_a_key_are_spaced() {
+fn the_calls_of_a_key_obey_its_rate_limit() {
     let stage = Stage::any();
     for order in ["", "ordered = true\n"] {
         let receiver = Receiver::start();
@@ -147,9 +147,10 @@ fn calls_of_a_key_are_spaced() {
     }
 }
 
-/// A very short spacing ends between two looks at the outbox, and `run --once` must not end there.
+/// At a high rate, the pause between two calls can end between two polls, and `run --once` must not
+/// exit then.
 #[test]
-fn once_ends_no_sooner_where_calls_are_hardly_spaced() {
+fn run_once_does_not_exit_early_under_a_high_per_key_rate() {
     let stage = Stage::any();
     install(&stage, "[limits]\nper_key_rate = \"200/s\"\n");
     let order = json!({ "do": "succeed" }).to_string();
@@ -161,7 +162,7 @@ fn once_ends_no_sooner_where_calls_are_hardly_spaced() {
 }
 
 #[test]
-fn a_key_rests_while_its_calls_are_spaced_and_a_person_may_end_it() {
+fn a_rate_limit_pauses_a_key_and_an_operator_can_resume_it() {
     let stage = Stage::any();
     install(&stage, "[limits]\nper_key_rate = \"1/h\"\n");
     let published = [(); 2].map(|()| publish(&stage, "a", &json!({ "do": "succeed" })));
@@ -198,7 +199,7 @@ fn a_plugin_is_called_no_more_often_than_its_rate() {
 }
 
 #[test]
-fn once_goes_on_as_its_rate_allows_while_a_call_hangs() {
+fn run_once_continues_at_its_rate_while_a_call_hangs() {
     let stage = Stage::any();
     let receiver = Receiver::start();
     receiver.script([Answer::status(200).after(PATIENCE)]);
@@ -216,7 +217,7 @@ fn once_goes_on_as_its_rate_allows_while_a_call_hangs() {
 }
 
 #[test]
-fn once_waits_for_no_rate_where_nothing_is_due() {
+fn run_once_does_not_wait_for_a_rate_limit_if_nothing_is_due() {
     let stage = Stage::any();
     install(&stage, "[limits]\nrate = \"1/h\"\nper_key_rate = \"1/h\"\n");
     let published = publish(&stage, "a", &json!({ "do": "succeed" }));
@@ -231,7 +232,7 @@ fn once_waits_for_no_rate_where_nothing_is_due() {
 }
 
 #[test]
-fn once_waits_for_no_rest_that_was_asked_for() {
+fn run_once_does_not_wait_for_a_key_that_a_plugin_has_paused() {
     let stage = Stage::any();
     install(&stage, "[limits]\nper_key = 1\n[retry]\nmax = \"1h\"\n");
     let asks = publish(&stage, "a", &json!({ "do": "pause-key", "ms": 20_000 }));
@@ -247,14 +248,14 @@ fn once_waits_for_no_rest_that_was_asked_for() {
     assert_eq!([asks, behind].map(|id| stage.show(&id)["state"].clone()), [json!("delivered"), json!("held")]);
 }
 
-/// Answers each request with a head and only the start of its body.
+/// Starts a target that responds with its headers and then trickles the body. Returns its URL.
 fn target_without_bodies() -> String {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
     let url = format!("http://{}/", listener.local_addr().expect("its address"));
     std::thread::spawn(move || {
         for stream in listener.incoming() {
             let mut stream = stream.expect("a connection");
-            // The request is read first, since clients refuse an answer that comes before it.
+            // The request is read first, since clients reject a response that comes before it.
             let mut head = Vec::new();
             while !head.ends_with(b"\r\n\r\n") && head.len() < 10_000 {
                 let mut byte = [0];
@@ -273,7 +274,7 @@ fn target_without_bodies() -> String {
 }
 
 #[test]
-fn a_key_rests_whose_target_does_not_end_its_answers() {
+fn a_key_is_paused_if_its_target_never_finishes_a_response() {
     let stage = Stage::any();
     install(&stage, "[limits]\nper_key = 1\n[retry]\nbase = \"1h\"\nmax = \"1h\"\n");
     let order = json!({ "do": "echo-http", "url": target_without_bodies(), "ms": 100 });
@@ -288,7 +289,7 @@ fn a_key_rests_whose_target_does_not_end_its_answers() {
 }
 
 #[test]
-fn a_key_rests_whose_target_keeps_calls_until_their_deadline() {
+fn a_key_is_paused_if_its_calls_keep_reaching_their_deadline() {
     let stage = Stage::any();
     install(&stage, "[limits]\nper_key = 1\ndeadline = \"1s\"\n[retry]\nbase = \"1h\"\nmax = \"1h\"\n");
     let order = json!({ "do": "echo-http", "url": target_without_bodies(), "ms": 60_000 });
@@ -304,7 +305,7 @@ fn a_key_rests_whose_target_keeps_calls_until_their_deadline() {
 }
 
 #[test]
-fn the_webhook_plugin_asks_for_rest_where_its_target_does_and_leaves_failures_to_the_host() {
+fn the_webhook_plugin_pauses_a_key_after_a_429_and_leaves_failures_to_the_circuit_breaker() {
     let stage = Stage::any();
     let receiver = Receiver::start();
     receiver.answer(|request| Answer::status(if request.path == "/busy" { 429 } else { NO_RESPONSE }));

@@ -1,10 +1,11 @@
-//! The commands of a person who is woken: find, group, prove, act.
+//! The commands of an on-call engineer: finding failed messages, grouping them, testing a fix and
+//! redriving.
 
 use std::io::Write as _;
 use std::process::{Command, Stdio};
 
 use outboxd_test_support::guests;
-use outboxd_test_support::incidents::{a_moved_target, fixed_plugin, write_hook};
+use outboxd_test_support::incidents::{set_up_moved_target, write_fixed_plugin, write_hook};
 use outboxd_test_support::receiver::{Answer, Receiver};
 use serde_json::{Value, json};
 
@@ -14,7 +15,7 @@ use outboxd_test_support::stage::Stage;
 const LOOPBACK: &str = "[grants]\nhosts = [\"http://127.0.0.1:*\"]\n";
 
 on_every_database! {
-    a_lost_order_is_found_grouped_tried_and_redriven,
+    a_failed_order_is_found_grouped_by_cause_dry_run_and_redriven,
 }
 
 fn json_of(stage: &Stage, args: &[&str]) -> Value {
@@ -22,10 +23,10 @@ fn json_of(stage: &Stage, args: &[&str]) -> Value {
     serde_json::from_str(&finished.stdout).unwrap_or_else(|error| panic!("{args:?}: {error}: {}", finished.stderr))
 }
 
-fn a_lost_order_is_found_grouped_tried_and_redriven(stage: Stage) {
+fn a_failed_order_is_found_grouped_by_cause_dry_run_and_redriven(stage: Stage) {
     let target = Receiver::start();
-    let ids = a_moved_target(&stage, &target);
-    let (candidate, cause) = (fixed_plugin(&stage, &target), format!("410 from {}", target.address()));
+    let ids = set_up_moved_target(&stage, &target);
+    let (candidate, cause) = (write_fixed_plugin(&stage, &target), format!("410 from {}", target.address()));
 
     let found = json_of(&stage, &["ls", "--text", "no-1042", "--since", "1h", "--topic", "mail", "--topic", "orders"]);
     assert_eq!((&found[0]["id"], found.get(1)), (&json!(ids[1]), None));
@@ -63,7 +64,7 @@ fn a_lost_order_is_found_grouped_tried_and_redriven(stage: Stage) {
 }
 
 #[test]
-fn a_trial_goes_on_from_the_checkpoint_and_writes_nothing() {
+fn a_dry_run_continues_from_the_checkpoint_and_writes_nothing() {
     let stage = Stage::any();
     let target = Receiver::start();
     target.script([Answer::status(200), Answer::status(500)]);
@@ -95,7 +96,7 @@ fn a_trial_goes_on_from_the_checkpoint_and_writes_nothing() {
 }
 
 #[test]
-fn a_recorded_message_hides_its_person_and_fails_until_the_plugin_is_fixed() {
+fn a_recorded_test_case_redacts_personal_data_and_fails_until_the_plugin_is_fixed() {
     let stage = Stage::sqlite();
     let payload = json!({ "total": 12, "buyer": [{ "fullName": "Ann Canary", "pin": 4711, "to": "canary@a.example" }], "note": "for Ann Canary" });
     let publish = ["publish", "orders", "--key", "canary@a.example", "--header", "Authorization=canary", "--payload"];
@@ -128,7 +129,7 @@ fn a_recorded_message_hides_its_person_and_fails_until_the_plugin_is_fixed() {
     stage.outboxd(&["plugin", "test", &write_hook(&stage, "", &target.url("/{key}"))]).ok();
 }
 
-/// Runs a command on a terminal of 80 columns, at which a person types `typed`.
+/// Runs a command on a terminal of 80 columns, where the user types `typed`.
 fn at_a_terminal(stage: &Stage, args: &str, typed: &str) -> String {
     outboxd_test_support::tools::linux_only();
     let line = format!("stty cols 80; '{}' {args}", env!("CARGO_BIN_EXE_outboxd"));
@@ -142,7 +143,7 @@ fn at_a_terminal(stage: &Stage, args: &str, typed: &str) -> String {
 
 #[test]
 #[ignore = "needs the program script"]
-fn a_terminal_gets_a_question_and_tables_that_fit_and_a_script_neither() {
+fn only_a_terminal_gets_a_confirmation_prompt_and_tables_that_fit_its_width() {
     let stage = Stage::sqlite();
     let ids = stage.publish_lines(&"orders".repeat(9), &vec!["{}".into(); 30]);
 
@@ -164,7 +165,7 @@ fn a_terminal_gets_a_question_and_tables_that_fit_and_a_script_neither() {
 }
 
 #[test]
-fn a_log_in_json_has_no_other_line() {
+fn every_line_of_a_json_log_is_json() {
     let stage = Stage::sqlite();
     stage.install_verbs("");
     let id = stage.publish("verbs", r#"{"do": "cancel"}"#);

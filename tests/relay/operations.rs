@@ -20,7 +20,7 @@ const OPERATIONS: &str = concat!(
 );
 pub const UNIT: &str = include_str!("../../docs/deploy/outboxd.service");
 
-/// Runs the block of shell commands that holds `text` and answers its output.
+/// Runs the block of shell commands that contains `text` and returns its output.
 pub fn run(stage: &Stage, text: &str, variables: &[(&str, &str)]) -> String {
     let found =
         blocks(OPERATIONS, "sh").into_iter().find(|block| block.contains(text)).expect("the block is in the docs");
@@ -39,13 +39,13 @@ pub fn run(stage: &Stage, text: &str, variables: &[(&str, &str)]) -> String {
 
 #[test]
 #[ignore = "needs PostgreSQL"]
-fn doctor_as_the_docs_show_it() {
+fn the_documented_doctor_command_works() {
     assert!(run(&Stage::sqlite(), "outboxd doctor", &[]).contains("ok    schema"));
 }
 
 #[test]
 #[ignore = "needs PostgreSQL"]
-fn a_restored_backup_is_held_by_a_pause_and_then_delivers_again_what_was_live() {
+fn a_restored_backup_waits_while_paused_and_then_redelivers_its_unfinished_messages() {
     let receiver = Receiver::start();
     let stage = Stage::postgres();
     stage.install_webhook(&receiver.url("/orders"));
@@ -111,7 +111,7 @@ fn the_grants_of_the_docs_are_all_that_a_relay_needs() {
 
 #[test]
 #[ignore = "needs curl"]
-fn a_redrive_by_curl_as_docs_admin_shows_it() {
+fn the_documented_curl_command_redrives() {
     program("curl", "curl");
     let stage = Stage::sqlite();
     stage.install("verbs", &guests::guest("verbs"), "topics = [\"orders.created\"]\n");
@@ -129,7 +129,7 @@ fn a_redrive_by_curl_as_docs_admin_shows_it() {
 
 #[test]
 #[ignore = "needs Linux namespaces"]
-fn as_pid_1_it_drains_on_sigterm() {
+fn a_relay_that_runs_as_pid_1_drains_on_sigterm() {
     let receiver = Receiver::start();
     receiver.answer(|_| Answer::status(200).after(Duration::from_secs(1)));
     let stage = Stage::sqlite();

@@ -7,17 +7,18 @@ use crate::on_every_database;
 use outboxd_test_support::stage::Stage;
 
 on_every_database! {
-    a_retry_is_tried_again_until_its_attempts_are_spent,
+    a_message_is_retried_until_it_runs_out_of_attempts,
 }
 
 const LIMITS: &str = "cpu = \"1s\"\ndeadline = \"15s\"\nmemory = \"16MiB\"";
 
-/// Delivers a first message, so that the plugin has worked before, then publishes `payload` and answers its end.
-fn end_of(stage: &Stage, payload: &str, state: &str) -> Value {
-    end_within(LIMITS, stage, payload, state)
+/// Delivers a first message, so that the plugin has worked before, then publishes `payload` and
+/// returns the message once it is in `state`.
+fn final_message(stage: &Stage, payload: &str, state: &str) -> Value {
+    final_message_with_limits(LIMITS, stage, payload, state)
 }
 
-fn end_within(limits: &str, stage: &Stage, payload: &str, state: &str) -> Value {
+fn final_message_with_limits(limits: &str, stage: &Stage, payload: &str, state: &str) -> Value {
     stage.install_verbs(limits);
     let first = stage.publish("verbs", r#"{"do":"succeed"}"#);
     let _relay = stage.relay();
@@ -33,17 +34,17 @@ fn results(message: &Value) -> Vec<&str> {
 }
 
 #[test]
-fn success_is_delivered() {
+fn a_success_marks_the_message_delivered() {
     let stage = Stage::any();
-    let message = end_of(&stage, r#"{"do":"succeed"}"#, "delivered");
+    let message = final_message(&stage, r#"{"do":"succeed"}"#, "delivered");
 
     assert_eq!(message["attempts"], 1);
     assert_eq!(results(&message), ["delivered"]);
     assert_eq!(message["history"][0]["digest"].as_str().map(str::len), Some(64), "{message:#}");
 }
 
-fn a_retry_is_tried_again_until_its_attempts_are_spent(stage: Stage) {
-    let message = end_of(&stage, r#"{"do":"retry","reason":"the target is busy"}"#, "dead");
+fn a_message_is_retried_until_it_runs_out_of_attempts(stage: Stage) {
+    let message = final_message(&stage, r#"{"do":"retry","reason":"the target is busy"}"#, "dead");
 
     assert_eq!(message["attempts"], 3);
     assert_eq!(message["reason"], "retry");
@@ -54,7 +55,7 @@ fn a_retry_is_tried_again_until_its_attempts_are_spent(stage: Stage) {
 #[test]
 fn a_retry_that_asks_for_a_delay_waits_and_then_succeeds() {
     let stage = Stage::any();
-    let message = end_of(&stage, r#"{"do":"fail-first","times":1,"ms":150}"#, "delivered");
+    let message = final_message(&stage, r#"{"do":"fail-first","times":1,"ms":150}"#, "delivered");
 
     assert_eq!(results(&message), ["retry", "delivered"]);
     let at = |index: usize| message["history"][index]["at_ms"].as_i64().expect("a time");
@@ -62,9 +63,9 @@ fn a_retry_that_asks_for_a_delay_waits_and_then_succeeds() {
 }
 
 #[test]
-fn a_cancel_is_dead_at_once() {
+fn a_cancel_dead_letters_the_message_immediately() {
     let stage = Stage::any();
-    let message = end_of(&stage, r#"{"do":"cancel","reason":"the order is void"}"#, "dead");
+    let message = final_message(&stage, r#"{"do":"cancel","reason":"the order is void"}"#, "dead");
 
     assert_eq!(message["attempts"], 1);
     assert_eq!(message["reason"], "cancelled");
@@ -72,9 +73,9 @@ fn a_cancel_is_dead_at_once() {
 }
 
 #[test]
-fn a_panic_on_a_version_that_has_worked_is_retried_and_its_message_is_kept() {
+fn a_panic_in_a_proven_version_is_retried_and_its_text_is_recorded() {
     let stage = Stage::any();
-    let message = end_of(&stage, r#"{"do":"panic","reason":"left is not right"}"#, "dead");
+    let message = final_message(&stage, r#"{"do":"panic","reason":"left is not right"}"#, "dead");
 
     assert_eq!(message["attempts"], 3);
     assert_eq!(message["reason"], "trap");
@@ -85,19 +86,19 @@ fn a_panic_on_a_version_that_has_worked_is_retried_and_its_message_is_kept() {
 #[test]
 fn a_trap_ends_dead_with_reason_trap() {
     let stage = Stage::any();
-    assert_eq!(end_of(&stage, r#"{"do":"trap"}"#, "dead")["reason"], "trap");
+    assert_eq!(final_message(&stage, r#"{"do":"trap"}"#, "dead")["reason"], "trap");
 }
 
 #[test]
 fn an_endless_loop_ends_with_reason_cpu() {
     let stage = Stage::any();
-    assert_eq!(end_within("cpu = \"300ms\"", &stage, r#"{"do":"spin"}"#, "dead")["reason"], "cpu");
+    assert_eq!(final_message_with_limits("cpu = \"300ms\"", &stage, r#"{"do":"spin"}"#, "dead")["reason"], "cpu");
 }
 
 #[test]
 fn a_call_that_never_ends_ends_with_reason_deadline() {
     let stage = Stage::any();
-    let message = end_within("deadline = \"1s\"", &stage, r#"{"do":"sleep","ms":600000}"#, "dead");
+    let message = final_message_with_limits("deadline = \"1s\"", &stage, r#"{"do":"sleep","ms":600000}"#, "dead");
 
     assert_eq!(message["reason"], "deadline");
 }
@@ -105,13 +106,13 @@ fn a_call_that_never_ends_ends_with_reason_deadline() {
 #[test]
 fn too_much_memory_ends_with_reason_memory() {
     let stage = Stage::any();
-    assert_eq!(end_of(&stage, r#"{"do":"hoard"}"#, "dead")["reason"], "memory");
+    assert_eq!(final_message(&stage, r#"{"do":"hoard"}"#, "dead")["reason"], "memory");
 }
 
 #[test]
 fn a_request_to_a_host_that_is_not_granted_is_refused() {
     let stage = Stage::any();
-    let message = end_of(&stage, r#"{"do":"echo-http","url":"https://example.com/"}"#, "dead");
+    let message = final_message(&stage, r#"{"do":"echo-http","url":"https://example.com/"}"#, "dead");
 
     let error = message["last_error"].as_str().expect("an error");
     assert!(error.contains("example.com") && error.to_lowercase().contains("denied"), "{error}");
@@ -131,13 +132,13 @@ fn a_message_past_its_expiry_is_dead_and_never_delivered() {
 }
 
 #[test]
-fn what_the_target_answered_stands_in_the_history() {
+fn the_history_records_the_targets_responses() {
     let stage = Stage::any();
     let receiver = Receiver::start();
     receiver.script([Answer::status(503).body("come back later")]);
 
     let payload = format!(r#"{{"do":"http","url":"{}"}}"#, receiver.url("/"));
-    let message = end_of(&stage, &payload, "delivered");
+    let message = final_message(&stage, &payload, "delivered");
 
     assert_eq!(message["history"][0]["http_status"], 503, "{message:#}");
     assert_eq!(message["history"][0]["response"], "come back later", "{message:#}");

@@ -113,7 +113,7 @@ fn the_webhooks_of_a_paused_plugin_are_found_by_their_tenant() {
 }
 
 #[test]
-fn a_name_is_a_topic_unless_it_is_only_a_plugin() {
+fn pause_treats_a_name_as_a_topic_unless_it_names_only_a_plugin() {
     let stage = Stage::any();
     subscribers(&stage);
     std::fs::write(stage.plugins().join("lake.toml"), "component = 'builtin:print'\nsubscribe = ['*']").unwrap();

@@ -1,4 +1,4 @@
-//! A relay goes on while its plugins folder has problems.
+//! A relay keeps delivering while its plugins folder has problems.
 
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
@@ -9,12 +9,12 @@ use outboxd_test_support::{guests, wait_for};
 use outboxd_test_support::stage::{PATIENCE, RelayProcess, Stage};
 use outboxd_test_support::tools::unshare;
 
-fn allow(path: &Path, mode: u32) {
+fn set_permissions_to(path: &Path, mode: u32) {
     std::fs::set_permissions(path, std::fs::Permissions::from_mode(mode)).expect("permissions are set");
 }
 
-/// Starts a relay without root's right to read everything, and without inotify.
-fn relay_without_rights_or_watches(stage: &Stage) -> RelayProcess {
+/// Starts a relay without root's privilege to read everything, and without inotify.
+fn relay_without_privileges_or_inotify(stage: &Stage) -> RelayProcess {
     let outboxd = stage.command(&["run"]);
     let mut shell = unshare(&["--user", "--map-root-user"]);
     shell.args(["sh", "-c"]);
@@ -26,13 +26,13 @@ fn relay_without_rights_or_watches(stage: &Stage) -> RelayProcess {
 
 #[test]
 #[ignore = "needs Linux namespaces"]
-fn a_folder_that_cannot_be_watched_or_read_is_looked_at_by_time_and_what_serves_goes_on() {
+fn an_unwatchable_folder_is_polled_and_an_unreadable_one_keeps_its_plugins_running() {
     let stage = Stage::sqlite();
-    let relay = relay_without_rights_or_watches(&stage);
+    let relay = relay_without_privileges_or_inotify(&stage);
     relay.wait_for_log("cannot be watched");
     assert!(relay.log().contains("polling it every 2 s"), "{}", relay.log());
 
-    // The relay finds the change at its next look.
+    // The relay finds the change at its next poll.
     stage.install_verbs("");
     relay.wait_for_log("serves verbs");
     let delivered = || stage.wait_until(&stage.publish("verbs", r#"{"do": "succeed"}"#), "delivered");
@@ -40,16 +40,16 @@ fn a_folder_that_cannot_be_watched_or_read_is_looked_at_by_time_and_what_serves_
 
     // First the file cannot be read, then the folder.
     let file = stage.plugins().join("verbs.wasm");
-    allow(&file, 0o000);
+    set_permissions_to(&file, 0o000);
     std::fs::write(stage.plugins().join("verbs.toml"), "topics = [\"other\"]").expect("written");
     relay.wait_for_log("\"verbs.wasm\" in the plugin folder is skipped: Permission denied");
     delivered();
-    allow(&stage.plugins(), 0o000);
+    set_permissions_to(&stage.plugins(), 0o000);
     relay.wait_for_log("cannot be read: Permission denied");
     delivered();
 
-    allow(&stage.plugins(), 0o700);
-    allow(&file, 0o600);
+    set_permissions_to(&stage.plugins(), 0o700);
+    set_permissions_to(&file, 0o600);
     stage.install("verbs", &guests::guest("verbs"), "topics = [\"verbs\", \"other\"]");
     relay.wait_for_log("serves verbs, other");
     stage.wait_until(&stage.publish("other", r#"{"do": "succeed"}"#), "delivered");
@@ -58,7 +58,7 @@ fn a_folder_that_cannot_be_watched_or_read_is_looked_at_by_time_and_what_serves_
 }
 
 #[test]
-fn the_messages_of_a_removed_plugin_wait_unspent_and_are_counted_until_it_is_back() {
+fn the_messages_of_a_removed_plugin_wait_as_unrouted_and_use_no_attempt() {
     let stage = Stage::sqlite();
     stage.install_verbs("");
     let relay = stage.relay();
@@ -76,15 +76,15 @@ fn the_messages_of_a_removed_plugin_wait_unspent_and_are_counted_until_it_is_bac
 }
 
 #[test]
-fn a_file_that_hangs_while_it_is_tried_holds_up_no_topic_that_was_served_before() {
+fn a_plugin_that_hangs_in_a_test_case_does_not_delay_topics_that_were_served_before() {
     let stage = Stage::sqlite();
     stage.install_verbs("");
     let first = stage.relay();
     stage.wait_until(&stage.publish("verbs", r#"{"do": "succeed"}"#), "delivered");
     assert!(first.terminate().0.success());
-    // The file is changed too, so that it has to be tried again.
+    // The file is changed too, so that it has to be validated again.
     stage.install_verbs("concurrency = 3");
-    // This plugin is tried before the good one, and for longer than any test waits.
+    // This plugin is validated before the good one, and for longer than any test waits.
     stage.install("hangs", &guests::guest("verbs"), "topics = [\"hangs\"]\n[limits]\ndeadline = \"5m\"");
     let golden = stage.plugins().join("hangs.tests");
     std::fs::create_dir(&golden).expect("made");
@@ -99,7 +99,7 @@ fn a_file_that_hangs_while_it_is_tried_holds_up_no_topic_that_was_served_before(
 }
 
 #[test]
-fn a_plugin_that_is_refused_is_told_wherever_people_look() {
+fn a_rejected_plugin_is_reported_by_the_log_stats_and_doctor() {
     let stage = Stage::sqlite();
     let manifest = "[grants]\nprivate_networks = [\"10.0.0.0/8\"]\n";
     stage.install("verbs", &guests::guest("verbs"), manifest);

@@ -155,7 +155,7 @@ fn the_reference_has_no_grant_that_the_command_lacks() {
 
 #[test]
 #[ignore = "needs PostgreSQL"]
-fn a_role_that_may_not_create_tables_is_told_who_has_to_migrate() {
+fn the_error_for_a_role_that_may_not_create_tables_says_who_has_to_migrate() {
     let stage = Stage::postgres();
     let (_, url) = new_role(&stage, "guest");
 

@@ -69,7 +69,7 @@ async fn a_duplicate_of_a_message_newer_than_the_snapshot_is_found() {
 
 #[tokio::test]
 #[ignore = "needs MariaDB"]
-async fn an_open_transaction_with_a_duplicate_holds_no_publisher_up() {
+async fn an_open_transaction_with_a_duplicate_blocks_no_other_publisher() {
     let stage = stage();
     stage.outboxd(&["publish", "orders", "--payload", "1", "--dedup-key", "b"]).ok();
     let (mut mine, mut other) = (begin(&stage).await, begin(&stage).await);

@@ -9,7 +9,7 @@ const README: &str = include_str!("../../README.md");
 
 /// `first_minutes.rs` runs these lines and reads what they print.
 #[test]
-fn the_first_screen_has_the_first_minutes() {
+fn the_readme_has_the_three_quick_start_commands() {
     let first = blocks(README, "sh").into_iter().find(|block| block.starts_with("outboxd")).expect("the first message");
 
     let commands: Vec<&str> = first.lines().map(|line| line.split('#').next().unwrap_or_default().trim()).collect();
@@ -18,7 +18,7 @@ fn the_first_screen_has_the_first_minutes() {
 }
 
 #[test]
-fn the_two_commands_are_there() {
+fn the_readme_names_the_demo_and_test_scripts_and_both_are_executable() {
     let scripts: Vec<&str> =
         blocks(README, "sh").into_iter().map(str::trim).filter(|block| block.starts_with("tests/")).collect();
 
@@ -33,7 +33,7 @@ fn the_two_commands_are_there() {
 
 #[test]
 #[ignore = "needs PostgreSQL"]
-fn the_sql_publishes_with_the_order_and_refuses_without_it() {
+fn the_readmes_sql_publishes_in_a_transaction_and_publishing_outside_one_fails() {
     let stage = Stage::postgres();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
     let [sql] = blocks(README, "sql")[..] else { panic!("one block of SQL") };

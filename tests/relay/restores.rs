@@ -7,7 +7,7 @@ const DROP_THE_REST: &str = "drop table outbox_versions; drop table outbox_contr
 
 #[test]
 #[ignore = "needs PostgreSQL"]
-fn a_running_relay_waits_while_tables_are_missing_and_creates_a_wholly_absent_outbox() {
+fn a_running_relay_waits_while_some_tables_are_missing_and_migrates_if_all_are() {
     let stages = [Stage::sqlite(), Stage::postgres()];
     // The second is one of several outboxes, as a tenant's is.
     let entry = format!("[outboxes.shop]\ndatabase = {:?}", stages[1].database);

@@ -7,18 +7,18 @@ use outboxd_test_support::wait_for;
 
 use outboxd_test_support::stage::{PATIENCE, Stage};
 
-/// Reads the next message to a socket like systemd's. Answers nothing if none comes.
-fn told(socket: &UnixDatagram) -> Option<String> {
+/// Reads the next message to a socket like systemd's. Returns `None` after a timeout.
+fn next_notification(socket: &UnixDatagram) -> Option<String> {
     let mut bytes = [0; 512];
     let length = socket.recv(&mut bytes).ok()?;
     Some(String::from_utf8_lossy(&bytes[..length]).into_owned())
 }
 
-/// Waits for the message `text` and answers the messages before it.
-pub fn wait_until_told(socket: &UnixDatagram, text: &str) -> Vec<String> {
+/// Waits for the message `text` and returns the messages before it.
+pub fn wait_for_notification(socket: &UnixDatagram, text: &str) -> Vec<String> {
     let mut before = Vec::new();
     loop {
-        let said = told(socket).unwrap_or_else(|| panic!("{text:?} was never told, only {before:?}"));
+        let said = next_notification(socket).unwrap_or_else(|| panic!("{text:?} was never told, only {before:?}"));
         if said.starts_with(text) {
             return before;
         }
@@ -27,7 +27,7 @@ pub fn wait_until_told(socket: &UnixDatagram, text: &str) -> Vec<String> {
 }
 
 #[test]
-fn systemd_is_told_ready_alive_reloading_and_stopping() {
+fn systemd_is_notified_of_readiness_liveness_reloads_and_shutdown() {
     let stage = Stage::sqlite();
     let path = stage.path().join("notify");
     let socket = UnixDatagram::bind(&path).expect("bound");
@@ -35,20 +35,20 @@ fn systemd_is_told_ready_alive_reloading_and_stopping() {
 
     let relay = stage.relay_in(&[("NOTIFY_SOCKET", path.to_str().expect("text")), ("WATCHDOG_USEC", "1000000")]);
 
-    // Signs of life come from their own task and may be first.
-    wait_until_told(&socket, "READY=1");
-    wait_until_told(&socket, "WATCHDOG=1");
-    wait_until_told(&socket, "WATCHDOG=1");
+    // Watchdog pings come from their own task and may be first.
+    wait_for_notification(&socket, "READY=1");
+    wait_for_notification(&socket, "WATCHDOG=1");
+    wait_for_notification(&socket, "WATCHDOG=1");
     relay.signal(SIGHUP);
-    wait_until_told(&socket, "RELOADING=1\nMONOTONIC_USEC=");
-    wait_until_told(&socket, "READY=1");
+    wait_for_notification(&socket, "RELOADING=1\nMONOTONIC_USEC=");
+    wait_for_notification(&socket, "READY=1");
     let (status, _) = relay.terminate();
-    wait_until_told(&socket, "STOPPING=1");
+    wait_for_notification(&socket, "STOPPING=1");
     assert_eq!(status.code(), Some(0));
 }
 
 #[test]
-fn a_hangup_finds_new_plugins_and_names_what_needs_a_restart() {
+fn sighup_loads_new_plugins_and_names_the_settings_that_need_a_restart() {
     let stage = Stage::sqlite();
     let text = std::fs::read_to_string(stage.config()).expect("the configuration");
     std::fs::write(stage.config(), format!("watch = \"off\"\n{text}")).expect("written");
@@ -67,7 +67,7 @@ fn a_hangup_finds_new_plugins_and_names_what_needs_a_restart() {
 }
 
 #[test]
-fn a_hangup_with_a_wrong_file_changes_nothing_and_says_so_in_one_line() {
+fn sighup_with_an_invalid_configuration_changes_nothing_and_logs_one_line() {
     let stage = Stage::sqlite();
     let mut relay = stage.relay();
     relay.wait_for_log("delivering from");
@@ -83,7 +83,7 @@ fn a_hangup_with_a_wrong_file_changes_nothing_and_says_so_in_one_line() {
 }
 
 #[test]
-fn a_hangup_takes_a_rotated_secret() {
+fn sighup_reloads_a_rotated_secret() {
     use outboxd_test_support::receiver::Receiver;
     let receiver = Receiver::start();
     let stage = Stage::sqlite();
@@ -116,7 +116,7 @@ fn a_hangup_takes_a_rotated_secret() {
 }
 
 #[test]
-fn a_hangup_takes_a_rotated_admin_token() {
+fn sighup_reloads_a_rotated_admin_token() {
     let stage = Stage::sqlite();
     let token = stage.path().join("token");
     std::fs::write(&token, "the old one").expect("written");
@@ -190,7 +190,7 @@ fn an_ignored_proxy_variable_is_reported_without_its_value() {
 }
 
 #[test]
-fn the_start_ends_while_the_database_is_down_and_a_token_may_end_in_a_line_feed() {
+fn systemd_gets_ready_while_the_database_is_down_and_a_token_may_end_in_a_newline() {
     let stage = Stage::sqlite();
     let path = stage.path().join("notify");
     let socket = UnixDatagram::bind(&path).expect("bound");
@@ -200,7 +200,7 @@ fn the_start_ends_while_the_database_is_down_and_a_token_may_end_in_a_line_feed(
     let environment = [("NOTIFY_SOCKET", path.to_str().expect("text")), ("TOKEN", "made-up\n")];
 
     let waiting = stage.start(&["--admin", "127.0.0.1:0", "--database", &down], &environment);
-    wait_until_told(&socket, "READY=1\nSTATUS=waiting for the database");
+    wait_for_notification(&socket, "READY=1\nSTATUS=waiting for the database");
     outboxd_test_support::http::wait_until(&waiting.health(), "/metrics", "outboxd_database_up 0");
 
     let relay = stage.start(&["--admin", "127.0.0.1:0"], &environment);

@@ -152,7 +152,7 @@ fn a_missing_privilege_on_mysql_stops_only_the_limits_plugins_until_it_is_grante
 }
 
 #[test]
-fn a_single_run_waits_for_the_limit_and_gives_up_its_share() {
+fn run_once_waits_for_the_limit_and_gives_up_its_share() {
     let stage = Stage::any();
     let receiver = install(&stage);
     stage.configure("[limits.stripe]\nrate = '10/s'\nconcurrency = 1");
@@ -168,7 +168,7 @@ fn a_single_run_waits_for_the_limit_and_gives_up_its_share() {
 }
 
 #[test]
-fn a_single_run_ends_and_says_why_if_the_table_is_missing() {
+fn run_once_exits_and_says_why_if_the_table_is_missing() {
     let stage = Stage::any();
     let receiver = install(&stage);
     stage.configure(block(GUIDE, "Define the limit"));

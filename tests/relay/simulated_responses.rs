@@ -1,7 +1,7 @@
 //! `plugin try` and `messages record` confirm a handler that reads its response, and plugin commands deny what a relay does.
 
 use outboxd_test_support::guests;
-use outboxd_test_support::incidents::a_delivered_and_a_dead_charge;
+use outboxd_test_support::incidents::set_up_two_charges;
 use outboxd_test_support::receiver::Receiver;
 use serde_json::{Value, json};
 
@@ -12,7 +12,7 @@ const PLUGIN: &str = "plugins/verbs.wasm";
 #[test]
 fn a_dry_run_offers_the_response_of_a_delivered_message_and_accepts_any_other() {
     let (stage, target) = (Stage::sqlite(), Receiver::start());
-    let [delivered, dead] = a_delivered_and_a_dead_charge(&stage, &target, "{\r\n  \"id\": \"ch_1\"\r\n}");
+    let [delivered, dead] = set_up_two_charges(&stage, &target, "{\r\n  \"id\": \"ch_1\"\r\n}");
     std::fs::write(stage.path().join("body.json"), r#"{"id": "ch_2"}"#).expect("written");
     let try_with = |flags: &[&str]| stage.outboxd(&[&["plugin", "try", PLUGIN], flags].concat());
 
@@ -40,7 +40,7 @@ fn a_dry_run_offers_the_response_of_a_delivered_message_and_accepts_any_other() 
 #[test]
 fn a_recorded_test_case_passes_with_the_offered_response_and_redacts_it() {
     let (stage, target) = (Stage::sqlite(), Receiver::start());
-    let [_, dead] = a_delivered_and_a_dead_charge(&stage, &target, r#"{"id": "ch_1", "email": "canary@a.example"}"#);
+    let [_, dead] = set_up_two_charges(&stage, &target, r#"{"id": "ch_1", "email": "canary@a.example"}"#);
     let record = |flags: &[&str]| stage.outboxd(&[&["messages", "record", &dead], flags].concat());
     let file = "plugins/verbs.tests/charge.json";
 
@@ -56,10 +56,10 @@ fn a_recorded_test_case_passes_with_the_offered_response_and_redacts_it() {
 }
 
 #[test]
-fn the_first_fields_of_a_long_response_are_usable_and_called_truncated() {
+fn the_first_fields_of_a_truncated_response_are_used_with_a_warning() {
     let (stage, target) = (Stage::sqlite(), Receiver::start());
     let body = json!({ "id": "ch_1", "note": "x".repeat(2000) }).to_string();
-    let [delivered, dead] = a_delivered_and_a_dead_charge(&stage, &target, &body);
+    let [delivered, dead] = set_up_two_charges(&stage, &target, &body);
 
     let recorded = stage.outboxd(&["messages", "record", &dead, "--response-from", "delivered"]);
 

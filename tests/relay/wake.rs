@@ -15,7 +15,7 @@ fn a_publish_wakes_an_idle_relay(stage: Stage) {
     let config = config.replace("poll_interval = \"200ms\"", "poll_interval = \"10m\"");
     std::fs::write(stage.config(), config).expect("written");
     stage.install_verbs("");
-    // The receiver measures the arrival, since a look into the database could wake the relay.
+    // The receiver measures the arrival, since a query on the database could wake the relay.
     let receiver = Receiver::start();
     let payload = format!(r#"{{"do":"http","url":"{}"}}"#, receiver.url("/"));
     let relay = stage.relay();

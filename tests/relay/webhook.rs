@@ -1,4 +1,4 @@
-//! The webhook plugin, with every kind of answer from its target.
+//! The webhook plugin, with every kind of response from its target.
 
 use std::collections::HashSet;
 use std::sync::Mutex;
@@ -9,15 +9,18 @@ use serde_json::{Value, json};
 
 use outboxd_test_support::stage::{PATIENCE, Stage};
 
-/// Starts a relay with the webhook plugin, which posts to `/hooks` with `settings`.
-fn story(settings: &str, payload: &Value, end: &str) -> (Value, Vec<Received>) {
-    story_of(&format!("url = \"RECEIVER/hooks\"\n{settings}"), payload, &[], end)
+/// Like `deliver_with`, for a plugin that posts to `/hooks`.
+fn deliver(settings: &str, payload: &Value, end: &str) -> (Value, Vec<Received>) {
+    deliver_with(&format!("url = \"RECEIVER/hooks\"\n{settings}"), payload, &[], end)
 }
 
-/// Delivers a message, published with `options`, by the webhook plugin with `settings`, in which RECEIVER is the
-/// target. The receiver gives the first attempt the answer in the payload, for example `{"status": 429, "retry-after":
-/// "1"}`, and the next ones 200.
-fn story_of(settings: &str, payload: &Value, options: &[&str], end: &str) -> (Value, Vec<Received>) {
+/// Publishes a message with `options`, and delivers it through the webhook plugin with `settings`,
+/// in which RECEIVER stands for the target. Returns the message and the requests once it is in the
+/// state `end`. For `parked`, it waits for the first error instead.
+///
+/// The payload describes the response to the first attempt, for example
+/// `{"status": 429, "retry-after": "1"}`. Later attempts get 200.
+fn deliver_with(settings: &str, payload: &Value, options: &[&str], end: &str) -> (Value, Vec<Received>) {
     let stage = Stage::sqlite();
     let receiver = Receiver::start();
     let tried = Mutex::new(HashSet::new());
@@ -57,8 +60,8 @@ fn results(message: &Value) -> Vec<&str> {
 }
 
 #[test]
-fn a_server_error_is_tried_again_and_its_words_are_kept() {
-    let (message, received) = story("", &json!({ "status": 500 }), "delivered");
+fn a_server_error_is_retried_and_its_body_is_recorded() {
+    let (message, received) = deliver("", &json!({ "status": 500 }), "delivered");
 
     assert_eq!(results(&message), ["retry", "delivered"], "{message:#}");
     assert_eq!(message["history"][0]["error"], "responded with 500: the target's words", "{message:#}");
@@ -66,17 +69,17 @@ fn a_server_error_is_tried_again_and_its_words_are_kept() {
 }
 
 #[test]
-fn a_redirect_is_not_followed_but_tried_again() {
-    let (message, received) = story("", &json!({ "status": 302 }), "delivered");
+fn a_redirect_is_retried_instead_of_followed() {
+    let (message, received) = deliver("", &json!({ "status": 302 }), "delivered");
 
     assert_eq!(results(&message), ["retry", "delivered"], "{message:#}");
     assert!(received.iter().all(|received| received.path == "/hooks"));
 }
 
 #[test]
-fn retry_after_is_waited_for() {
+fn a_retry_waits_for_retry_after() {
     for status in [429, 503] {
-        let (message, _) = story("", &json!({ "status": status, "retry-after": "1" }), "delivered");
+        let (message, _) = deliver("", &json!({ "status": status, "retry-after": "1" }), "delivered");
 
         let at = |index: usize| message["history"][index]["at_ms"].as_i64().expect("a time");
         assert!(at(1) - at(0) >= 1_000, "{message:#}");
@@ -84,17 +87,17 @@ fn retry_after_is_waited_for() {
 }
 
 #[test]
-fn nonsense_in_retry_after_is_passed_over() {
-    let (message, _) = story("", &json!({ "status": 503, "retry-after": "soon, or -30" }), "delivered");
+fn an_invalid_retry_after_is_ignored() {
+    let (message, _) = deliver("", &json!({ "status": 503, "retry-after": "soon, or -30" }), "delivered");
 
     let at = |index: usize| message["history"][index]["at_ms"].as_i64().expect("a time");
     assert!(at(1) - at(0) < 20_000, "{message:#}");
 }
 
 #[test]
-fn gone_is_dead_at_once_and_so_is_any_4xx_where_the_settings_say_so() {
+fn a_410_dead_letters_immediately_and_so_does_any_4xx_if_on_4xx_is_cancel() {
     for (status, settings) in [(410, ""), (400, "on_4xx = \"cancel\""), (404, "on_4xx = \"cancel\"")] {
-        let (message, received) = story(settings, &json!({ "status": status }), "dead");
+        let (message, received) = deliver(settings, &json!({ "status": status }), "dead");
 
         assert_eq!(message["reason"], "cancelled", "{message:#}");
         assert_eq!(message["last_error"], format!("responded with {status}: the target's words"));
@@ -103,17 +106,17 @@ fn gone_is_dead_at_once_and_so_is_any_4xx_where_the_settings_say_so() {
 }
 
 #[test]
-fn messages_outlive_a_deploy_in_which_the_receiver_answers_401_403_or_404() {
+fn a_401_403_or_404_is_retried() {
     for status in [401, 403, 404] {
-        let (message, _) = story("", &json!({ "status": status }), "delivered");
+        let (message, _) = deliver("", &json!({ "status": status }), "delivered");
 
         assert_eq!(results(&message), ["retry", "delivered"], "{message:#}");
     }
 }
 
 #[test]
-fn further_headers_come_from_the_settings_and_without_a_secret_nothing_is_signed() {
-    let (_, received) = story("\"header.X-Shop\" = \"eu-1\"", &json!({}), "delivered");
+fn extra_headers_come_from_the_settings_and_without_a_secret_nothing_is_signed() {
+    let (_, received) = deliver("\"header.X-Shop\" = \"eu-1\"", &json!({}), "delivered");
 
     assert_eq!(received[0].header("x-shop"), Some("eu-1"));
     assert_eq!(received[0].header("content-type"), Some("application/json"));
@@ -126,7 +129,7 @@ fn the_endpoint_and_headers_may_come_from_the_message() {
     let settings =
         "url = \"RECEIVER/{header.tenant}/hooks/{key}?topic={topic}\"\n\"header.X-Tenant\" = \"{header.tenant}\"";
     let options = ["--key", "c/77 ä", "--header", "Tenant=acme"];
-    let (_, received) = story_of(settings, &json!({}), &options, "delivered");
+    let (_, received) = deliver_with(settings, &json!({}), &options, "delivered");
 
     assert_eq!(received[0].path, "/acme/hooks/c%2F77%20%C3%A4?topic=orders.created");
     assert_eq!(received[0].header("x-tenant"), Some("acme"));
@@ -136,15 +139,15 @@ fn the_endpoint_and_headers_may_come_from_the_message() {
 fn a_whole_url_from_a_header_reaches_granted_hosts_only() {
     let settings = "url = \"{header.endpoint}\"";
     let endpoint = ["--header", "endpoint=http://127.0.0.2:9/"];
-    let (message, received) = story_of(settings, &json!({}), &endpoint, "parked");
+    let (message, received) = deliver_with(settings, &json!({}), &endpoint, "parked");
 
     assert!(message["last_error"].as_str().is_some_and(|error| error.starts_with("denied")), "{message:#}");
     assert_eq!(received.len(), 0);
 }
 
 #[test]
-fn a_message_without_what_the_endpoint_needs_is_dead_at_once() {
-    let (message, received) = story_of("url = \"RECEIVER/{key}\"", &json!({}), &[], "dead");
+fn a_message_without_the_key_that_the_url_needs_is_dead_lettered_immediately() {
+    let (message, received) = deliver_with("url = \"RECEIVER/{key}\"", &json!({}), &[], "dead");
 
     assert_eq!(message["reason"], "cancelled", "{message:#}");
     assert_eq!(message["last_error"], "the message has no key, which the settings require");
@@ -152,11 +155,11 @@ fn a_message_without_what_the_endpoint_needs_is_dead_at_once() {
 }
 
 #[test]
-fn a_wrong_setting_or_an_ungranted_secret_costs_no_message() {
+fn a_wrong_setting_or_an_ungranted_secret_dead_letters_no_message() {
     for (settings, complaint) in
         [("secert = \"SHOP_KEY\"", "unknown setting \"secert\""), ("secret = \"SHOP_KEY\"", "no secret \"SHOP_KEY\"")]
     {
-        let (message, received) = story(settings, &json!({}), "parked");
+        let (message, received) = deliver(settings, &json!({}), "parked");
 
         assert_ne!(message["state"], "dead", "{message:#}");
         assert!(message["last_error"].as_str().is_some_and(|error| error.contains(complaint)), "{message:#}");

@@ -1,3 +1,5 @@
+//! The section `outboxd:code`, in which a component carries the code for its interpreter.
+
 use outboxd::plugin::{Content, OnePlugin};
 
 use crate::guest;

@@ -1,3 +1,5 @@
+//! Two plugins that list the same topic, and a subscriber whose manifest disappears.
+
 use std::path::Path;
 
 use outboxd::plugin::{PluginHost, PluginOptions};
@@ -7,18 +9,18 @@ use crate::folder::{OK, cancels, deliver, entry, options_of, skip_time, start};
 use crate::guest::build;
 use crate::harness::watch_logs;
 
-/// Puts a plugin that tells its name under these topics.
+/// Writes a plugin for these topics, which cancels every message with its own name as the error.
 fn put(dir: &Path, name: &str, topics: &str) {
     std::fs::write(dir.join(format!("{name}.toml")), format!("topics = [{topics}]")).unwrap();
     std::fs::write(dir.join(format!("{name}.wasm")), build(&cancels(name))).unwrap();
 }
 
-fn answer(name: &str) -> Option<Outcome> {
+fn served_by(name: &str) -> Option<Outcome> {
     Some(Outcome::Cancel { error: name.into() })
 }
 
 #[tokio::test]
-async fn two_plugins_of_one_topic_are_both_named_and_the_running_set_stays() {
+async fn a_topic_conflict_names_both_plugins_and_keeps_the_running_one() {
     let dir = tempfile::tempdir().unwrap();
     std::fs::write(dir.path().join("a.wasm"), build(OK)).unwrap();
     std::fs::write(dir.path().join("a.toml"), "topics = [\"orders.*\"]").unwrap();
@@ -42,19 +44,19 @@ async fn a_plugin_serves_as_soon_as_its_topic_is_free() {
     host.scan_once().await;
     put(dir.path(), "b", "\"orders\"");
     host.scan_once().await;
-    assert_eq!(deliver(&host, "orders").await, answer("a"));
+    assert_eq!(deliver(&host, "orders").await, served_by("a"));
 
-    // As the message says: it is removed from one manifest, and nobody touches the other.
+    // Follow the error's advice: remove the topic from one manifest, and leave the other unchanged.
     put(dir.path(), "a", "\"bills\"");
     host.scan_once().await;
 
-    assert_eq!(deliver(&host, "orders").await, answer("b"));
-    assert_eq!(deliver(&host, "bills").await, answer("a"));
+    assert_eq!(deliver(&host, "orders").await, served_by("b"));
+    assert_eq!(deliver(&host, "bills").await, served_by("a"));
     assert_eq!((entry(&host, "a").error, entry(&host, "b").error), (None, None));
 }
 
 #[tokio::test]
-async fn two_new_plugins_with_one_topic_wait_until_one_gives_way() {
+async fn two_new_plugins_with_one_topic_are_rejected_until_one_is_removed() {
     let dir = tempfile::tempdir().unwrap();
     put(dir.path(), "a", "\"orders\"");
     put(dir.path(), "b", "\"orders\"");
@@ -66,14 +68,14 @@ async fn two_new_plugins_with_one_topic_wait_until_one_gives_way() {
     std::fs::remove_file(dir.path().join("a.wasm")).unwrap();
     host.scan_once().await;
 
-    assert_eq!(deliver(&host, "orders").await, answer("b"));
+    assert_eq!(deliver(&host, "orders").await, served_by("b"));
 }
 
 #[tokio::test]
-async fn after_a_restart_the_one_that_served_before_it_serves_again() {
-    let (dir, kept) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+async fn the_plugin_that_served_a_contested_topic_keeps_it_after_a_restart() {
+    let (dir, state_dir) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let start = || {
-        let options = PluginOptions { cache_dir: Some(kept.path().into()), ..options_of(dir.path()) };
+        let options = PluginOptions { cache_dir: Some(state_dir.path().into()), ..options_of(dir.path()) };
         PluginHost::start(options).unwrap()
     };
     put(dir.path(), "b", "\"orders\"");
@@ -85,16 +87,16 @@ async fn after_a_restart_the_one_that_served_before_it_serves_again() {
         let host = start();
         host.scan_once().await;
 
-        assert_eq!(deliver(&host, "orders").await, answer("b"));
+        assert_eq!(deliver(&host, "orders").await, served_by("b"));
         assert_eq!((entry(&host, "a").state, entry(&host, "b").state), ("bad", "live"));
     }
 }
 
 #[tokio::test]
-async fn a_plugin_that_waited_for_its_topics_is_kept_for_the_next_start_once_it_serves() {
-    let (dir, kept) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+async fn a_plugin_that_goes_live_after_a_conflict_is_saved_as_the_last_good_version() {
+    let (dir, state_dir) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let start = || {
-        let options = PluginOptions { cache_dir: Some(kept.path().into()), ..options_of(dir.path()) };
+        let options = PluginOptions { cache_dir: Some(state_dir.path().into()), ..options_of(dir.path()) };
         PluginHost::start(options).unwrap()
     };
     put(dir.path(), "a", "\"orders\"");
@@ -104,13 +106,13 @@ async fn a_plugin_that_waited_for_its_topics_is_kept_for_the_next_start_once_it_
     host.scan_once().await;
     put(dir.path(), "a", "\"bills\"");
     host.scan_once().await;
-    assert_eq!(deliver(&host, "orders").await, answer("b"));
+    assert_eq!(deliver(&host, "orders").await, served_by("b"));
 
     std::fs::write(dir.path().join("b.wasm"), "half a file").unwrap();
     let next = start();
     next.scan_once().await;
 
-    assert_eq!(deliver(&next, "orders").await, answer("b"));
+    assert_eq!(deliver(&next, "orders").await, served_by("b"));
 }
 
 #[tokio::test]
@@ -156,5 +158,5 @@ async fn a_subscriber_outlasts_ten_minutes_without_its_manifest_and_then_ends() 
     skip_time(540).await;
     assert_eq!(copies().await, 2);
     skip_time(60).await;
-    crate::folder::until("the subscriber is gone", async || copies().await == 1).await;
+    crate::folder::wait_until("the subscriber is gone", async || copies().await == 1).await;
 }

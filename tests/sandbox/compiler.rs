@@ -1,3 +1,5 @@
+//! The child process that compiles components, and its limits.
+
 use std::fmt::Write;
 use std::time::Duration;
 
@@ -55,7 +57,7 @@ fn bomb() -> Vec<u8> {
 }
 
 #[tokio::test]
-async fn a_component_made_to_exhaust_compilers_ends_its_child_alone() {
+async fn a_component_that_exhausts_the_compiler_kills_only_the_child_process() {
     let bomb = bomb();
     // A development build maps about 200 MiB before it compiles anything. The bomb needs more than 600.
     let memory = load(ChildCompiler { memory: 448 << 20, ..child() }, bomb.clone()).await.err().unwrap();

@@ -1,3 +1,5 @@
+//! Reused HTTP connections: when they are kept, and what happens if the target has closed one.
+
 use std::io::{Read, Write};
 use std::net::{Shutdown, TcpStream};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -7,9 +9,9 @@ use std::time::Duration;
 use outboxd::plugin::OnePlugin;
 use outboxd_core::Outcome;
 
-use crate::guest::{TELL, gets_its_payload, sends_with};
-use crate::harness::{call, error, load, word};
-use crate::server::{Server, answer, read_request};
+use crate::guest::{REPORT_RESPONSE, gets_its_payload, sends_with};
+use crate::harness::{call, error, load, outcome_name};
+use crate::server::{Server, respond, read_request};
 
 const OK: &[u8] = b"HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\nok";
 const PATIENCE: Duration = Duration::from_secs(15);
@@ -19,7 +21,7 @@ async fn granted(server: &Server, limits: &str) -> OnePlugin {
     load(&gets_its_payload(), &manifest).await.unwrap()
 }
 
-async fn assert_is_answered(plugin: &OnePlugin, server: &Server) {
+async fn assert_gets_response(plugin: &OnePlugin, server: &Server) {
     assert_eq!(call(plugin, &server.url()).await.outcome, Outcome::Cancel { error: "ok".into() });
 }
 
@@ -36,7 +38,7 @@ async fn a_connection_is_used_again_whether_a_body_comes_with_its_head_or_later(
     for server in [&at_once, &in_chunks] {
         let plugin = granted(server, "").await;
         for _ in 0..10 {
-            assert_is_answered(&plugin, server).await;
+            assert_gets_response(&plugin, server).await;
         }
     }
 
@@ -49,36 +51,36 @@ async fn a_connection_is_used_again_whether_a_body_comes_with_its_head_or_later(
 async fn a_connection_that_its_target_has_closed_costs_no_attempt() {
     let (closed, is_closed) = mpsc::channel();
     let closes = Server::start(move |stream, _| {
-        answer(stream, "200 OK", "ok");
+        respond(stream, "200 OK", "ok");
         stream.shutdown(Shutdown::Both).unwrap();
         closed.send(()).unwrap();
     });
-    let stays = Server::start(|stream, _| answer(stream, "200 OK", "ok"));
+    let stays = Server::start(|stream, _| respond(stream, "200 OK", "ok"));
     let manifest = format!("[grants]\nhosts = [\"{}\", \"{}\"]", closes.url(), stays.url());
     let plugin = load(&gets_its_payload(), &manifest).await.unwrap();
 
     for _ in 0..3 {
-        assert_is_answered(&plugin, &closes).await;
+        assert_gets_response(&plugin, &closes).await;
         is_closed.recv_timeout(PATIENCE).unwrap();
-        // The host has looked at the network once this answer is there.
-        assert_is_answered(&plugin, &stays).await;
+        // Once this response has arrived, the host has polled its sockets and seen the closed one.
+        assert_gets_response(&plugin, &stays).await;
     }
 
     assert_eq!((closes.connections(), closes.requests().len()), (3, 3));
 }
 
 #[tokio::test]
-async fn a_connection_that_its_target_has_closed_is_given_up_without_another_request() {
+async fn an_idle_connection_that_its_target_has_closed_is_dropped_without_a_new_request() {
     let (read, was_read) = mpsc::channel();
-    let server = Server::silent(move |stream, _| {
+    let server = Server::raw(move |stream, _| {
         read_request(stream).unwrap();
-        answer(stream, "200 OK", "ok");
+        respond(stream, "200 OK", "ok");
         stream.shutdown(Shutdown::Write).unwrap();
         read.send(stream.read(&mut [0]).ok()).unwrap();
     });
     let plugin = granted(&server, "").await;
 
-    assert_is_answered(&plugin, &server).await;
+    assert_gets_response(&plugin, &server).await;
 
     assert_eq!(was_read.recv_timeout(PATIENCE), Ok(Some(0)));
 }
@@ -93,7 +95,7 @@ async fn a_target_that_keeps_the_host_busy_spends_nothing_of_the_plugins_cpu() {
 
     let outcome = call(&plugin, &server.url()).await.outcome;
 
-    assert!(word(&outcome) == "deadline" || error(&outcome).starts_with('4'), "{outcome:?}");
+    assert!(outcome_name(&outcome) == "deadline" || error(&outcome).starts_with('4'), "{outcome:?}");
 }
 
 #[tokio::test]
@@ -101,7 +103,7 @@ async fn one_dead_connection_closes_the_other_idle_ones() {
     let together = Barrier::new(3);
     let is_replaced = Arc::new(AtomicBool::new(false));
     let (replaced, (ended, was_used)) = (is_replaced.clone(), mpsc::channel());
-    let server = Server::silent(move |stream, _| {
+    let server = Server::raw(move |stream, _| {
         let is_old = !replaced.load(Ordering::SeqCst);
         read_request(stream).unwrap();
         if is_old {
@@ -123,14 +125,14 @@ async fn one_dead_connection_closes_the_other_idle_ones() {
 /// Responds to the first request of the first connection, and then lets `dies` end it. Later connections work.
 fn first_connection(dies: fn(&mut TcpStream)) -> Server {
     let is_first = AtomicBool::new(true);
-    Server::silent(move |stream, requests| {
+    Server::raw(move |stream, requests| {
         let is_first = is_first.swap(false, Ordering::SeqCst);
         while let Some(request) = read_request(stream) {
             requests.lock().unwrap().push(request);
             if is_first {
                 return dies(stream);
             }
-            answer(stream, "200 OK", "ok");
+            respond(stream, "200 OK", "ok");
         }
     })
 }
@@ -154,7 +156,7 @@ fn drop_packets(socket: socket2::SockRef) -> std::io::Result<()> {
 }
 
 async fn posting(server: &Server) -> OnePlugin {
-    let guest = sends_with("POST", &server.url(), &[("idempotency-key", "7")], "order 7", TELL);
+    let guest = sends_with("POST", &server.url(), &[("idempotency-key", "7")], "order 7", REPORT_RESPONSE);
     load(&guest, &format!("[grants]\nhosts = [\"{}\"]", server.url())).await.unwrap()
 }
 
@@ -163,7 +165,7 @@ async fn assert_is_resent(dies: fn(&mut TcpStream)) {
     let plugin = posting(&server).await;
 
     for _ in 0..3 {
-        assert_is_answered(&plugin, &server).await;
+        assert_gets_response(&plugin, &server).await;
     }
 
     let requests = server.requests();
@@ -199,7 +201,7 @@ async fn a_request_is_not_resent_after_the_first_byte_of_a_response() {
         stream.write_all(b"H").unwrap();
     });
     let plugin = posting(&server).await;
-    assert_is_answered(&plugin, &server).await;
+    assert_gets_response(&plugin, &server).await;
 
     assert_eq!((call(&plugin, "").await.http_status, server.connections()), (None, 1));
 }
@@ -212,7 +214,7 @@ async fn a_request_is_resent_only_once_and_never_from_a_new_connection() {
         false => stream.shutdown(Shutdown::Both).unwrap(),
     });
     let plugin = posting(&server).await;
-    assert_is_answered(&plugin, &server).await;
+    assert_gets_response(&plugin, &server).await;
 
     for requests in [3, 4] {
         let outcome = call(&plugin, "").await.outcome;
@@ -233,7 +235,7 @@ async fn a_slow_target_on_a_reused_connection_gets_the_request_once() {
     let plugin = posting(&server).await;
 
     for _ in 0..2 {
-        assert_is_answered(&plugin, &server).await;
+        assert_gets_response(&plugin, &server).await;
     }
 
     assert_eq!(server.connections(), 1);
@@ -241,12 +243,12 @@ async fn a_slow_target_on_a_reused_connection_gets_the_request_once() {
 
 #[tokio::test]
 async fn a_connection_is_not_used_when_the_idle_time_that_its_target_announced_is_nearly_over() {
-    let server = Server::start(|stream, _| answer(stream, "200 OK\r\nkeep-alive: timeout=1", "ok"));
+    let server = Server::start(|stream, _| respond(stream, "200 OK\r\nkeep-alive: timeout=1", "ok"));
     let plugin = granted(&server, "").await;
-    assert_is_answered(&plugin, &server).await;
+    assert_gets_response(&plugin, &server).await;
 
     tokio::time::sleep(Duration::from_millis(900)).await;
-    assert_is_answered(&plugin, &server).await;
+    assert_gets_response(&plugin, &server).await;
 
     assert_eq!(server.connections(), 2);
 }

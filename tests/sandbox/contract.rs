@@ -1,3 +1,6 @@
+//! What the plugin interface gives a guest: the payload, its settings, the call's context and
+//! logging.
+
 use outboxd_core::Outcome;
 
 use crate::harness::{call, load, watch_logs};
@@ -12,7 +15,7 @@ async fn the_payload_arrives_as_the_bytes_that_were_written() {
 }
 
 #[tokio::test]
-async fn wasi_config_answers_with_the_settings_of_the_manifest() {
+async fn wasi_config_returns_the_settings_of_the_manifest() {
     let reads = r#"
         (import "wasi:config/store@0.2.0-rc.1" "get" (func $get (param i32 i32 i32)))
         (data (i32.const 1024) "urlnope")
@@ -27,7 +30,7 @@ async fn wasi_config_answers_with_the_settings_of_the_manifest() {
 }
 
 #[tokio::test]
-async fn the_context_tells_attempts_deadline_key_and_trace() {
+async fn the_context_has_the_attempt_limit_deadline_idempotency_key_and_trace() {
     let tells = r#"
         (import "outboxd:plugin/context@1.0.0" "max-attempts" (func $max (param i32)))
         (import "outboxd:plugin/context@1.0.0" "deadline-ms" (func $deadline (result i64)))

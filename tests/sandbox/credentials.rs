@@ -1,10 +1,12 @@
+//! Named credentials for requests through `wasi:http`.
+
 use outboxd::plugin::SandboxOptions;
 use outboxd::plugin::egress::credentials::{ClientAuth, CredentialOptions, Endpoint, Method, OAuth2};
 use outboxd::plugin::egress::{Credentials, SecretValue};
 use outboxd_core::Blame;
 
 use crate::harness::{SECRET, blame, call, error, load_with, options};
-use crate::server::{Server, answer};
+use crate::server::{Server, respond};
 use crate::streams::posts;
 
 /// Streams 8 KiB through `wasi:http`, with a token from `endpoint`.
@@ -28,10 +30,10 @@ async fn a_streamed_request_is_sent_again_whole_after_a_401() {
     let issued = std::sync::atomic::AtomicU8::new(1);
     let endpoint = Server::start(move |stream, _| {
         let number = issued.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
-        answer(stream, "200 OK", &format!(r#"{{"access_token": "canary-{number}"}}"#));
+        respond(stream, "200 OK", &format!(r#"{{"access_token": "canary-{number}"}}"#));
     });
     let target = Server::start(|stream, request| {
-        answer(stream, if request.contains("Bearer canary-2") { "201 Created" } else { "401 Unauthorized" }, "");
+        respond(stream, if request.contains("Bearer canary-2") { "201 Created" } else { "401 Unauthorized" }, "");
     });
 
     let outcome = post(&endpoint, &target).await;
@@ -42,8 +44,8 @@ async fn a_streamed_request_is_sent_again_whole_after_a_401() {
 
 #[tokio::test]
 async fn a_streamed_request_without_a_token_is_not_sent_and_uses_no_attempt() {
-    let endpoint = Server::start(|stream, _| answer(stream, "503 Service Unavailable", ""));
-    let target = Server::start(|stream, _| answer(stream, "200 OK", ""));
+    let endpoint = Server::start(|stream, _| respond(stream, "503 Service Unavailable", ""));
+    let target = Server::start(|stream, _| respond(stream, "200 OK", ""));
 
     let outcome = post(&endpoint, &target).await;
 

@@ -13,8 +13,8 @@ use tokio::sync::mpsc;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
-use crate::guest::TELL;
-use crate::harness::{call, error, load_with, options, word};
+use crate::guest::REPORT_RESPONSE;
+use crate::harness::{call, error, load_with, options, outcome_name};
 use crate::server::Server;
 use crate::streams::posts;
 
@@ -40,7 +40,7 @@ struct Upload {
 impl Upload {
     async fn new(interface: Interface, limits: &str) -> Upload {
         let (hand_over, connections) = mpsc::unbounded_channel();
-        let server = Server::silent(move |stream, _| {
+        let server = Server::raw(move |stream, _| {
             let mut head = vec![];
             while !head.ends_with(b"\r\n\r\n") {
                 assert_eq!(stream.take(1).read_to_end(&mut head).unwrap(), 1);
@@ -57,7 +57,7 @@ impl Upload {
                   (drop (memory.grow (i32.const 128)))
                   (call $send (i32.const 1024) (i32.const 4) (i32.const 1028) (i32.const {length}) (i32.const 0) (i32.const 0)
                     (i32.const 0) (i32.const {BYTES}) (i32.const 0) (i64.const 0) (i32.const 128))
-                  {TELL})"#
+                  {REPORT_RESPONSE})"#
             ),
         };
         let manifest = format!("[limits]\ncpu = \"10s\"\n{limits}\n[grants]\nhosts = [\"{url}\"]");
@@ -90,7 +90,7 @@ fn received(body: TcpStream) -> u64 {
 
 #[track_caller]
 fn assert_got(status: u16, handled: &Handled) {
-    assert_eq!((word(&handled.outcome), handled.http_status), ("cancelled", Some(status)), "{handled:?}");
+    assert_eq!((outcome_name(&handled.outcome), handled.http_status), ("cancelled", Some(status)), "{handled:?}");
 }
 
 #[tokio::test]
@@ -123,7 +123,7 @@ async fn a_call_continues_until_the_upload_after_an_early_success_is_complete() 
 }
 
 #[tokio::test]
-async fn an_early_success_with_an_odd_head_gets_the_whole_body() {
+async fn the_whole_body_is_uploaded_after_an_early_success_with_malformed_headers() {
     let mut upload = Upload::new(Interface::Simple, PATIENT).await;
     let odd = responds("HTTP/1.1 200 OK\r\ncontent-length: none\r\n\r\n");
 
@@ -156,7 +156,7 @@ async fn an_early_success_is_a_failure_if_the_upload_cannot_finish_in_time() {
 
         let (handled, _unread) = upload.to(responds(ACCEPTED)).await;
 
-        assert!(matches!(word(&handled.outcome), "retry" | "deadline"), "{handled:?}");
+        assert!(matches!(outcome_name(&handled.outcome), "retry" | "deadline"), "{handled:?}");
         assert_eq!((handled.http_status, handled.target), (None, Target::Failed), "{handled:?}");
     };
 
@@ -170,7 +170,7 @@ async fn an_early_success_is_a_failure_if_the_plugins_body_fails() {
 
     let (handled, _) = upload.to(reads_on).await;
 
-    assert_eq!(word(&handled.outcome), "retry", "{handled:?}");
+    assert_eq!(outcome_name(&handled.outcome), "retry", "{handled:?}");
     assert!(error(&handled.outcome).contains("limits.upload"), "{handled:?}");
 }
 

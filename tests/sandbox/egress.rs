@@ -1,3 +1,6 @@
+//! A guest's HTTP requests: what the host sends, which addresses it connects to, and how it handles
+//! misbehaving servers.
+
 use std::io::Write;
 use std::net::TcpStream;
 use std::sync::Arc;
@@ -8,12 +11,12 @@ use outboxd::handler::Handled;
 use outboxd::plugin::{OnePlugin, SandboxOptions};
 use outboxd_core::Outcome;
 
-use crate::guest::{TELL, gets_its_payload, sends_with};
-use crate::harness::{call, error, load, load_with, options, word};
-use crate::names::Names;
-use crate::server::{Server, answer};
+use crate::guest::{REPORT_RESPONSE, gets_its_payload, sends_with};
+use crate::harness::{call, error, load, load_with, options, outcome_name};
+use crate::resolver::FakeResolver;
+use crate::server::{Server, respond};
 
-fn with_names(names: &Arc<Names>) -> SandboxOptions {
+fn with_resolver(names: &Arc<FakeResolver>) -> SandboxOptions {
     SandboxOptions { resolver: names.clone(), ..options() }
 }
 
@@ -27,7 +30,7 @@ async fn get(plugin: &OnePlugin, url: &str) -> Handled {
 
 #[tokio::test]
 async fn a_request_goes_out_in_origin_form_with_the_hosts_own_headers() {
-    let server = Server::start(|stream, _| answer(stream, "200 OK", "thanks"));
+    let server = Server::start(|stream, _| respond(stream, "200 OK", "thanks"));
     let headers = [
         ("host", "evil.example"),
         ("content-length", "999"),
@@ -36,7 +39,7 @@ async fn a_request_goes_out_in_origin_form_with_the_hosts_own_headers() {
         ("te", "trailers"),
         ("x-mine", "yes"),
     ];
-    let guest = sends_with("POST", &format!("{}/hook?x=1#frag", server.url()), &headers, "{\"a\":1}", TELL);
+    let guest = sends_with("POST", &format!("{}/hook?x=1#frag", server.url()), &headers, "{\"a\":1}", REPORT_RESPONSE);
     let plugin = load(&guest, &grant(&server)).await.unwrap();
 
     let handled = call(&plugin, "{}").await;
@@ -57,8 +60,8 @@ async fn a_request_goes_out_in_origin_form_with_the_hosts_own_headers() {
 
 #[tokio::test]
 async fn a_guest_may_set_its_own_user_agent_and_encodings() {
-    let server = Server::start(|stream, _| answer(stream, "200 OK", "thanks"));
-    let guest = sends_with("POST", &server.url(), &[("User-Agent", "shop/1"), ("Accept-Encoding", "gzip")], "", TELL);
+    let server = Server::start(|stream, _| respond(stream, "200 OK", "thanks"));
+    let guest = sends_with("POST", &server.url(), &[("User-Agent", "shop/1"), ("Accept-Encoding", "gzip")], "", REPORT_RESPONSE);
     let plugin = load(&guest, &grant(&server)).await.unwrap();
 
     call(&plugin, "{}").await;
@@ -70,14 +73,14 @@ async fn a_guest_may_set_its_own_user_agent_and_encodings() {
 
 #[tokio::test]
 async fn a_host_with_dead_first_addresses_is_reached_by_the_other_family() {
-    let server = Server::start(|stream, _| answer(stream, "200 OK", "reached"));
-    let names = Arc::new(Names::default());
+    let server = Server::start(|stream, _| respond(stream, "200 OK", "reached"));
+    let names = Arc::new(FakeResolver::default());
     names.set("hooks.example.com", &[&["::1", "::1", "::1", "::1", "127.0.0.1"]]);
     let port = server.address.port();
     let manifest = format!(
         "[grants]\nhosts = [\"http://hooks.example.com:{port}\"]\nprivate_networks = [\"127.0.0.1/32\", \"::1/128\"]"
     );
-    let plugin = load_with(with_names(&names), &gets_its_payload(), &manifest).await.unwrap();
+    let plugin = load_with(with_resolver(&names), &gets_its_payload(), &manifest).await.unwrap();
 
     let handled = get(&plugin, &format!("http://hooks.example.com:{port}/")).await;
 
@@ -86,19 +89,19 @@ async fn a_host_with_dead_first_addresses_is_reached_by_the_other_family() {
 
 #[tokio::test]
 async fn localhost_is_reached_if_only_its_ipv4_address_is_granted() {
-    let server = Server::start(|stream, _| answer(stream, "200 OK", "reached"));
-    let names = Arc::new(Names::default());
+    let server = Server::start(|stream, _| respond(stream, "200 OK", "reached"));
+    let names = Arc::new(FakeResolver::default());
     names.set("localhost", &[&["::1", "127.0.0.1"]]);
     let url = format!("http://localhost:{}", server.address.port());
     let manifest = format!("[grants]\nhosts = [\"{url}\"]\nprivate_networks = [\"127.0.0.0/8\"]");
-    let plugin = load_with(with_names(&names), &gets_its_payload(), &manifest).await.unwrap();
+    let plugin = load_with(with_resolver(&names), &gets_its_payload(), &manifest).await.unwrap();
 
     assert_eq!(get(&plugin, &url).await.outcome, Outcome::Cancel { error: "reached".into() });
 }
 
 #[tokio::test]
-async fn a_redirect_is_an_answer_like_any_other_and_is_not_followed() {
-    let canary = Server::start(|stream, _| answer(stream, "200 OK", "canary"));
+async fn a_redirect_is_returned_to_the_guest_and_not_followed() {
+    let canary = Server::start(|stream, _| respond(stream, "200 OK", "canary"));
     for location in [canary.url(), format!("//{}/", canary.address), format!("https://{}/", canary.address)] {
         let expected = format!("moved [redirected to {location}]");
         let server = Server::start(move |stream, _| {
@@ -120,23 +123,24 @@ async fn a_redirect_is_an_answer_like_any_other_and_is_not_followed() {
     assert_eq!(canary.connections(), 0);
 }
 
-/// Sends a guest's request to a misbehaving server, and checks the end of the call. `case` names the misbehaviour.
-async fn meets(case: &str, server: Server, expect: &str) {
+/// Sends a guest's request to a misbehaving server, and checks that the outcome and the error start
+/// with `expect`. `case` names the misbehavior.
+async fn assert_outcome(case: &str, server: Server, expect: &str) {
     let plugin = load(&gets_its_payload(), &grant(&server)).await.unwrap();
 
     let handled = get(&plugin, &format!("{}/", server.url())).await;
 
-    let came_to = format!("{} {}", word(&handled.outcome), error(&handled.outcome));
+    let came_to = format!("{} {}", outcome_name(&handled.outcome), error(&handled.outcome));
     assert!(came_to.starts_with(expect), "{case}: expected {expect:?}, came to {came_to:?}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn servers_that_never_answer_end_at_the_deadline() {
+async fn a_call_to_a_server_that_never_finishes_its_response_ends_by_the_deadline() {
     let wait = || std::thread::sleep(Duration::from_secs(15));
     tokio::join!(
-        meets("silent", Server::start(move |_, _| wait()), "retry 4"),
-        meets("does not even read", Server::silent(move |_, _| wait()), "retry 4"),
-        meets(
+        assert_outcome("silent", Server::start(move |_, _| wait()), "retry 4"),
+        assert_outcome("does not even read", Server::raw(move |_, _| wait()), "retry 4"),
+        assert_outcome(
             "drips its head",
             Server::start(|stream, _| {
                 for byte in
@@ -148,7 +152,7 @@ async fn servers_that_never_answer_end_at_the_deadline() {
             }),
             "retry 4"
         ),
-        meets(
+        assert_outcome(
             "drips its body",
             Server::start(|stream, _| {
                 let _ = stream.write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 1000\r\n\r\n");
@@ -159,7 +163,7 @@ async fn servers_that_never_answer_end_at_the_deadline() {
             }),
             "deadline"
         ),
-        meets(
+        assert_outcome(
             "stops half-way",
             Server::start(move |stream, _| {
                 let _ = stream.write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 1000\r\n\r\nhalf");
@@ -183,7 +187,7 @@ fn endless(stream: &mut TcpStream, head: &str, chunk: &[u8]) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn servers_that_send_too_much_or_nonsense_are_cut_off() {
     let zeros = vec![b'0'; 64 << 10];
-    meets(
+    assert_outcome(
         "endless body",
         Server::start({
             let zeros = zeros.clone();
@@ -192,7 +196,7 @@ async fn servers_that_send_too_much_or_nonsense_are_cut_off() {
         "retry 5 [the response bodies",
     )
     .await;
-    meets(
+    assert_outcome(
         "endless chunks",
         Server::start(|stream, _| {
             let chunk = [b"1000\r\n".as_slice(), &[b'0'; 4096], b"\r\n"].concat();
@@ -201,32 +205,32 @@ async fn servers_that_send_too_much_or_nonsense_are_cut_off() {
         "retry 5 [the response bodies",
     )
     .await;
-    meets(
+    assert_outcome(
         "endless head",
         Server::start(|stream, _| endless(stream, "HTTP/1.1 200 OK\r\n", b"x-header: some value\r\n")),
         "retry 6",
     )
     .await;
-    meets(
+    assert_outcome(
         "one endless header",
         Server::start(move |stream, _| endless(stream, "HTTP/1.1 200 OK\r\nx: ", &zeros)),
         "retry 6",
     )
     .await;
-    meets(
+    assert_outcome(
         "endless interim answers",
         Server::start(|stream, _| endless(stream, "", b"HTTP/1.1 100 Continue\r\n\r\n")),
         "",
     )
     .await;
-    meets("closes at once", Server::silent(|_, _| {}), "retry 6").await;
-    meets(
+    assert_outcome("closes at once", Server::raw(|_, _| {}), "retry 6").await;
+    assert_outcome(
         "closes after the request",
         Server::start(|stream, _| drop(stream.shutdown(std::net::Shutdown::Both))),
         "retry 6",
     )
     .await;
-    meets(
+    assert_outcome(
         "closes half-way",
         Server::start(|stream, _| {
             let _ = stream.write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 1000\r\n\r\nhalf");
@@ -235,20 +239,20 @@ async fn servers_that_send_too_much_or_nonsense_are_cut_off() {
         "retry 6 [the target closed the connection in the middle of its response",
     )
     .await;
-    meets(
+    assert_outcome(
         "speaks no HTTP",
         Server::start(|stream, _| drop(stream.write_all(b"220 mail.example ESMTP\r\n"))),
         "retry 6 [not valid HTTP",
     )
     .await;
-    meets(
+    assert_outcome(
         "resets",
         // Closing a socket with unread bytes resets it.
-        Server::silent(|stream, _| drop(stream.peek(&mut [0]))),
+        Server::raw(|stream, _| drop(stream.peek(&mut [0]))),
         "retry 6 [the target reset the connection before it responded",
     )
     .await;
-    meets(
+    assert_outcome(
         "two lengths",
         Server::start(|stream, _| {
             drop(stream.write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 1\r\ncontent-length: 2\r\n\r\nab"))
@@ -256,7 +260,7 @@ async fn servers_that_send_too_much_or_nonsense_are_cut_off() {
         "retry 6",
     )
     .await;
-    meets(
+    assert_outcome(
         "a length beyond numbers",
         Server::start(|stream, _| {
             drop(stream.write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 99999999999999999999999\r\n\r\n"))
@@ -264,11 +268,11 @@ async fn servers_that_send_too_much_or_nonsense_are_cut_off() {
         "retry 6",
     )
     .await;
-    meets(
+    assert_outcome(
         "two answers to one request",
         Server::start(|stream, _| {
-            answer(stream, "200 OK", "first");
-            answer(stream, "200 OK", "second");
+            respond(stream, "200 OK", "first");
+            respond(stream, "200 OK", "second");
         }),
         "cancelled first",
     )
@@ -290,10 +294,10 @@ async fn the_host_never_decompresses() {
 }
 
 #[tokio::test]
-async fn a_handshake_without_end_fails_at_the_plugins_timeout() {
-    let server = Server::silent(|stream, _| drop(std::io::copy(stream, &mut std::io::sink())));
+async fn a_tls_handshake_that_hangs_fails_at_the_plugins_timeout() {
+    let server = Server::raw(|stream, _| drop(std::io::copy(stream, &mut std::io::sink())));
     let url = format!("https://{}", server.address);
-    let with_timeout = sends_with("GET", &url, &[], "", crate::guest::TELL)
+    let with_timeout = sends_with("GET", &url, &[], "", crate::guest::REPORT_RESPONSE)
         .replace("(i32.const 0) (i64.const 0) (i32.const 128)", "(i32.const 1) (i64.const 2000) (i32.const 128)");
     let plugin = load(&with_timeout, &format!("[grants]\nhosts = [\"{url}\"]")).await.unwrap();
 
@@ -304,8 +308,8 @@ async fn a_handshake_without_end_fails_at_the_plugins_timeout() {
 
 #[tokio::test]
 async fn a_name_is_resolved_once_and_every_address_of_it_is_checked() {
-    let server = Server::start(|stream, _| answer(stream, "200 OK", "inside"));
-    let names = Arc::new(Names::default());
+    let server = Server::start(|stream, _| respond(stream, "200 OK", "inside"));
+    let names = Arc::new(FakeResolver::default());
     let port = server.address.port();
     // The first look-up gives a granted address, the second would give the server's. There is no second.
     names.set("rebinds.example.com", &[&["127.0.0.2"], &["127.0.0.1"]]);
@@ -314,7 +318,7 @@ async fn a_name_is_resolved_once_and_every_address_of_it_is_checked() {
     names.set("mapped.example.com", &[&["::ffff:127.0.0.1"]]);
     let manifest =
         format!("[grants]\nhosts = [\"http://*.example.com:{port}\"]\nprivate_networks = [\"127.0.0.2/32\"]");
-    let plugin = load_with(with_names(&names), &gets_its_payload(), &manifest).await.unwrap();
+    let plugin = load_with(with_resolver(&names), &gets_its_payload(), &manifest).await.unwrap();
 
     for name in ["mixed", "home", "mapped"] {
         let handled = get(&plugin, &format!("http://{name}.example.com:{port}/")).await;
@@ -329,10 +333,10 @@ async fn a_name_is_resolved_once_and_every_address_of_it_is_checked() {
 
 #[tokio::test]
 async fn the_relays_own_listeners_and_the_database_are_out_of_reach_even_if_everything_is_granted() {
-    let admin = Server::start(|stream, _| answer(stream, "200 OK", "admin"));
-    let names = Arc::new(Names::default());
+    let admin = Server::start(|stream, _| respond(stream, "200 OK", "admin"));
+    let names = Arc::new(FakeResolver::default());
     names.set("admin.example.com", &[&["127.0.0.1"]]);
-    let options = SandboxOptions { refused_addresses: vec![admin.address], ..with_names(&names) };
+    let options = SandboxOptions { refused_addresses: vec![admin.address], ..with_resolver(&names) };
     let manifest =
         "[grants]\nhosts = [\"http://127.0.0.1:*\", \"http://*.example.com:*\"]\nprivate_networks = [\"127.0.0.0/8\"]";
     let plugin = load_with(options, &gets_its_payload(), manifest).await.unwrap();

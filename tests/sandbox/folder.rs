@@ -1,4 +1,4 @@
-//! A folder of plugins, and a host that scans it.
+//! Helpers for tests with a folder of plugins and a host that scans it.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -16,7 +16,8 @@ use crate::harness::{cache, claim, options};
 /// A guest that succeeds.
 pub(crate) const OK: &str = "(func $main (result i32) (call $ok))";
 
-/// A guest that cancels with this text, which tells it from others.
+/// Returns a guest that cancels every message with this text, so that a test can see which version
+/// has run.
 pub(crate) fn cancels(text: &str) -> String {
     format!(
         "(data (i32.const 1024) \"{text}\") (func $main (result i32) (call $cancel (i32.const 1024) (i32.const {})))",
@@ -46,52 +47,55 @@ pub(crate) fn entry(host: &PluginHost, name: &str) -> PluginInfo {
     host.list().into_iter().find(|info| info.name == name).unwrap_or_else(|| panic!("{name} is not listed"))
 }
 
-pub(crate) async fn until(wish: &str, mut condition: impl AsyncFnMut() -> bool) {
+/// Waits for `condition`, and fails after a minute. `what` describes it.
+pub(crate) async fn wait_until(what: &str, mut condition: impl AsyncFnMut() -> bool) {
     let end = Instant::now() + Duration::from_secs(60);
     while !condition().await {
-        assert!(Instant::now() < end, "{wish}: not within 60 s");
+        assert!(Instant::now() < end, "{what}: not within 60 s");
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
 }
 
 /// A host that watches its folder until it is dropped.
-pub(crate) struct Watching {
+pub(crate) struct WatchedFolder {
     pub(crate) host: Arc<PluginHost>,
     pub(crate) _end: tokio_util::sync::DropGuard,
 }
 
-pub(crate) fn watching(dir: &Path) -> Watching {
-    watching_with(options_of(dir))
+pub(crate) fn watch_folder(dir: &Path) -> WatchedFolder {
+    watch_folder_with(options_of(dir))
 }
 
-pub(crate) fn watching_with(options: PluginOptions) -> Watching {
+pub(crate) fn watch_folder_with(options: PluginOptions) -> WatchedFolder {
     let host = start_with(options);
     let shutdown = CancellationToken::new();
     tokio::spawn({
         let (host, shutdown) = (host.clone(), shutdown.clone());
         async move { host.watch(shutdown).await }
     });
-    Watching { host, _end: shutdown.drop_guard() }
+    WatchedFolder { host, _end: shutdown.drop_guard() }
 }
 
-pub(crate) async fn until_answers(host: &PluginHost, answer: &str) {
-    until(answer, async || deliver(host, "orders").await == Some(Outcome::Cancel { error: answer.into() })).await;
+/// Waits until the topic `orders` is served by the version that cancels with `text`.
+pub(crate) async fn wait_until_serving(host: &PluginHost, text: &str) {
+    wait_until(text, async || deliver(host, "orders").await == Some(Outcome::Cancel { error: text.into() })).await;
 }
 
-/// A component of a good size.
-pub(crate) fn large(answer: &str) -> Vec<u8> {
-    build(&format!("{} (data $unused \"{}\")", cancels(answer), "x".repeat(120_000)))
+/// Returns a component of over 100 KiB that cancels every message with `text`.
+pub(crate) fn large(text: &str) -> Vec<u8> {
+    build(&format!("{} (data $unused \"{}\")", cancels(text), "x".repeat(120_000)))
 }
 
-/// A folder of plugins with an empty cache, whose compiler runs `script` first.
-pub(crate) fn compiled_by(dir: &Path, kept: &Path, script: &str) -> PluginOptions {
-    let program = kept.join("compiler");
+/// Returns the options for a host whose compiler is the shell script `script`, in which `COMPILE`
+/// stands for the real compiler. The script and an empty cache are put in `state_dir`.
+pub(crate) fn options_with_compiler(dir: &Path, state_dir: &Path, script: &str) -> PluginOptions {
+    let program = state_dir.join("compiler");
     let script = script.replace("COMPILE", concat!("'", env!("CARGO_BIN_EXE_outboxd"), "' \"$@\""));
     std::fs::write(&program, format!("#!/bin/sh\n{script}\n")).unwrap();
     std::fs::set_permissions(&program, std::os::unix::fs::PermissionsExt::from_mode(0o755)).unwrap();
     let compiler = Compiler::Child(ChildCompiler::new(program));
     let sandbox = SandboxOptions { compiler, ..options() };
-    PluginOptions { cache_dir: Some(kept.join("cache")), sandbox, ..options_of(dir) }
+    PluginOptions { cache_dir: Some(state_dir.join("cache")), sandbox, ..options_of(dir) }
 }
 
 pub(crate) async fn skip_time(seconds: u64) {

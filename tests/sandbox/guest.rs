@@ -1,14 +1,18 @@
-//! Turns the text form of a guest into a component, without any toolchain.
+//! Builds a component from a guest in the WebAssembly text format, without any toolchain.
 //!
-//! A text that begins with `(component` or `(module` is taken as it is. Any other text goes inside a module that
-//! already has a memory, an allocator and the contract's export. It supplies `(func $main (result i32) …)`, which
-//! returns the address of the answer; `$ok`, `$retry` and `$cancel` make answers. Globals hold the parts of the
-//! message. A guest speaks contract 1.0.0, as released components do, unless its text names a later version.
+//! A source that starts with `(component` or `(module` is complete. Any other source is put into a
+//! module that already has a memory, an allocator and the handler's export. Such a source defines
+//! `(func $main (result i32) …)`, which returns the address of the handler's result. `$ok`,
+//! `$retry` and `$cancel` write such a result, and the globals `$payload`, `$payload_len` and
+//! `$attempt` describe the message.
+//!
+//! A guest uses version 1.0.0 of the plugin interface, as released components do, unless its source
+//! names a later one.
 
 use wit_component::{ComponentEncoder, StringEncoding, embed_component_metadata};
 use wit_parser::Resolve;
 
-/// The world of text guests: the contract, and the parts of WASI that they try.
+/// The WIT world of these guests: the plugin interface, and the parts of WASI that they use.
 const WORLD: &str = r#"
 package test:guests;
 world guest {
@@ -34,7 +38,8 @@ world guest {
 }
 "#;
 
-/// The module around a guest's text. Memory below 4096 belongs to the text; answers are written at 64.
+/// The code that surrounds a guest's source. The guest may use the memory below 4096, and the
+/// handler's result is written at 64.
 const PRELUDE: &str = r#"
   (memory (export "memory") 2)
   (global $heap (mut i32) (i32.const 65536))
@@ -69,7 +74,7 @@ const PRELUDE: &str = r#"
     (call $main))
 "#;
 
-/// The component of a guest's text.
+/// Builds the component of a guest's source.
 pub(crate) fn build(text: &str) -> Vec<u8> {
     let code =
         text.lines().find(|line| !line.trim().is_empty() && !line.trim_start().starts_with(";;")).unwrap_or_default();
@@ -79,7 +84,7 @@ pub(crate) fn build(text: &str) -> Vec<u8> {
     if code.starts_with("(module") {
         return encode(text);
     }
-    // Imports stand before everything else.
+    // Imports must come before everything else.
     let (imports, rest): (Vec<&str>, Vec<&str>) =
         text.lines().partition(|line| line.trim_start().starts_with("(import"));
     let module = format!("(module\n{}\n{PRELUDE}\n{})", imports.join("\n"), rest.join("\n"));
@@ -103,18 +108,19 @@ fn encode(text: &str) -> Vec<u8> {
     encoder.validate(true).encode().unwrap_or_else(|error| panic!("the guest is no component: {error:#}"))
 }
 
-/// A guest that sends one request through the contract's `http`, then runs `after`. The answer lies at 128: 0 for a
-/// response, 1 for an error. The status or the kind of error lies at 132.
+/// Returns a guest that sends one request with `http.send`, and then runs the code `after`. The
+/// result is at address 128: 0 for a response, or 1 for an error. The status or the kind of error
+/// is at 132.
 pub(crate) fn sends(method: &str, url: &str, after: &str) -> String {
     sends_with(method, url, &[], "", after)
 }
 
-/// The same with headers and a body.
+/// Like [`sends`], with headers and a body.
 pub(crate) fn sends_with(method: &str, url: &str, headers: &[(&str, &str)], body: &str, after: &str) -> String {
     let mut data = Vec::new();
     let mut at = 8192;
     let mut placed: std::collections::HashMap<Vec<u8>, usize> = std::collections::HashMap::new();
-    // Equal texts are written once: memory beyond 64 KiB belongs to the allocator.
+    // Equal strings are stored once, because the memory beyond 64 KiB belongs to the allocator.
     let mut place = |bytes: &[u8]| {
         if let Some(here) = placed.get(bytes) {
             return (*here, bytes.len());
@@ -151,14 +157,15 @@ pub(crate) fn sends_with(method: &str, url: &str, headers: &[(&str, &str)], body
     )
 }
 
-/// Answers with the result of `http.send` at 128. A response becomes a cancel with its body, an error a retry with its
-/// kind as a digit: 0 denied, 1 dns, 2 connect, 3 tls, 4 timeout, 5 too large, 6 protocol.
-pub(crate) const TELL: &str = r#"
+/// Guest code that reports the result of `http.send`, which is at address 128. After a response, it
+/// cancels with the body as the error. After an error, it retries with a digit as the error: 0
+/// denied, 1 DNS, 2 connect, 3 TLS, 4 timeout, 5 too large, 6 protocol.
+pub(crate) const REPORT_RESPONSE: &str = r#"
   (if (i32.eqz (i32.load8_u (i32.const 128))) (then (return (call $cancel (i32.load (i32.const 144)) (i32.load (i32.const 148))))))
   (i32.store8 (i32.const 4000) (i32.add (i32.const 48) (i32.load8_u (i32.const 132))))
   (call $retry (i32.const 4000) (i32.const 1))"#;
 
-/// A guest that GETs the URL in its message's payload, and answers with the result.
+/// Returns a guest that GETs the URL in its message's payload, and reports the result.
 pub(crate) fn gets_its_payload() -> String {
     format!(
         r#"
@@ -167,7 +174,7 @@ pub(crate) fn gets_its_payload() -> String {
 (func $main (result i32)
   (call $send (i32.const 1024) (i32.const 3) (global.get $payload) (global.get $payload_len)
     (i32.const 0) (i32.const 0) (i32.const 0) (i32.const 0) (i32.const 0) (i64.const 0) (i32.const 128))
-  {TELL})
+  {REPORT_RESPONSE})
 "#
     )
 }

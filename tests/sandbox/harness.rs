@@ -1,4 +1,4 @@
-//! Calls of a single guest, through the host's own API.
+//! Helpers that load and call a single guest through the host's API, and that capture the log.
 
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, Instant};
@@ -13,7 +13,7 @@ use crate::guest;
 /// The value of the secret `API_KEY`. Every secret of these tests has `canary-` in it.
 pub(crate) const SECRET: &str = "canary-0123456789-value";
 
-/// The ceiling of tests: loopback may be granted.
+/// Returns the global allowlist of these tests, under which a manifest may grant loopback.
 pub(crate) fn ceiling() -> Ceiling {
     Ceiling { private_networks: vec!["127.0.0.0/8".parse().unwrap(), "::1/128".parse().unwrap()], ..Ceiling::default() }
 }
@@ -32,7 +32,7 @@ pub(crate) fn options() -> SandboxOptions {
     }
 }
 
-/// Loads a guest's text with a manifest.
+/// Loads a guest from its source and its manifest.
 pub(crate) async fn load(text: &str, manifest_text: &str) -> Result<OnePlugin, String> {
     load_with(options(), text, manifest_text).await
 }
@@ -42,7 +42,7 @@ pub(crate) async fn load_with(options: SandboxOptions, text: &str, manifest_text
     OnePlugin::load(options, Some(cache()), "guest", content, manifest(manifest_text)).await
 }
 
-/// Compiled guests, kept for the length of the test run.
+/// Returns the cache of compiled guests, which all tests share.
 pub(crate) fn cache() -> &'static std::path::Path {
     static CACHE: OnceLock<tempfile::TempDir> = OnceLock::new();
     CACHE.get_or_init(|| tempfile::tempdir().expect("a temporary folder")).path()
@@ -74,8 +74,8 @@ pub(crate) async fn call(plugin: &OnePlugin, payload: &str) -> Handled {
     plugin.handler.handle(&claim(payload), control).await
 }
 
-/// The outcome of a call in one word: `success`, or the reason.
-pub(crate) fn word(outcome: &Outcome) -> &'static str {
+/// Returns `success`, or the name of the failure's reason.
+pub(crate) fn outcome_name(outcome: &Outcome) -> &'static str {
     match outcome {
         Outcome::Success => "success",
         Outcome::Retry { .. } => Reason::Retry.as_str(),
@@ -101,7 +101,7 @@ pub(crate) fn blame(outcome: &Outcome) -> Option<Blame> {
     }
 }
 
-/// Loads a guest and calls it. Answers the outcome, and the time of the call.
+/// Loads a guest and calls it once. Returns the outcome, and how long the call took.
 pub(crate) async fn run(text: &str, manifest_text: &str) -> (Outcome, Duration) {
     let plugin = load(text, manifest_text).await.unwrap_or_else(|error| panic!("{error}"));
     let started = Instant::now();
@@ -109,7 +109,8 @@ pub(crate) async fn run(text: &str, manifest_text: &str) -> (Outcome, Duration) 
     (handled.outcome, started.elapsed())
 }
 
-/// The log of this process at TRACE: the number of lines, those with a secret, and those with a test's mark.
+/// Captures the log of this process at the level TRACE. It counts all lines, and keeps those that
+/// contain a secret (`canary-`) or a test's marker (`mark-`).
 #[derive(Clone, Default)]
 pub(crate) struct Logs(Arc<Mutex<Logged>>);
 
@@ -130,7 +131,7 @@ impl Logs {
         self.0.lock().unwrap().marked.clone()
     }
 
-    pub(crate) fn hits(&self) -> Vec<String> {
+    pub(crate) fn with_secrets(&self) -> Vec<String> {
         self.0.lock().unwrap().secret.clone()
     }
 }

@@ -1,3 +1,6 @@
+//! Runs the hostile guests in `tests/guests/wat`. Comments in each file state the outcome that it
+//! must have.
+
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -8,21 +11,23 @@ use outboxd::plugin::{Ceiling, PluginHost, PluginOptions};
 use outboxd_core::{Outcome, RetryPolicy};
 
 use crate::guest::build;
-use crate::harness::{cache, ceiling, claim, error, options, word};
+use crate::harness::{cache, ceiling, claim, error, options, outcome_name};
 
-/// The least number of cases: a lost file would be a lost test.
+/// The least number of guests, so that a missing file is noticed.
 const GUESTS_MIN: usize = 60;
 
 /// The budget of a guest that should end for another reason. The host's own work for a guest counts too, and takes many times as
 /// long in a debug build on a busy machine.
 const AMPLE_CPU: Duration = Duration::from_secs(60);
 
-/// A text of `tests/guests/wat`, with its expected outcome.
+/// A guest from `tests/guests/wat`, with its expected outcome.
 struct Case {
     name: String,
     text: String,
     expect: String,
+    /// A part of the expected error.
     says: Option<String>,
+    /// The most bytes that the error may have.
     longest: usize,
     manifest: String,
 }
@@ -85,10 +90,10 @@ async fn deliver(host: &PluginHost, topic: &str) -> Option<Outcome> {
     Some(route.handler.handle(&claim("{}"), CallControl::default()).await.outcome)
 }
 
-/// The difference between a case's end and the expected one, if there is any.
-fn complaint(case: &Case, refusals: &BTreeMap<String, String>, outcome: Option<&Outcome>) -> Option<String> {
+/// Describes how a case's result differs from the expected one, if it does.
+fn mismatch(case: &Case, refusals: &BTreeMap<String, String>, outcome: Option<&Outcome>) -> Option<String> {
     let (came_to, said) = match (outcome, refusals.get(&case.name)) {
-        (Some(outcome), _) => (word(outcome), error(outcome).to_string()),
+        (Some(outcome), _) => (outcome_name(outcome), error(outcome).to_string()),
         (None, Some(why)) => ("refused", why.clone()),
         (None, None) => ("nothing at all", String::new()),
     };
@@ -108,16 +113,16 @@ async fn every_hostile_guest_ends_as_expected_and_the_next_message_is_fine() {
     let (_dir, host) = host_of(&cases).await;
     let refusals: BTreeMap<String, String> =
         host.list().into_iter().filter_map(|info| Some((info.name, info.error?))).collect();
-    let mut complaints = vec![];
+    let mut failures = vec![];
 
     for case in &cases {
         let outcome = deliver(&host, &case.name).await;
 
-        complaints.extend(complaint(case, &refusals, outcome.as_ref()));
+        failures.extend(mismatch(case, &refusals, outcome.as_ref()));
         assert_eq!(deliver(&host, "good").await, Some(Outcome::Success), "after {}", case.name);
     }
 
-    assert!(complaints.is_empty(), "{}", complaints.join("\n"));
+    assert!(failures.is_empty(), "{}", failures.join("\n"));
 }
 
 /// Resident memory of this process. Bytes.
@@ -146,17 +151,17 @@ async fn all_hostile_guests_at_once_stay_within_the_memory_that_is_promised() {
         });
     }
     let mut peak = 0;
-    let mut complaints = vec![];
+    let mut failures = vec![];
     while let Some(done) = calls.join_next().await {
         peak = peak.max(resident());
         let (n, outcome) = done.unwrap();
-        if let Some(outcome) = outcome.filter(|outcome| word(outcome) == "overload" || word(outcome) == "panic") {
-            complaints.push(format!("{}: {}", cases[n].name, error(&outcome)));
+        if let Some(outcome) = outcome.filter(|outcome| outcome_name(outcome) == "overload" || outcome_name(outcome) == "panic") {
+            failures.push(format!("{}: {}", cases[n].name, error(&outcome)));
         }
     }
 
     println!("resident: {} MiB before, {} MiB at most", base >> 20, peak >> 20);
-    assert!(complaints.is_empty(), "{}", complaints.join("\n"));
+    assert!(failures.is_empty(), "{}", failures.join("\n"));
     assert!(peak <= base + SLOTS * (LIMIT + (4 << 20)) + (64 << 20), "{peak} after {base}");
     assert_eq!(deliver(&host, "good").await, Some(Outcome::Success));
 }

@@ -1,4 +1,4 @@
-//! A folder full of files that are no plugins, beside one good plugin.
+//! A plugins folder full of invalid files, next to one valid plugin.
 
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
@@ -16,11 +16,11 @@ use crate::guest::build;
 
 const OK: &str = "(func $main (result i32) (call $ok))";
 
-/// The thing that has the name `NAME.wasm`.
-enum Lies {
+/// What is created under the name `NAME.wasm`.
+enum Contents {
     Bytes(Vec<u8>),
     /// A good component with this manifest.
-    Under(Vec<u8>),
+    WithManifest(Vec<u8>),
     /// A huge sparse file of zeroes.
     Sparse(u64),
     Folder,
@@ -29,15 +29,15 @@ enum Lies {
     Socket,
 }
 
-/// Each case: a name, the thing under it, and words of the reason.
-fn corpus() -> Vec<(&'static [u8], Lies, &'static str)> {
-    use Lies::*;
+/// Returns the cases: a name, what is created under it, and a part of the expected error.
+fn corpus() -> Vec<(&'static [u8], Contents, &'static str)> {
+    use Contents::*;
     let text = |text: &str| Bytes(build(text));
     let binary = |text: &str| Bytes(wat::parse_str(text).expect("the text of a component"));
     let core = |fields: &str| format!("(component (core module {fields}))");
     let whole = large("whole");
     let first = |share: usize| Bytes(whole[..whole.len() * share / 100].to_vec());
-    let under = |manifest: &str| Under(manifest.into());
+    let with_manifest = |manifest: &str| WithManifest(manifest.into());
     vec![
         // No files.
         (b"folder", Folder, "not a regular file"),
@@ -94,22 +94,22 @@ fn corpus() -> Vec<(&'static [u8], Lies, &'static str)> {
         (b"too-many-segments", binary(&core(&format!("(memory 1) {}", "(data \"x\")".repeat(100_001)))), "segments"),
         (b"larger-than-it-says", Bytes([build(OK), vec![1, 0xff, 0xff, 0xff, 0xff, 0x0f]].concat()), "truncated"),
         // Wrong manifests.
-        (b"no-toml", under("topics = ["), "no-toml.toml:1"),
-        (b"unknown-key", under("topic = [\"a\"]"), "\"topics\""),
+        (b"no-toml", with_manifest("topics = ["), "no-toml.toml:1"),
+        (b"unknown-key", with_manifest("topic = [\"a\"]"), "\"topics\""),
         (
             b"too-many-topics",
-            under(&format!("topics = {:?}", (0..101).map(|n| format!("t{n}")).collect::<Vec<_>>())),
+            with_manifest(&format!("topics = {:?}", (0..101).map(|n| format!("t{n}")).collect::<Vec<_>>())),
             "the limit is 100",
         ),
-        (b"no-topic", under("topics = []"), "must not be empty"),
-        (b"overlapping-topics", under("topics = [\"a.*\", \"a.b\"]"), "overlap"),
-        (b"grants-everything", under("[grants]\nhosts = [\"*\"]"), "bare"),
-        (b"no-scheme", under("[grants]\nhosts = [\"example.com\"]"), "no scheme"),
-        (b"beyond-the-ceiling", under("[limits]\nmemory = \"4GiB\""), "256 MiB"),
-        (b"private-network", under("[grants]\nprivate_networks = [\"10.0.0.0/8\"]"), "is not allowed by"),
-        (b"manifest-not-utf8", Under(b"topics = [\"\xff\"]".to_vec()), "not UTF-8"),
-        (b"owns-it-too", under("topics = [\"owned\"]"), "handled by both"),
-        (b"owns-it", under("topics = [\"own*\"]"), "handled by both"),
+        (b"no-topic", with_manifest("topics = []"), "must not be empty"),
+        (b"overlapping-topics", with_manifest("topics = [\"a.*\", \"a.b\"]"), "overlap"),
+        (b"grants-everything", with_manifest("[grants]\nhosts = [\"*\"]"), "bare"),
+        (b"no-scheme", with_manifest("[grants]\nhosts = [\"example.com\"]"), "no scheme"),
+        (b"beyond-the-ceiling", with_manifest("[limits]\nmemory = \"4GiB\""), "256 MiB"),
+        (b"private-network", with_manifest("[grants]\nprivate_networks = [\"10.0.0.0/8\"]"), "is not allowed by"),
+        (b"manifest-not-utf8", WithManifest(b"topics = [\"\xff\"]".to_vec()), "not UTF-8"),
+        (b"owns-it-too", with_manifest("topics = [\"owned\"]"), "handled by both"),
+        (b"owns-it", with_manifest("topics = [\"own*\"]"), "handled by both"),
     ]
 }
 
@@ -132,28 +132,28 @@ pub(crate) fn nested(times: usize) -> Vec<u8> {
     bytes
 }
 
-fn lay(path: &Path, lies: Lies) {
-    match lies {
-        Lies::Bytes(bytes) => fs::write(path, bytes).unwrap(),
-        Lies::Under(manifest) => {
+fn create(path: &Path, contents: Contents) {
+    match contents {
+        Contents::Bytes(bytes) => fs::write(path, bytes).unwrap(),
+        Contents::WithManifest(manifest) => {
             fs::write(path, build(OK)).unwrap();
             fs::write(path.with_extension("toml"), manifest).unwrap();
         }
-        Lies::Sparse(size) => File::create(path).unwrap().set_len(size).unwrap(),
-        Lies::Folder => fs::create_dir(path).unwrap(),
-        Lies::LinkTo(target) => symlink(target, path).unwrap(),
-        Lies::Pipe => assert!(std::process::Command::new("mkfifo").arg(path).status().unwrap().success()),
-        Lies::Socket => drop(UnixListener::bind(path).unwrap()),
+        Contents::Sparse(size) => File::create(path).unwrap().set_len(size).unwrap(),
+        Contents::Folder => fs::create_dir(path).unwrap(),
+        Contents::LinkTo(target) => symlink(target, path).unwrap(),
+        Contents::Pipe => assert!(std::process::Command::new("mkfifo").arg(path).status().unwrap().success()),
+        Contents::Socket => drop(UnixListener::bind(path).unwrap()),
     }
 }
 
 #[tokio::test]
-async fn everything_in_a_hostile_folder_is_refused_in_words_and_the_good_plugin_serves() {
+async fn each_invalid_file_is_rejected_with_a_reason_and_the_valid_plugin_serves() {
     let dir = tempfile::tempdir().unwrap();
     let mut expected = BTreeMap::new();
-    for (name, lies, words) in corpus() {
+    for (name, contents, words) in corpus() {
         let file = [name, b".wasm"].concat();
-        lay(&dir.path().join(OsStr::from_bytes(&file)), lies);
+        create(&dir.path().join(OsStr::from_bytes(&file)), contents);
         expected.insert(shown(&file), words);
     }
     assert!(expected.len() >= 56, "the corpus has shrunk to {}", expected.len());
@@ -177,7 +177,7 @@ async fn everything_in_a_hostile_folder_is_refused_in_words_and_the_good_plugin_
     }
 }
 
-/// A file's name as people see it.
+/// Returns a file's name as the host displays it.
 fn shown(file: &[u8]) -> String {
     outboxd_core::one_line(&String::from_utf8_lossy(file), 300)
 }

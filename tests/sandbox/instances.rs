@@ -1,12 +1,14 @@
+//! Fresh and reused instances, the minimal profile, and the threads that guests share.
+
 use std::time::Duration;
 
 use outboxd::plugin::SandboxOptions;
 use outboxd_core::Outcome;
 
 use crate::guest::build;
-use crate::harness::{cache, call, error, load, load_with, options, word};
+use crate::harness::{cache, call, error, load, load_with, options, outcome_name};
 
-/// Counts its calls in a global, and answers with the count as one digit.
+/// Counts its calls in a global, and cancels with the count as one digit.
 const COUNTS: &str = "(global $n (mut i32) (i32.const 0))
     (func $main (result i32)
       (global.set $n (i32.add (global.get $n) (i32.const 1)))
@@ -18,7 +20,7 @@ fn cancelled(text: &str) -> Outcome {
 }
 
 #[tokio::test]
-async fn without_reuse_every_message_meets_a_fresh_instance() {
+async fn without_reuse_every_message_gets_a_fresh_instance() {
     let plugin = load(COUNTS, "").await.unwrap();
 
     for _ in 0..3 {
@@ -93,7 +95,7 @@ async fn idle_instances_make_room_when_the_pool_is_nearly_full() {
 }
 
 #[tokio::test]
-async fn an_instance_that_failed_or_was_refused_something_serves_no_more() {
+async fn an_instance_that_failed_is_not_reused() {
     let fails = format!(
         "{}\n(func $unused)",
         COUNTS.replace("(call $cancel", "(if (i32.eq (global.get $n) (i32.const 2)) (then unreachable)) (call $cancel")
@@ -101,7 +103,7 @@ async fn an_instance_that_failed_or_was_refused_something_serves_no_more() {
     let plugin = load(&fails, "[instances]\nreuse = 100").await.unwrap();
 
     for expected in ["cancelled", "trap", "cancelled", "trap"] {
-        assert_eq!(word(&call(&plugin, "{}").await.outcome), expected);
+        assert_eq!(outcome_name(&call(&plugin, "{}").await.outcome), expected);
     }
 }
 
@@ -120,7 +122,8 @@ async fn every_limit_starts_anew_for_each_message_of_a_reused_instance() {
     }
 }
 
-/// Answers with a letter and the eight bytes that the call before kept of its payload, then keeps its own.
+/// Cancels with `=` and the eight bytes that the previous call saved of its payload. It then saves
+/// the start of its own.
 const KEEPS_ITS_PAYLOAD: &str = "(func $main (result i32)
     (i32.store8 (i32.const 1024) (i32.const 61))
     (i64.store (i32.const 1025) (i64.load (i32.const 2048)))
@@ -167,7 +170,7 @@ async fn no_call_can_read_the_memory_of_an_earlier_one() {
 }
 
 #[tokio::test]
-async fn the_minimal_profile_has_no_files_sockets_or_environment_even_in_name() {
+async fn the_minimal_profile_rejects_imports_of_files_sockets_and_the_environment() {
     for (text, word) in [
         (include_str!("../guests/wat/looks-for-files.wat"), "wasi:filesystem"),
         (include_str!("../guests/wat/looks-for-variables.wat"), "wasi:cli/environment"),
@@ -220,7 +223,7 @@ async fn spinning_guests_leave_room_for_short_calls_and_never_delay_the_host() {
         short_calls += 1;
     }
     for call in spinning {
-        assert_eq!(word(&call.await.unwrap().outcome), "cpu");
+        assert_eq!(outcome_name(&call.await.unwrap().outcome), "cpu");
     }
 
     assert_eq!(short_calls, 100, "short calls and timers waited for the spinning ones");

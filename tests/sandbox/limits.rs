@@ -1,3 +1,5 @@
+//! The limits on a call's HTTP requests, each when it is kept and when it is exceeded.
+
 use std::io::ErrorKind;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -7,12 +9,12 @@ use outboxd::plugin::OnePlugin;
 use outboxd_core::{Outcome, Target};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use crate::guest::{TELL, sends_with};
-use crate::harness::{call, error, load, word};
-use crate::server::{Server, answer};
+use crate::guest::{REPORT_RESPONSE, sends_with};
+use crate::harness::{call, error, load, outcome_name};
+use crate::server::{Server, respond};
 
 fn ok_server() -> Server {
-    Server::start(|stream, _| answer(stream, "200 OK", &"x".repeat(1000)))
+    Server::start(|stream, _| respond(stream, "200 OK", &"x".repeat(1000)))
 }
 
 /// A guest with these limits that may reach `server`.
@@ -37,31 +39,32 @@ fn silent_server() -> (Server, Arc<AtomicBool>) {
     (server, gave_up)
 }
 
-/// Sends `times` requests one after the other, and answers with the result of the last.
+/// Returns a guest that sends `times` requests one after the other, and reports the result of the
+/// last.
 fn sends_times(url: &str, times: u32) -> String {
     let again = format!(
         "(global.set $n (i32.add (global.get $n) (i32.const 1)))
          (if (i32.and (i32.eqz (i32.load8_u (i32.const 128))) (i32.lt_u (global.get $n) (i32.const {times}))) (then (return (call $main))))
-         {TELL}"
+         {REPORT_RESPONSE}"
     );
     format!("(global $n (mut i32) (i32.const 0))\n{}", sends_with("GET", url, &[], "", &again))
 }
 
 #[tokio::test]
-async fn requests_of_one_call_end_at_their_limit() {
+async fn a_call_cannot_exceed_limits_requests() {
     let server = ok_server();
 
     let within = call(&guest(&sends_times(&server.url(), 5), &server, "requests = 5").await, "{}").await;
     let beyond = call(&guest(&sends_times(&server.url(), 6), &server, "requests = 5").await, "{}").await;
 
-    assert_eq!(word(&within.outcome), "cancelled");
+    assert_eq!(outcome_name(&within.outcome), "cancelled");
     assert!(error(&beyond.outcome).contains("limits.requests"), "{beyond:?}");
     assert_eq!(server.requests().len(), 10);
 }
 
 #[tokio::test]
-async fn a_refusal_takes_back_nothing_that_a_target_did() {
-    let sick = Server::start(|stream, _| answer(stream, "500 Internal Server Error", ""));
+async fn a_request_over_the_limit_does_not_hide_the_targets_earlier_failures() {
+    let sick = Server::start(|stream, _| respond(stream, "500 Internal Server Error", ""));
 
     let beyond = call(&guest(&sends_times(&sick.url(), 6), &sick, "requests = 5").await, "{}").await;
 
@@ -70,14 +73,14 @@ async fn a_refusal_takes_back_nothing_that_a_target_did() {
 }
 
 #[tokio::test]
-async fn request_bodies_end_at_limits_upload() {
+async fn a_request_body_cannot_exceed_limits_upload() {
     let server = ok_server();
-    let body = |bytes: usize| sends_with("POST", &server.url(), &[], &"b".repeat(bytes), TELL);
+    let body = |bytes: usize| sends_with("POST", &server.url(), &[], &"b".repeat(bytes), REPORT_RESPONSE);
 
     let within = call(&guest(&body(1024), &server, "upload = \"1KiB\"").await, "{}").await;
     let beyond = call(&guest(&body(1025), &server, "upload = \"1KiB\"").await, "{}").await;
 
-    assert_eq!(word(&within.outcome), "cancelled");
+    assert_eq!(outcome_name(&within.outcome), "cancelled");
     assert!(
         error(&beyond.outcome).starts_with("5 [") && error(&beyond.outcome).contains("limits.upload"),
         "{beyond:?}"
@@ -85,14 +88,14 @@ async fn request_bodies_end_at_limits_upload() {
 }
 
 #[tokio::test]
-async fn response_bodies_end_at_limits_download() {
+async fn a_response_body_cannot_exceed_limits_download() {
     let server = ok_server();
-    let text = sends_with("GET", &server.url(), &[], "", TELL);
+    let text = sends_with("GET", &server.url(), &[], "", REPORT_RESPONSE);
 
     let within = call(&guest(&text, &server, "download = \"1000B\"").await, "{}").await;
     let beyond = call(&guest(&text, &server, "download = \"999B\"").await, "{}").await;
 
-    assert_eq!(word(&within.outcome), "cancelled");
+    assert_eq!(outcome_name(&within.outcome), "cancelled");
     assert!(
         error(&beyond.outcome).starts_with("5 [") && error(&beyond.outcome).contains("limits.download"),
         "{beyond:?}"
@@ -107,14 +110,14 @@ async fn a_request_has_a_hundred_headers_at_most_and_a_url_of_eight_kibibytes() 
     let long = |bytes: usize| format!("{}/{}", server.url(), "p".repeat(bytes));
     let run = async |text: String| call(&guest(&text, &server, "").await, "{}").await.outcome;
 
-    assert_eq!(word(&run(sends_with("GET", &server.url(), &headers[..100], "", TELL)).await), "cancelled");
-    let many = run(sends_with("GET", &server.url(), &headers, "", TELL)).await;
+    assert_eq!(outcome_name(&run(sends_with("GET", &server.url(), &headers[..100], "", REPORT_RESPONSE)).await), "cancelled");
+    let many = run(sends_with("GET", &server.url(), &headers, "", REPORT_RESPONSE)).await;
     assert!(error(&many).contains("more than 100 headers"), "{many:?}");
     let large = "v".repeat(40_000);
-    let wide = run(sends_with("GET", &server.url(), &[("a", &large), ("b", &large)], "", TELL)).await;
+    let wide = run(sends_with("GET", &server.url(), &[("a", &large), ("b", &large)], "", REPORT_RESPONSE)).await;
     assert!(error(&wide).contains("64 KiB"), "{wide:?}");
-    assert_eq!(word(&run(sends_with("GET", &long(8000), &[], "", TELL)).await), "cancelled");
-    let too_long = run(sends_with("GET", &long(8193), &[], "", TELL)).await;
+    assert_eq!(outcome_name(&run(sends_with("GET", &long(8000), &[], "", REPORT_RESPONSE)).await), "cancelled");
+    let too_long = run(sends_with("GET", &long(8193), &[], "", REPORT_RESPONSE)).await;
     assert!(error(&too_long).contains("longer than 8 KiB"), "{too_long:?}");
 }
 
@@ -133,19 +136,19 @@ async fn a_line_break_in_a_header_or_a_method_is_an_error_and_nothing_is_sent() 
         ("TRACE", "x-a", "1"),
     ] {
         let handled =
-            call(&guest(&sends_with(method, &server.url(), &[(name, value)], "", TELL), &server, "").await, "{}").await;
+            call(&guest(&sends_with(method, &server.url(), &[(name, value)], "", REPORT_RESPONSE), &server, "").await, "{}").await;
 
-        assert!(["retry", "denied"].contains(&word(&handled.outcome)), "{method:?} {name:?} {value:?}: {handled:?}");
+        assert!(["retry", "denied"].contains(&outcome_name(&handled.outcome)), "{method:?} {name:?} {value:?}: {handled:?}");
         assert_eq!(handled.target, Target::Unseen);
     }
     assert_eq!(server.connections(), 0);
 }
 
 #[tokio::test]
-async fn the_guests_own_time_for_a_request_is_kept_and_zero_is_no_panic() {
+async fn a_guests_request_timeout_applies_even_if_it_is_zero() {
     let (silent, _) = silent_server();
     for ms in [0, 300] {
-        let text = sends_with("GET", &silent.url(), &[], "", TELL).replace(
+        let text = sends_with("GET", &silent.url(), &[], "", REPORT_RESPONSE).replace(
             "(i32.const 0) (i64.const 0) (i32.const 128)",
             &format!("(i32.const 1) (i64.const {ms}) (i32.const 128)"),
         );
@@ -157,7 +160,8 @@ async fn the_guests_own_time_for_a_request_is_kept_and_zero_is_no_panic() {
     }
 }
 
-/// Sends as many requests through `wasi:http` as the URL's host allows at once, and waits for the last.
+/// Returns a guest that starts `times` concurrent requests through `wasi:http`, and waits for the
+/// last.
 fn streams_at_once(address: &std::net::SocketAddr, times: u32) -> String {
     let authority = address.to_string();
     let len = authority.len();
@@ -194,17 +198,17 @@ fn streams_at_once(address: &std::net::SocketAddr, times: u32) -> String {
 }
 
 #[tokio::test]
-async fn requests_under_way_at_once_end_at_their_limit() {
+async fn concurrent_requests_beyond_the_limit_are_denied() {
     let slow = Server::start(|stream, _| {
         std::thread::sleep(std::time::Duration::from_millis(300));
-        answer(stream, "200 OK", "ok");
+        respond(stream, "200 OK", "ok");
     });
 
     let within = call(&guest(&streams_at_once(&slow.address, 4), &slow, "").await, "{}").await;
     let beyond = call(&guest(&streams_at_once(&slow.address, 5), &slow, "").await, "{}").await;
 
     assert_eq!(within.outcome, Outcome::Success);
-    assert_eq!(word(&beyond.outcome), "denied", "{beyond:?}");
+    assert_eq!(outcome_name(&beyond.outcome), "denied", "{beyond:?}");
 }
 
 #[tokio::test]
@@ -219,7 +223,7 @@ async fn a_request_that_a_guest_left_running_ends_with_its_call() {
     assert!(!gave_up.load(Ordering::SeqCst), "the call waited for its requests");
 }
 
-/// Each would be a file of the relay's for as long as it is kept, and a thousand are soon together.
+/// Each idle connection uses one of the relay's file descriptors.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn connections_to_many_hosts_are_not_all_kept() {
     const HOSTS: usize = 600;

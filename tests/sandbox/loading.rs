@@ -10,20 +10,21 @@ use outboxd_core::Outcome;
 use tempfile::TempDir;
 
 use crate::folder::{
-    cancels, compiled_by, deliver, entry, large, skip_time, start_with, until, until_answers, watching_with,
+    cancels, options_with_compiler, deliver, entry, large, skip_time, start_with, wait_until, wait_until_serving, watch_folder_with,
 };
 use crate::guest::build;
 use crate::harness::claim;
 
-/// A folder whose compiler waits with large components while the file `hold` exists, and dies while `kill` does.
-struct Site {
+/// A plugins folder with a compiler that the test controls. It waits with large components while
+/// the file `hold` exists, and is killed while the file `kill` exists.
+struct Fixture {
     plugins: TempDir,
     other: TempDir,
     options: PluginOptions,
 }
 
-impl Site {
-    fn new() -> Site {
+impl Fixture {
+    fn new() -> Fixture {
         let plugins = tempfile::tempdir().unwrap();
         let other = tempfile::tempdir().unwrap();
         let script = format!(
@@ -31,7 +32,7 @@ impl Site {
              while [ -e hold ] && [ $(wc -c <$$) -gt 100000 ]; do sleep 0.05; done; COMPILE <$$",
             other.path()
         );
-        Site { options: compiled_by(plugins.path(), other.path(), &script), plugins, other }
+        Fixture { options: options_with_compiler(plugins.path(), other.path(), &script), plugins, other }
     }
 
     fn put(&self, name: &str, manifest: &str, component: Vec<u8>) {
@@ -62,18 +63,18 @@ async fn responds(host: &PluginHost, topic: &str, response: &str) -> bool {
 
 #[tokio::test]
 async fn at_a_start_a_slow_plugin_holds_only_its_own_topics_and_its_replaced_version_does_not_run() {
-    let site = Site::new();
-    site.put("orders", "", small("replaced"));
-    site.started().await;
-    site.put("orders", "rollout.canary = 0.01", large("new"));
-    site.put("crm", "subscribe = ['users']\nretry.dead_letter_topic = 'failed'", large("crm"));
-    let hold = site.create("hold");
+    let fixture = Fixture::new();
+    fixture.put("orders", "", small("replaced"));
+    fixture.started().await;
+    fixture.put("orders", "rollout.canary = 0.01", large("new"));
+    fixture.put("crm", "subscribe = ['users']\nretry.dead_letter_topic = 'failed'", large("crm"));
+    let hold = fixture.create("hold");
 
-    let relay = watching_with(site.options.clone());
+    let relay = watch_folder_with(fixture.options.clone());
     let host = &relay.host;
-    until("the scan", async || host.list().len() == 2).await;
-    site.put("lake", "subscribe = ['users']", small("lake"));
-    until("the small plugin", async || responds(host, "lake/users", "lake").await).await;
+    wait_until("the scan", async || host.list().len() == 2).await;
+    fixture.put("lake", "subscribe = ['users']", small("lake"));
+    wait_until("the small plugin", async || responds(host, "lake/users", "lake").await).await;
 
     assert_eq!(deliver(host, "orders").await, None);
     assert_eq!(entry(host, "orders").state, "loading");
@@ -82,25 +83,25 @@ async fn at_a_start_a_slow_plugin_holds_only_its_own_topics_and_its_replaced_ver
     let fan_out = host.handlers().route("users").unwrap().handler;
     assert_eq!(fan_out.handle(&claim("{}"), Default::default()).await.follow_ups.len(), 2);
     fs::remove_file(hold).unwrap();
-    until_answers(host, "new").await;
+    wait_until_serving(host, "new").await;
     assert_eq!(entry(host, "orders").state, "live");
 }
 
 #[tokio::test]
 async fn a_reload_switches_related_plugins_together_and_others_at_once() {
-    let site = Site::new();
+    let fixture = Fixture::new();
     let publishes = "grants.publish = ['mail']";
     for (name, manifest) in [("orders", publishes), ("mail", ""), ("users", "")] {
-        site.put(name, manifest, small("old"));
+        fixture.put(name, manifest, small("old"));
     }
-    let host = site.started().await;
-    let hold = site.create("hold");
-    site.put("mail", "", large("new"));
-    site.put("orders", publishes, small("new"));
-    site.put("users", "", small("the largest small one, which is compiled last"));
+    let host = fixture.started().await;
+    let hold = fixture.create("hold");
+    fixture.put("mail", "", large("new"));
+    fixture.put("orders", publishes, small("new"));
+    fixture.put("users", "", small("the largest small one, which is compiled last"));
 
     tokio::join!(host.scan_once(), async {
-        until("the unrelated plugin", async || !responds(&host, "users", "old").await).await;
+        wait_until("the unrelated plugin", async || !responds(&host, "users", "old").await).await;
         assert!(responds(&host, "orders", "old").await && responds(&host, "mail", "old").await);
         fs::remove_file(hold).unwrap();
     });
@@ -110,17 +111,17 @@ async fn a_reload_switches_related_plugins_together_and_others_at_once() {
 
 #[tokio::test]
 async fn a_version_that_is_replaced_while_it_loads_never_runs() {
-    let site = Site::new();
-    let hold = site.create("hold");
-    site.put("orders", "", large("first"));
-    let relay = watching_with(site.options.clone());
-    until("the scan", async || !relay.host.list().is_empty()).await;
+    let fixture = Fixture::new();
+    let hold = fixture.create("hold");
+    fixture.put("orders", "", large("first"));
+    let relay = watch_folder_with(fixture.options.clone());
+    wait_until("the scan", async || !relay.host.list().is_empty()).await;
 
-    site.put("orders", "", small("second"));
-    until_answers(&relay.host, "second").await;
+    fixture.put("orders", "", small("second"));
+    wait_until_serving(&relay.host, "second").await;
     fs::remove_file(hold).unwrap();
     // It is compiled after the first version.
-    site.put("mail", "", large("mail"));
+    fixture.put("mail", "", large("mail"));
     relay.host.scan_once().await;
 
     assert!(responds(&relay.host, "orders", "second").await);
@@ -128,15 +129,15 @@ async fn a_version_that_is_replaced_while_it_loads_never_runs() {
 
 #[tokio::test]
 async fn a_rejection_ends_by_itself_when_the_compiler_works_again_or_a_privilege_is_granted() {
-    let mut site = Site::new();
+    let mut fixture = Fixture::new();
     let is_granted = Arc::new(AtomicBool::new(false));
     let privilege = is_granted.clone();
-    site.options.missing_insert =
+    fixture.options.missing_insert =
         Some(Arc::new(move || Box::pin(std::future::ready((!privilege.load(Relaxed)).then(|| "grant".into())))));
-    site.put("orders", "", small("orders"));
-    site.put("crm", "subscribe = ['users']", small("crm"));
-    let kill = site.create("kill");
-    let host = site.started().await;
+    fixture.put("orders", "", small("orders"));
+    fixture.put("crm", "subscribe = ['users']", small("crm"));
+    let kill = fixture.create("kill");
+    let host = fixture.started().await;
     assert_eq!(["crm", "orders"].map(|name| entry(&host, name).state), ["bad"; 2]);
 
     fs::remove_file(kill).unwrap();
@@ -149,13 +150,13 @@ async fn a_rejection_ends_by_itself_when_the_compiler_works_again_or_a_privilege
 
 #[tokio::test]
 async fn a_conflict_at_a_start_falls_back_to_the_last_good_version() {
-    let site = Site::new();
-    site.put("orders", "", small("old"));
-    site.put("mail", "", small("mail"));
-    site.started().await;
-    site.put("orders", "topics = ['orders', 'mail']", small("new"));
+    let fixture = Fixture::new();
+    fixture.put("orders", "", small("old"));
+    fixture.put("mail", "", small("mail"));
+    fixture.started().await;
+    fixture.put("orders", "topics = ['orders', 'mail']", small("new"));
 
-    let host = site.started().await;
+    let host = fixture.started().await;
 
     assert!(responds(&host, "orders", "old").await && responds(&host, "mail", "mail").await);
     assert!(entry(&host, "orders").error.unwrap().contains("handled by both"));

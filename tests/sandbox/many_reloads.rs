@@ -1,4 +1,5 @@
-//! Reloads by the hundred. `OUTBOXD_RELOADS=3000` sets their number, best alone and in a release build.
+//! Many reloads in a row must neither fail a call nor leak memory. `OUTBOXD_RELOADS=3000` sets
+//! their number; run that many alone, and in a release build.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,7 +15,7 @@ use crate::folder::{cancels, deliver, large, options_of, start_with};
 use crate::guest::build;
 use crate::harness::{claim, options};
 
-/// Calls per second while versions are swapped, shared equally among the callers.
+/// The tasks that call the plugin during the reloads. Together they start one call per millisecond.
 const CALLERS: u64 = 4;
 const PACE: Duration = Duration::from_millis(CALLERS);
 
@@ -23,16 +24,17 @@ fn reloads() -> usize {
     number.map_or(100, |number| number.parse().expect("OUTBOXD_RELOADS is a number"))
 }
 
-/// The observations of one caller: the time of each call, and the answer of each digest.
+/// What one caller saw: the duration of each call, and the text that each digest cancelled with.
 #[derive(Default)]
-struct Seen {
+struct Observations {
     took: Vec<Duration>,
-    answers: BTreeMap<String, String>,
+    results: BTreeMap<String, String>,
 }
 
-/// Calls at a steady pace until `stop`. No call may fail, and no digest may answer in two ways.
-async fn call_until(host: Arc<PluginHost>, stop: CancellationToken) -> Seen {
-    let mut seen = Seen::default();
+/// Calls the plugin at a steady pace until `stop`. No call may fail, and a digest must always give
+/// the same result.
+async fn call_until(host: Arc<PluginHost>, stop: CancellationToken) -> Observations {
+    let mut seen = Observations::default();
     let mut pace = interval(PACE);
     while stop.run_until_cancelled(pace.tick()).await.is_some() {
         let started = Instant::now();
@@ -41,14 +43,14 @@ async fn call_until(host: Arc<PluginHost>, stop: CancellationToken) -> Seen {
         seen.took.push(started.elapsed());
         let Outcome::Cancel { error } = handled.outcome else { panic!("{:?}", handled.outcome) };
         let digest = handled.digest.expect("a digest").to_string();
-        let first = seen.answers.entry(digest).or_insert_with(|| error.clone());
+        let first = seen.results.entry(digest).or_insert_with(|| error.clone());
         assert_eq!(first, &error, "one digest, two answers");
     }
     seen
 }
 
-/// The observations of all callers while `work` ran.
-async fn beside(host: &Arc<PluginHost>, work: impl Future<Output = ()>) -> Vec<Seen> {
+/// Runs the callers while `work` runs, and returns what they saw.
+async fn call_during(host: &Arc<PluginHost>, work: impl Future<Output = ()>) -> Vec<Observations> {
     let stop = CancellationToken::new();
     let callers: Vec<_> = (0..CALLERS).map(|_| tokio::spawn(call_until(host.clone(), stop.clone()))).collect();
     work.await;
@@ -60,7 +62,7 @@ async fn beside(host: &Arc<PluginHost>, work: impl Future<Output = ()>) -> Vec<S
     all
 }
 
-fn p99(seen: &[Seen]) -> Duration {
+fn p99(seen: &[Observations]) -> Duration {
     let mut took: Vec<Duration> = seen.iter().flat_map(|seen| &seen.took).copied().collect();
     took.sort_unstable();
     took[(took.len() - 1) * 99 / 100]
@@ -72,16 +74,16 @@ async fn swaps_under_load_fail_no_call_and_mix_no_versions() {
     let dir = tempfile::tempdir().unwrap();
     let (file, aside) = (dir.path().join("orders.wasm"), dir.path().join("_new"));
     std::fs::write(&file, build(&cancels("version 0"))).unwrap();
-    // A relay compiles so too: in another process, of lower priority.
+    // Compile as a relay does: in a child process with a lower priority.
     let compiler = Compiler::Child(ChildCompiler::new(env!("CARGO_BIN_EXE_outboxd").into()));
     let sandbox = SandboxOptions { compiler, ..options() };
     let host = start_with(PluginOptions { sandbox, ..options_of(dir.path()) });
     host.scan_once().await;
 
-    // The versions are made beforehand: users make them on other machines.
+    // The versions are built beforehand, since users build theirs on other machines.
     let versions: Vec<Vec<u8>> = (1..=swaps).map(|number| build(&cancels(&format!("version {number}")))).collect();
 
-    let calm = beside(&host, tokio::time::sleep(Duration::from_secs(2))).await;
+    let calm = call_during(&host, tokio::time::sleep(Duration::from_secs(2))).await;
     let swapped = async {
         for version in &versions {
             std::fs::write(&aside, version).unwrap();
@@ -89,30 +91,30 @@ async fn swaps_under_load_fail_no_call_and_mix_no_versions() {
             host.scan_once().await;
         }
     };
-    let swapping = beside(&host, swapped).await;
+    let swapping = call_during(&host, swapped).await;
 
     let calls: usize = swapping.iter().map(|seen| seen.took.len()).sum();
     println!("{calls} calls over {swaps} swaps: p99 {:?}, before them {:?}", p99(&swapping), p99(&calm));
-    assert!(swapping.iter().all(|seen| seen.answers.len() > swaps / 4), "too few versions were seen");
+    assert!(swapping.iter().all(|seen| seen.results.len() > swaps / 4), "too few versions were seen");
     let last = Outcome::Cancel { error: format!("version {swaps}") };
     assert_eq!(deliver(&host, "orders").await, Some(last));
 }
 
 #[tokio::test]
 #[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
-async fn reloads_leave_memory_as_it_was() {
+async fn reloads_leak_no_memory() {
     outboxd_test_support::tools::linux_only();
     let reloads = reloads();
-    let (dir, kept) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let (dir, state_dir) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let file = dir.path().join("orders.wasm");
     let options = PluginOptions {
         dir: dir.path().into(),
-        cache_dir: Some(kept.path().into()),
+        cache_dir: Some(state_dir.path().into()),
         sandbox: options(),
         ..PluginOptions::default()
     };
     let host = PluginHost::start(options).unwrap();
-    let mapped = || std::fs::read_to_string("/proc/self/maps").unwrap().matches(kept.path().to_str().unwrap()).count();
+    let mapped = || std::fs::read_to_string("/proc/self/maps").unwrap().matches(state_dir.path().to_str().unwrap()).count();
     let mut resident = Vec::new();
 
     for number in 0..reloads {

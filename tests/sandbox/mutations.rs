@@ -1,5 +1,5 @@
-//! A folder that is ruined at random. `OUTBOXD_MUTATIONS=10000` sets the number of times. A failure prints its seed,
-//! and `OUTBOXD_MUTATIONS_SEED` plays it again.
+//! Corrupts a plugins folder at random. `OUTBOXD_MUTATIONS=10000` sets the number of changes. A
+//! failure prints its seed, and `OUTBOXD_MUTATIONS_SEED` replays it.
 
 use std::fs;
 use std::os::unix::fs::symlink;
@@ -26,7 +26,7 @@ fn number(name: &str) -> Option<u64> {
 }
 
 /// Changes one of a few files in one way.
-fn ruin(dir: &Path, good: &[Vec<u8>], random: &mut fastrand::Rng) {
+fn corrupt(dir: &Path, good: &[Vec<u8>], random: &mut fastrand::Rng) {
     let path = |random: &mut fastrand::Rng| -> PathBuf {
         let kind = if random.u8(..4) == 0 { "toml" } else { "wasm" };
         dir.join(format!("junk{}.{kind}", random.u8(..5)))
@@ -34,7 +34,7 @@ fn ruin(dir: &Path, good: &[Vec<u8>], random: &mut fastrand::Rng) {
     let (file, other) = (path(random), path(random));
     let remove = |file: &Path| fs::remove_file(file).or_else(|_| fs::remove_dir_all(file)).ok();
     let component = random.choice(good).expect("a component").clone();
-    // Impossible changes, as a link over a folder, are left out.
+    // A change that fails, such as a link in the place of a folder, is skipped.
     match random.u8(..11) {
         0 => drop(remove(&file)),
         1 => drop(fs::rename(&file, &other)),
@@ -58,7 +58,7 @@ fn ruin(dir: &Path, good: &[Vec<u8>], random: &mut fastrand::Rng) {
 }
 
 #[tokio::test]
-async fn a_good_plugin_loads_and_serves_beside_ruined_neighbours() {
+async fn a_good_plugin_loads_and_serves_beside_corrupted_files() {
     let mutations = number("OUTBOXD_MUTATIONS").unwrap_or(300);
     let seed = number("OUTBOXD_MUTATIONS_SEED").unwrap_or_else(|| fastrand::u64(..));
     println!("OUTBOXD_MUTATIONS_SEED={seed}");
@@ -69,7 +69,7 @@ async fn a_good_plugin_loads_and_serves_beside_ruined_neighbours() {
     let mut slowest = Duration::ZERO;
 
     for n in 0..mutations {
-        ruin(dir.path(), &good, &mut random);
+        corrupt(dir.path(), &good, &mut random);
         if n % 10 == 0 {
             fs::write(dir.path().join("orders.wasm"), build(&cancels(&format!("version {}", n / 10)))).unwrap();
         }

@@ -1,10 +1,12 @@
+//! The outcome of each way in which a call can end, and who is blamed for it.
+
 use std::time::Duration;
 
 use outboxd::handler::CallControl;
 use outboxd_core::{Blame, Outcome, Reason};
 use tokio_util::sync::CancellationToken;
 
-use crate::harness::{blame, call, claim, error, load, run, word};
+use crate::harness::{blame, call, claim, error, load, run, outcome_name};
 
 const PANIC: &str = r#"
 (import "wasi:cli/stderr@0.2.12" "get-stderr" (func $stderr (result i32)))
@@ -44,7 +46,7 @@ async fn a_cancel_stays_a_cancel_and_an_unproven_versions_retry_before_any_reque
 async fn a_panic_is_a_trap_and_its_message_comes_before_earlier_output() {
     let (outcome, _) = run(PANIC, "").await;
 
-    assert_eq!(word(&outcome), "trap");
+    assert_eq!(outcome_name(&outcome), "trap");
     assert!(
         error(&outcome).starts_with("thread 'main' panicked at src/lib.rs:7:5:\nno such customer\n"),
         "{outcome:?}"
@@ -52,7 +54,7 @@ async fn a_panic_is_a_trap_and_its_message_comes_before_earlier_output() {
 }
 
 #[tokio::test]
-async fn a_version_that_never_worked_is_blamed_itself() {
+async fn a_panic_in_a_version_that_never_succeeded_is_blamed_on_the_plugin() {
     let (outcome, _) = run(PANIC, "").await;
 
     assert_eq!(blame(&outcome), Some(Blame::Plugin));
@@ -62,40 +64,40 @@ async fn a_version_that_never_worked_is_blamed_itself() {
 async fn a_spinning_guest_ends_at_its_cpu_budget() {
     let (outcome, took) = run(SPIN, "[limits]\ncpu = \"200ms\"").await;
 
-    assert_eq!(word(&outcome), "cpu", "{outcome:?}");
+    assert_eq!(outcome_name(&outcome), "cpu", "{outcome:?}");
     assert!(took >= Duration::from_millis(195), "{took:?}");
 }
 
 #[tokio::test]
-async fn a_guest_that_spins_past_its_deadline_is_late_not_greedy() {
+async fn a_guest_that_spins_past_its_deadline_fails_with_deadline_and_not_cpu() {
     let (outcome, _) = run(SPIN, "[limits]\ncpu = \"5s\"\ndeadline = \"150ms\"").await;
 
-    assert_eq!(word(&outcome), "deadline", "{outcome:?}");
+    assert_eq!(outcome_name(&outcome), "deadline", "{outcome:?}");
 }
 
 #[tokio::test]
-async fn a_guest_that_grows_past_its_memory_ends_as_memory() {
+async fn a_guest_that_exceeds_its_memory_limit_fails_with_memory() {
     let grow = "(func $main (result i32) (loop $l (br_if $l (i32.ge_s (memory.grow (i32.const 64)) (i32.const 0)))) unreachable)";
 
     let (outcome, _) = run(grow, "[limits]\nmemory = \"8MiB\"").await;
 
-    assert_eq!(word(&outcome), "memory", "{outcome:?}");
+    assert_eq!(outcome_name(&outcome), "memory", "{outcome:?}");
 }
 
 #[tokio::test]
-async fn an_exit_is_a_failed_attempt_even_of_zero() {
+async fn an_exit_fails_the_attempt_even_with_status_zero() {
     let exit = r#"
         (import "wasi:cli/exit@0.2.12" "exit" (func $exit (param i32)))
         (func $main (result i32) (call $exit (i32.const 0)) unreachable)"#;
 
     let (outcome, _) = run(exit, "").await;
 
-    assert_eq!(word(&outcome), "trap");
+    assert_eq!(outcome_name(&outcome), "trap");
     assert!(error(&outcome).contains("exit(0)"), "{outcome:?}");
 }
 
 #[tokio::test]
-async fn a_call_that_is_stopped_is_interrupted_and_nobodys_fault() {
+async fn a_stopped_call_is_interrupted_and_blamed_on_the_host() {
     let plugin = load(SPIN, "[limits]\ncpu = \"10s\"").await.unwrap();
     let stop = CancellationToken::new();
     let control = CallControl { stop: stop.clone(), ..CallControl::default() };
@@ -106,20 +108,20 @@ async fn a_call_that_is_stopped_is_interrupted_and_nobodys_fault() {
 
     let handled = plugin.handler.handle(&claim("{}"), control).await;
 
-    assert_eq!(word(&handled.outcome), "interrupted");
+    assert_eq!(outcome_name(&handled.outcome), "interrupted");
     assert_eq!(blame(&handled.outcome), Some(Blame::Host));
 }
 
 #[tokio::test]
-async fn a_refused_request_that_the_guest_cannot_bear_is_denied() {
+async fn a_trap_after_a_denied_request_is_reported_as_denied() {
     let (outcome, _) = run(&crate::guest::sends("GET", "https://example.com/", "unreachable"), "").await;
 
-    assert_eq!(word(&outcome), "denied", "{outcome:?}");
+    assert_eq!(outcome_name(&outcome), "denied", "{outcome:?}");
     assert!(error(&outcome).contains("https://example.com is not granted"), "{outcome:?}");
 }
 
 #[tokio::test]
-async fn the_digest_of_the_version_goes_with_the_attempt() {
+async fn an_attempt_records_the_digest_of_its_version() {
     let plugin = load("(func $main (result i32) (call $ok))", "").await.unwrap();
 
     let handled = call(&plugin, "{}").await;
@@ -140,7 +142,7 @@ impl outboxd::plugin::egress::Resolve for Panics {
 }
 
 #[tokio::test]
-async fn a_panic_of_the_host_costs_one_message_and_is_nobodys_fault() {
+async fn a_panic_in_the_host_fails_only_its_call_and_is_blamed_on_the_host() {
     let manifest = "[limits]\ndeadline = \"15s\"\n[grants]\nhosts = [\"https://example.com\"]";
     let options =
         outboxd::plugin::SandboxOptions { resolver: std::sync::Arc::new(Panics), ..crate::harness::options() };
@@ -152,7 +154,7 @@ async fn a_panic_of_the_host_costs_one_message_and_is_nobodys_fault() {
         for _ in 0..3 {
             let outcome = call(&plugin, "{}").await.outcome;
 
-            assert_eq!(word(&outcome), "panic", "{outcome:?}");
+            assert_eq!(outcome_name(&outcome), "panic", "{outcome:?}");
             assert_eq!(blame(&outcome), Some(Blame::Host));
         }
     }

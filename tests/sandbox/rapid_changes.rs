@@ -4,18 +4,18 @@ use std::time::Duration;
 
 use outboxd_core::Outcome;
 
-use crate::folder::{Watching, cancels, compiled_by, deliver, entry, start_with, until_answers, watching_with};
+use crate::folder::{WatchedFolder, cancels, options_with_compiler, deliver, entry, start_with, wait_until_serving, watch_folder_with};
 use crate::guest::build;
 
 #[tokio::test]
 async fn a_burst_of_versions_is_debounced_and_compiled_one_at_a_time() {
-    let (dir, kept) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let (dir, state_dir) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let file = dir.path().join("orders.wasm");
     std::fs::write(&file, build(&cancels("calm"))).unwrap();
-    let log = kept.path().join("log");
+    let log = state_dir.path().join("log");
     let script = format!("echo begin >> {log:?}; COMPILE; code=$?; echo end >> {log:?}; exit $code");
-    let Watching { host, _end } = watching_with(compiled_by(dir.path(), kept.path(), &script));
-    until_answers(&host, "calm").await;
+    let WatchedFolder { host, _end } = watch_folder_with(options_with_compiler(dir.path(), state_dir.path(), &script));
+    wait_until_serving(&host, "calm").await;
 
     // Two hundred versions, a hundred a second, each beside another plugin's.
     let [order, bill] = ["version 200", "bill"].map(|text| build(&cancels(text)));
@@ -29,7 +29,7 @@ async fn a_burst_of_versions_is_debounced_and_compiled_one_at_a_time() {
         assert!(matches!(deliver(&host, "orders").await, Some(Outcome::Cancel { .. })), "something serves always");
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
-    until_answers(&host, "version 200").await;
+    wait_until_serving(&host, "version 200").await;
     // The other plugin may still be loading.
     host.scan_once().await;
 
@@ -42,12 +42,12 @@ async fn a_burst_of_versions_is_debounced_and_compiled_one_at_a_time() {
 
 #[tokio::test]
 async fn the_hashed_bytes_are_compiled_though_the_file_has_changed_by_then() {
-    let (dir, kept) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-    let (file, second) = (dir.path().join("orders.wasm"), kept.path().join("second"));
+    let (dir, state_dir) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let (file, second) = (dir.path().join("orders.wasm"), state_dir.path().join("second"));
     std::fs::write(&file, build(&cancels("first"))).unwrap();
     std::fs::write(&second, build(&cancels("second"))).unwrap();
     let script = format!("/bin/cp {second:?} {file:?}; COMPILE");
-    let host = start_with(compiled_by(dir.path(), kept.path(), &script));
+    let host = start_with(options_with_compiler(dir.path(), state_dir.path(), &script));
 
     host.scan_once().await;
     let first = entry(&host, "orders").digest;

@@ -1,24 +1,26 @@
-//! The blame for a refused request. It is the message's if the message named the refused part.
+//! Who is blamed when the host denies a request. If the denied part came from the message, it is
+//! the message. Otherwise it is the plugin, which gets parked.
 
 use std::sync::Arc;
 
 use outboxd::plugin::{OnePlugin, SandboxOptions};
 use outboxd_core::Blame;
 
-use crate::guest::{TELL, gets_its_payload, sends, sends_with};
-use crate::harness::{blame, call, error, load, load_with, options, word};
-use crate::names::Names;
+use crate::guest::{REPORT_RESPONSE, gets_its_payload, sends, sends_with};
+use crate::harness::{blame, call, error, load, load_with, options, outcome_name};
+use crate::resolver::FakeResolver;
 
-/// The outcome of a message on a version that has never succeeded. Only a fault of its own parks such a version.
+/// Returns the outcome, the blame and the error of a call. The version has never succeeded, so a
+/// single fault that is blamed on the plugin parks it.
 async fn outcome(plugin: &OnePlugin, payload: &str) -> (&'static str, Option<Blame>, String) {
     let handled = call(plugin, payload).await;
-    (word(&handled.outcome), blame(&handled.outcome), error(&handled.outcome).to_string())
+    (outcome_name(&handled.outcome), blame(&handled.outcome), error(&handled.outcome).to_string())
 }
 
 const GRANT: &str = "[grants]\nhosts = [\"https://hooks.example.com\"]";
 
 #[tokio::test]
-async fn a_destination_that_a_message_names_is_refused_at_the_messages_cost() {
+async fn a_denied_destination_from_the_payload_is_blamed_on_the_message() {
     let plugin = load(&gets_its_payload(), GRANT).await.unwrap();
 
     let (word, blame, error) = outcome(&plugin, "https://tenant.example.com/hook").await;
@@ -27,8 +29,8 @@ async fn a_destination_that_a_message_names_is_refused_at_the_messages_cost() {
 }
 
 #[tokio::test]
-async fn a_destination_of_the_plugins_own_is_refused_at_the_plugins_cost() {
-    let plugin = load(&sends("POST", "https://api.example.com/", TELL), GRANT).await.unwrap();
+async fn a_denied_destination_from_the_plugins_code_is_blamed_on_the_plugin() {
+    let plugin = load(&sends("POST", "https://api.example.com/", REPORT_RESPONSE), GRANT).await.unwrap();
 
     let (word, blame, error) = outcome(&plugin, "{\"site\": \"https://www.example.com\"}").await;
 
@@ -37,9 +39,9 @@ async fn a_destination_of_the_plugins_own_is_refused_at_the_plugins_cost() {
 }
 
 #[tokio::test]
-async fn a_header_that_a_message_spoiled_parks_nobody() {
+async fn an_invalid_header_from_the_payload_does_not_park_the_plugin() {
     let (headers, manifest) = ([("x-note", "two\nlines")], format!("retry.max_attempts = 1\n{GRANT}"));
-    let plugin = load(&sends_with("POST", "https://hooks.example.com", &headers, "", TELL), &manifest).await.unwrap();
+    let plugin = load(&sends_with("POST", "https://hooks.example.com", &headers, "", REPORT_RESPONSE), &manifest).await.unwrap();
 
     let spoiled = outcome(&plugin, r#"{"note": "two\nlines"}"#).await;
     let by_itself = outcome(&plugin, "{}").await;
@@ -49,7 +51,7 @@ async fn a_header_that_a_message_spoiled_parks_nobody() {
 }
 
 #[tokio::test]
-async fn a_payload_beyond_the_upload_limit_parks_nobody_though_its_plugin_traps() {
+async fn a_trap_after_exceeding_the_upload_limit_is_blamed_on_the_message() {
     let trap = "(if (i32.load8_u (i32.const 128)) (then unreachable)) (call $ok)";
     let manifest = format!("[limits]\nupload = \"10B\"\n{GRANT}");
     let plugin =
@@ -62,11 +64,11 @@ async fn a_payload_beyond_the_upload_limit_parks_nobody_though_its_plugin_traps(
 
 #[tokio::test]
 async fn a_name_that_leads_to_a_private_address_is_refused_with_the_line_that_would_allow_it() {
-    let names = Arc::new(Names::default());
+    let names = Arc::new(FakeResolver::default());
     names.set("localhost", &[&["127.0.0.1"]]);
     let options = SandboxOptions { resolver: names, ..options() };
     let manifest = "[grants]\nhosts = [\"http://localhost:9\"]";
-    let plugin = load_with(options, &sends("POST", "http://localhost:9", TELL), manifest).await.unwrap();
+    let plugin = load_with(options, &sends("POST", "http://localhost:9", REPORT_RESPONSE), manifest).await.unwrap();
 
     let (_, _, error) = outcome(&plugin, "{}").await;
 

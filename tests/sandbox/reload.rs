@@ -1,3 +1,5 @@
+//! Hot reloading: which version serves after each kind of change in the plugins folder.
+
 use std::time::Duration;
 
 use outboxd::handler::CallControl;
@@ -7,9 +9,9 @@ use outboxd_test_support::guests;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use crate::folder::{OK, Watching, cancels, deliver, entry, large, start, until, until_answers, watching};
+use crate::folder::{OK, WatchedFolder, cancels, deliver, entry, large, start, wait_until, wait_until_serving, watch_folder};
 use crate::guest::build;
-use crate::harness::{claim, options, word};
+use crate::harness::{claim, options, outcome_name};
 
 #[tokio::test]
 async fn a_file_in_the_folder_serves_the_topic_of_its_name() {
@@ -53,7 +55,7 @@ async fn a_bad_file_never_replaces_a_good_one_and_says_why() {
 }
 
 #[tokio::test]
-async fn a_manifest_that_goes_beyond_the_ceiling_is_refused_by_file_line_and_key() {
+async fn a_manifest_beyond_the_global_limits_is_rejected_with_its_file_line_and_key() {
     let dir = tempfile::tempdir().unwrap();
     std::fs::write(dir.path().join("orders.wasm"), build(OK)).unwrap();
     std::fs::write(dir.path().join("orders.toml"), "[limits]\nmemory = \"4GiB\"\n").unwrap();
@@ -67,7 +69,7 @@ async fn a_manifest_that_goes_beyond_the_ceiling_is_refused_by_file_line_and_key
 }
 
 #[tokio::test]
-async fn a_new_version_is_live_soon_after_it_is_written_and_a_removed_one_goes() {
+async fn a_new_version_is_live_soon_after_it_is_written_and_a_removed_one_is_unloaded() {
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("orders.wasm");
     let host = start(dir.path());
@@ -81,11 +83,11 @@ async fn a_new_version_is_live_soon_after_it_is_written_and_a_removed_one_goes()
     for answer in ["one", "two", "one"] {
         std::fs::write(&file, build(&cancels(answer))).unwrap();
         let written = Instant::now();
-        until(answer, async || deliver(&host, "orders").await == Some(Outcome::Cancel { error: answer.into() })).await;
+        wait_until(answer, async || deliver(&host, "orders").await == Some(Outcome::Cancel { error: answer.into() })).await;
         println!("version {answer:?} was live {:?} after its last byte", written.elapsed());
     }
     std::fs::remove_file(&file).unwrap();
-    until("removed", async || host.handlers().route("orders").is_none()).await;
+    wait_until("removed", async || host.handlers().route("orders").is_none()).await;
 
     shutdown.cancel();
     watching.await.unwrap();
@@ -100,7 +102,7 @@ async fn a_plugin_that_fails_by_itself_is_parked_and_a_good_file_resumes_it_at_o
     host.scan_once().await;
 
     let outcome = deliver(&host, "orders").await.unwrap();
-    assert_eq!(word(&outcome), "trap");
+    assert_eq!(outcome_name(&outcome), "trap");
     assert_eq!(entry(&host, "orders").state, "parked");
     assert_eq!(host.handlers().route("orders").unwrap().admission, Admission::Trial);
 
@@ -112,7 +114,7 @@ async fn a_plugin_that_fails_by_itself_is_parked_and_a_good_file_resumes_it_at_o
 }
 
 #[tokio::test]
-async fn a_manifest_that_is_away_for_a_moment_changes_nothing() {
+async fn a_manifest_that_is_missing_for_a_moment_changes_nothing() {
     let dir = tempfile::tempdir().unwrap();
     let manifest = dir.path().join("orders.toml");
     std::fs::write(dir.path().join("orders.wasm"), build(OK)).unwrap();
@@ -133,7 +135,7 @@ async fn a_manifest_that_is_away_for_a_moment_changes_nothing() {
         host.scan_once().await;
         host.handlers().route("orders").is_some()
     };
-    until("without its manifest", topic_of_its_name).await;
+    wait_until("without its manifest", topic_of_its_name).await;
     assert!(host.handlers().route("shop").is_none());
 }
 
@@ -224,7 +226,7 @@ async fn every_prefix_of_a_good_component_is_refused_and_the_version_before_it_s
 async fn every_way_of_copying_ends_with_the_new_version_serving() {
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("orders.wasm");
-    let Watching { host, _end } = watching(dir.path());
+    let WatchedFolder { host, _end } = watch_folder(dir.path());
 
     // A slow copy, in place.
     let bytes = large("slow copy");
@@ -236,27 +238,27 @@ async fn every_way_of_copying_ends_with_the_new_version_serving() {
         .unwrap();
         tokio::time::sleep(Duration::from_millis(30)).await;
     }
-    until_answers(&host, "slow copy").await;
+    wait_until_serving(&host, "slow copy").await;
     // Truncated in place, then written.
     std::fs::write(&file, "").unwrap();
     tokio::time::sleep(Duration::from_millis(50)).await;
     std::fs::write(&file, build(&cancels("truncated"))).unwrap();
-    until_answers(&host, "truncated").await;
+    wait_until_serving(&host, "truncated").await;
     // Renamed over, as rsync and editors do.
     std::fs::write(dir.path().join(".orders.wasm.tmp"), build(&cancels("renamed"))).unwrap();
     std::fs::rename(dir.path().join(".orders.wasm.tmp"), &file).unwrap();
-    until_answers(&host, "renamed").await;
-    // Deleted and created again, within the time that a deletion is given.
+    wait_until_serving(&host, "renamed").await;
+    // Deleted and created again, before the host unloads the deleted plugin.
     let deleted = Instant::now();
     std::fs::remove_file(&file).unwrap();
     tokio::time::sleep(Duration::from_millis(700)).await;
     assert!(host.handlers().route("orders").is_some() || deleted.elapsed().as_secs() >= 2, "unloaded too soon");
     std::fs::write(&file, build(&cancels("created again"))).unwrap();
-    until_answers(&host, "created again").await;
+    wait_until_serving(&host, "created again").await;
     // The same size and an older time: the digest decides.
     std::fs::write(&file, build(&cancels("created agAIN"))).unwrap();
     std::fs::File::open(&file).unwrap().set_modified(std::time::SystemTime::UNIX_EPOCH).unwrap();
-    until_answers(&host, "created agAIN").await;
+    wait_until_serving(&host, "created agAIN").await;
 }
 
 #[tokio::test]
@@ -271,12 +273,12 @@ async fn a_folder_of_links_is_swapped_as_a_whole() {
     };
     version(1, "first");
     std::os::unix::fs::symlink("..data/orders.wasm", dir.path().join("orders.wasm")).unwrap();
-    let Watching { host, _end } = watching(dir.path());
-    until_answers(&host, "first").await;
+    let WatchedFolder { host, _end } = watch_folder(dir.path());
+    wait_until_serving(&host, "first").await;
 
     version(2, "second");
 
-    until_answers(&host, "second").await;
+    wait_until_serving(&host, "second").await;
 }
 
 #[tokio::test]
@@ -288,23 +290,23 @@ async fn the_folder_itself_may_be_a_link_that_changes_or_be_removed_and_made_aga
         std::fs::write(root.path().join(place).join("orders.wasm"), build(&cancels(answer))).unwrap();
     }
     std::os::unix::fs::symlink("a", &link).unwrap();
-    let Watching { host, _end } = watching(&link);
-    until_answers(&host, "a").await;
+    let WatchedFolder { host, _end } = watch_folder(&link);
+    wait_until_serving(&host, "a").await;
 
     std::os::unix::fs::symlink("b", root.path().join("new")).unwrap();
     std::fs::rename(root.path().join("new"), &link).unwrap();
-    until_answers(&host, "b").await;
+    wait_until_serving(&host, "b").await;
 
     std::fs::remove_dir_all(root.path().join("b")).unwrap();
     tokio::time::sleep(Duration::from_millis(600)).await;
     assert!(host.handlers().route("orders").is_some(), "a folder that is away is no order to stop");
     std::fs::create_dir(root.path().join("b")).unwrap();
     std::fs::write(root.path().join("b/orders.wasm"), build(&cancels("again"))).unwrap();
-    until_answers(&host, "again").await;
+    wait_until_serving(&host, "again").await;
 }
 
 #[tokio::test]
-async fn a_poison_message_on_a_working_plugin_pays_for_itself() {
+async fn a_poison_message_is_blamed_itself_and_does_not_park_a_working_plugin() {
     // Traps on a payload that begins with "!", succeeds on all others.
     let guest = "(func $main (result i32)
         (if (i32.eq (i32.load8_u (global.get $payload)) (i32.const 33)) (then unreachable)) (call $ok))";
@@ -327,7 +329,7 @@ async fn a_poison_message_on_a_working_plugin_pays_for_itself() {
 }
 
 #[tokio::test]
-async fn ten_thousand_files_that_are_no_plugins_hide_no_good_one() {
+async fn a_good_plugin_loads_among_ten_thousand_invalid_files() {
     let dir = tempfile::tempdir().unwrap();
     for n in 0..10_000 {
         std::fs::File::create(dir.path().join(format!("empty{n}.wasm"))).unwrap();

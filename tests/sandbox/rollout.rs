@@ -1,3 +1,5 @@
+//! Canary rollouts, in which a new version first gets a share of the messages.
+
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,7 +9,7 @@ use outboxd::plugin::{PluginHost, PluginOptions};
 use outboxd_core::{Blame, Outcome};
 
 use crate::guest::build;
-use crate::harness::{blame, claim, options, word};
+use crate::harness::{blame, claim, options, outcome_name};
 
 const OLD: &str =
     "(data (i32.const 1024) \"old\") (func $main (result i32) (call $cancel (i32.const 1024) (i32.const 3)))";
@@ -16,9 +18,9 @@ const NEW: &str =
 const BROKEN: &str = "(func $main (result i32) unreachable)";
 const MANIFEST: &str = "[rollout]\ncanary = 0.5\ncalls = 30";
 
-fn start(dir: &Path, kept: &Path) -> Arc<PluginHost> {
+fn start(dir: &Path, state_dir: &Path) -> Arc<PluginHost> {
     let options =
-        PluginOptions { dir: dir.into(), cache_dir: Some(kept.into()), sandbox: options(), ..PluginOptions::default() };
+        PluginOptions { dir: dir.into(), cache_dir: Some(state_dir.into()), sandbox: options(), ..PluginOptions::default() };
     PluginHost::start(options).unwrap()
 }
 
@@ -28,30 +30,30 @@ async fn deliver(host: &PluginHost) -> Handled {
 }
 
 async fn with_old_version() -> (tempfile::TempDir, tempfile::TempDir, Arc<PluginHost>) {
-    let (dir, kept) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let (dir, state_dir) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     std::fs::write(dir.path().join("orders.wasm"), build(OLD)).unwrap();
     std::fs::write(dir.path().join("orders.toml"), MANIFEST).unwrap();
-    let host = start(dir.path(), kept.path());
+    let host = start(dir.path(), state_dir.path());
     host.scan_once().await;
-    (dir, kept, host)
+    (dir, state_dir, host)
 }
 
 fn state(host: &PluginHost) -> &'static str {
     host.list()[0].state
 }
 
-/// Delivers until the trial is over. Answers all results.
+/// Delivers messages until the canary is promoted or rolled back, and returns all results.
 async fn deliver_until_decided(host: &PluginHost) -> Vec<Handled> {
-    let mut came = vec![];
+    let mut results = vec![];
     let begun = std::time::Instant::now();
     while begun.elapsed() < Duration::from_secs(60) {
         if state(host) != "canary" {
-            return came;
+            return results;
         }
-        came.push(deliver(host).await);
+        results.push(deliver(host).await);
         tokio::time::sleep(Duration::from_millis(1)).await;
     }
-    panic!("no decision after {} messages", came.len());
+    panic!("no decision after {} messages", results.len());
 }
 
 fn old() -> Outcome {
@@ -64,32 +66,32 @@ fn new() -> Outcome {
 
 #[tokio::test]
 async fn a_new_version_gets_a_share_at_first_and_then_takes_over() {
-    let (dir, _kept, host) = with_old_version().await;
+    let (dir, _state_dir, host) = with_old_version().await;
     std::fs::write(dir.path().join("orders.wasm"), build(NEW)).unwrap();
     host.scan_once().await;
     assert_eq!(state(&host), "canary");
 
-    let came = deliver_until_decided(&host).await;
+    let results = deliver_until_decided(&host).await;
 
-    let of_new = came.iter().filter(|handled| handled.outcome == new()).count();
-    assert!(of_new >= 30 && of_new < came.len(), "{of_new} of {}", came.len());
+    let of_new = results.iter().filter(|handled| handled.outcome == new()).count();
+    assert!(of_new >= 30 && of_new < results.len(), "{of_new} of {}", results.len());
     assert_eq!(state(&host), "live");
     assert_eq!(deliver(&host).await.outcome, new());
 }
 
 #[tokio::test]
-async fn a_new_version_that_fails_is_rolled_back_and_no_message_pays() {
-    let (dir, kept, host) = with_old_version().await;
+async fn a_canary_that_fails_is_rolled_back_and_no_message_is_blamed() {
+    let (dir, state_dir, host) = with_old_version().await;
     let good = host.list()[0].digest.clone();
     std::fs::write(dir.path().join("orders.wasm"), build(BROKEN)).unwrap();
     host.scan_once().await;
 
-    let came = deliver_until_decided(&host).await;
+    let results = deliver_until_decided(&host).await;
 
-    let failed: Vec<&Handled> = came.iter().filter(|handled| handled.outcome != old()).collect();
+    let failed: Vec<&Handled> = results.iter().filter(|handled| handled.outcome != old()).collect();
     assert!(failed.len() >= 3 && failed.len() < 10, "{} failed", failed.len());
     assert!(
-        failed.iter().all(|handled| word(&handled.outcome) == "trap" && blame(&handled.outcome) == Some(Blame::Plugin))
+        failed.iter().all(|handled| outcome_name(&handled.outcome) == "trap" && blame(&handled.outcome) == Some(Blame::Plugin))
     );
     let entry = &host.list()[0];
     assert_eq!((entry.state, &entry.digest), ("live", &good));
@@ -98,7 +100,7 @@ async fn a_new_version_that_fails_is_rolled_back_and_no_message_pays() {
     std::fs::write(dir.path().join("orders.wasm"), build(BROKEN)).unwrap();
     host.scan_once().await;
     assert_eq!(deliver(&host).await.outcome, old());
-    let restarted = start(dir.path(), kept.path());
+    let restarted = start(dir.path(), state_dir.path());
     restarted.scan_once().await;
     assert_eq!(deliver(&restarted).await.outcome, old());
     std::fs::write(dir.path().join("orders.wasm"), build(NEW)).unwrap();
@@ -108,7 +110,7 @@ async fn a_new_version_that_fails_is_rolled_back_and_no_message_pays() {
 
 #[tokio::test]
 async fn without_a_canary_a_new_version_takes_over_at_once() {
-    let (dir, _kept, host) = with_old_version().await;
+    let (dir, _state_dir, host) = with_old_version().await;
     std::fs::write(dir.path().join("orders.toml"), "").unwrap();
     std::fs::write(dir.path().join("orders.wasm"), build(NEW)).unwrap();
 
@@ -118,8 +120,8 @@ async fn without_a_canary_a_new_version_takes_over_at_once() {
 }
 
 #[tokio::test]
-async fn a_file_that_is_put_back_ends_the_trial() {
-    let (dir, _kept, host) = with_old_version().await;
+async fn restoring_the_old_file_ends_the_canary() {
+    let (dir, _state_dir, host) = with_old_version().await;
     std::fs::write(dir.path().join("orders.wasm"), build(NEW)).unwrap();
     host.scan_once().await;
     assert_eq!(state(&host), "canary");

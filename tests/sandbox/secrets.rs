@@ -1,18 +1,21 @@
+//! Secrets: where the host fills in their placeholders, how it signs with them, and that it redacts
+//! them.
+
 use std::sync::Arc;
 
 use outboxd::plugin::SandboxOptions;
 use outboxd_core::Outcome;
 
-use crate::guest::{TELL, sends_with};
-use crate::harness::{SECRET, call, error, load, load_with, options, watch_logs, word};
-use crate::names::Names;
-use crate::server::{Server, answer};
+use crate::guest::{REPORT_RESPONSE, sends_with};
+use crate::harness::{SECRET, call, error, load, load_with, options, watch_logs, outcome_name};
+use crate::resolver::FakeResolver;
+use crate::server::{Server, respond};
 
 /// A server that sends each request back, headers and all.
 fn echo() -> Server {
     Server::start(|stream, request| {
         let request = request.to_string();
-        answer(stream, "500 Internal Server Error", &request);
+        respond(stream, "500 Internal Server Error", &request);
     })
 }
 
@@ -22,7 +25,7 @@ async fn a_secret_reaches_the_host_it_is_bound_to_and_shows_nowhere_else() {
     let server = echo();
     let url = server.url();
     let manifest = format!("[grants]\nhosts = [\"{url}\"]\n[grants.secrets]\nAPI_KEY = [\"{url}\"]");
-    // The guest prints the answer, then passes it on.
+    // The guest prints the response, and then cancels with it.
     let tell = r#"
         (call $write (call $stderr) (i32.load (i32.const 144)) (i32.load (i32.const 148)) (i32.const 256))
         (call $cancel (i32.load (i32.const 144)) (i32.load (i32.const 148)))"#;
@@ -43,12 +46,12 @@ async fn a_secret_reaches_the_host_it_is_bound_to_and_shows_nowhere_else() {
     let sent = server.requests().remove(0);
     assert!(sent.contains(&format!("authorization: Bearer {SECRET}\r\n")), "{sent}");
     assert!(sent.contains(&format!("x-two: {SECRET}/{SECRET}\r\n")), "{sent}");
-    assert_eq!(word(&handled.outcome), "cancelled");
+    assert_eq!(outcome_name(&handled.outcome), "cancelled");
     assert!(error(&handled.outcome).contains("authorization: Bearer [secret]"), "{handled:?}");
     assert!(handled.response_excerpt.as_ref().unwrap().contains("authorization: Bearer [secret]"), "{handled:?}");
     assert!(!format!("{handled:?}").contains(SECRET));
     assert!(logs.lines() > 0, "nothing was logged at all");
-    assert_eq!(logs.hits(), Vec::<String>::new());
+    assert_eq!(logs.with_secrets(), Vec::<String>::new());
 }
 
 #[tokio::test]
@@ -70,7 +73,7 @@ async fn a_placeholder_is_filled_only_for_the_hosts_its_secret_is_bound_to() {
         (format!("{}{{{{secret:API_KEY}}}}/", bound.url()), [("x-key", "v")]),
         ("{{secret:API_KEY}}".into(), [("x-key", "v")]),
     ] {
-        let plugin = load(&sends_with("POST", &url, &headers, "", TELL), &manifest).await.unwrap();
+        let plugin = load(&sends_with("POST", &url, &headers, "", REPORT_RESPONSE), &manifest).await.unwrap();
 
         let handled = call(&plugin, "{}").await;
 
@@ -92,11 +95,11 @@ async fn a_whole_url_may_be_a_secret_and_shows_nowhere() {
     let server = Server::start(|stream, request| {
         let path = request.split(' ').nth(1).unwrap_or_default();
         let (before_query, token) = (path.split('?').next(), path.rsplit('/').next());
-        answer(stream, "404 Not Found", &format!("{path}, {}, {}", before_query.unwrap(), token.unwrap()));
+        respond(stream, "404 Not Found", &format!("{path}, {}, {}", before_query.unwrap(), token.unwrap()));
     });
     let (options, hook) = with_hook(&server);
     let manifest = format!("[grants]\nhosts = [\"{0}\"]\n[grants.secrets]\nHOOK = [\"{0}\"]", server.url());
-    let plugin = load_with(options, &sends_with("POST", "{{secret:HOOK}}", &[], "{}", TELL), &manifest).await.unwrap();
+    let plugin = load_with(options, &sends_with("POST", "{{secret:HOOK}}", &[], "{}", REPORT_RESPONSE), &manifest).await.unwrap();
 
     let handled = call(&plugin, "{}").await;
 
@@ -104,16 +107,16 @@ async fn a_whole_url_may_be_a_secret_and_shows_nowhere() {
     assert!(server.requests()[0].starts_with(&format!("POST {path} HTTP/1.1\r\n")), "{:?}", server.requests());
     assert_eq!(error(&handled.outcome), "[secret], [secret], [secret]");
     assert!(!format!("{handled:?}").contains("canary-"), "{handled:?}");
-    assert_eq!(logs.hits(), Vec::<String>::new());
+    assert_eq!(logs.with_secrets(), Vec::<String>::new());
 }
 
 #[tokio::test]
-async fn a_secret_in_a_path_or_a_query_cannot_leave_its_place() {
+async fn a_secret_in_a_path_or_a_query_is_escaped() {
     let server = echo();
     let (options, _) = with_hook(&server);
     let manifest = format!("[grants]\nhosts = [\"{0}\"]\n[grants.secrets]\nAPI_KEY = [\"{0}\"]", server.url());
     let url = format!("{}/bot{{{{secret:API_KEY}}}}/send?key={{{{secret:API_KEY}}}}&x=1", server.url());
-    let plugin = load_with(options, &sends_with("POST", &url, &[], "", TELL), &manifest).await.unwrap();
+    let plugin = load_with(options, &sends_with("POST", &url, &[], "", REPORT_RESPONSE), &manifest).await.unwrap();
 
     let handled = call(&plugin, "{}").await;
 
@@ -127,7 +130,7 @@ async fn a_message_cannot_ask_for_a_secret_by_naming_it_in_its_url() {
     let server = echo();
     let (options, _) = with_hook(&server);
     let manifest = format!("[grants]\nhosts = [\"{0}\"]\n[grants.secrets]\nHOOK = [\"{0}\"]", server.url());
-    let plugin = load_with(options, &sends_with("POST", "{{secret:HOOK}}", &[], "", TELL), &manifest).await.unwrap();
+    let plugin = load_with(options, &sends_with("POST", "{{secret:HOOK}}", &[], "", REPORT_RESPONSE), &manifest).await.unwrap();
 
     let handled = call(&plugin, r#"{"url": "{{secret:HOOK}}"}"#).await;
 
@@ -139,7 +142,7 @@ async fn a_message_cannot_ask_for_a_secret_by_naming_it_in_its_url() {
 async fn a_placeholder_in_a_body_is_sent_only_if_it_comes_from_the_message() {
     let server = echo();
     let manifest = format!("[grants]\nhosts = [\"{0}\"]\n[grants.secrets]\nAPI_KEY = [\"{0}\"]", server.url());
-    let plugin = load(&sends_with("POST", &server.url(), &[], "{{secret:API_KEY}}", TELL), &manifest).await.unwrap();
+    let plugin = load(&sends_with("POST", &server.url(), &[], "{{secret:API_KEY}}", REPORT_RESPONSE), &manifest).await.unwrap();
 
     let refused = call(&plugin, "{}").await;
     call(&plugin, r#"{"note": "{{secret:API_KEY}}"}"#).await;
@@ -149,13 +152,13 @@ async fn a_placeholder_in_a_body_is_sent_only_if_it_comes_from_the_message() {
 }
 
 #[tokio::test]
-async fn a_secret_with_a_line_break_fits_in_no_header() {
+async fn a_secret_with_a_line_break_is_denied_in_a_header() {
     let server = echo();
     let secrets = [("API_KEY".to_string(), "canary-line\r\nx-evil: 1".to_string())].into_iter().collect();
-    let options = SandboxOptions { secrets, resolver: Arc::new(Names::default()), ..options() };
+    let options = SandboxOptions { secrets, resolver: Arc::new(FakeResolver::default()), ..options() };
     let manifest = format!("[grants]\nhosts = [\"{0}\"]\n[grants.secrets]\nAPI_KEY = [\"{0}\"]", server.url());
     let plugin =
-        load_with(options, &sends_with("POST", &server.url(), &[("x", "{{secret:API_KEY}}")], "", TELL), &manifest)
+        load_with(options, &sends_with("POST", &server.url(), &[("x", "{{secret:API_KEY}}")], "", REPORT_RESPONSE), &manifest)
             .await
             .unwrap();
 
@@ -192,11 +195,11 @@ fn hmac_start(key: &str, data: &[u8]) -> i64 {
 }
 
 #[tokio::test]
-async fn a_secret_that_a_reused_instance_was_told_by_its_target_is_redacted_in_later_errors() {
+async fn a_secret_that_a_target_echoed_to_a_reused_instance_is_redacted_in_later_errors() {
     let server = echo();
     let url = server.url();
     let length = url.len();
-    // The guest keeps the answer, and prints it at the next message.
+    // The guest keeps the response, and cancels the next message with it.
     let guest = format!(
         r#"
 (import "outboxd:plugin/http@1.0.0" "send" (func $send (param i32 i32 i32 i32 i32 i32 i32 i32 i32 i64 i32)))
@@ -229,9 +232,9 @@ async fn a_secret_that_a_reused_instance_was_told_by_its_target_is_redacted_in_l
 
 #[tokio::test]
 async fn a_secret_that_is_cut_off_at_the_end_of_an_excerpt_is_redacted_too() {
-    let server = Server::start(|stream, _| answer(stream, "200 OK", &format!("{}{SECRET}", "x".repeat(1010))));
+    let server = Server::start(|stream, _| respond(stream, "200 OK", &format!("{}{SECRET}", "x".repeat(1010))));
     let manifest = format!("[grants]\nhosts = [\"{0}\"]\n[grants.secrets]\nAPI_KEY = [\"{0}\"]", server.url());
-    let guest = sends_with("POST", &server.url(), &[("x-key", "{{secret:API_KEY}}")], "", TELL);
+    let guest = sends_with("POST", &server.url(), &[("x-key", "{{secret:API_KEY}}")], "", REPORT_RESPONSE);
     let plugin = load(&guest, &manifest).await.unwrap();
 
     let excerpt = call(&plugin, "{}").await.response_excerpt.unwrap();
@@ -241,7 +244,7 @@ async fn a_secret_that_is_cut_off_at_the_end_of_an_excerpt_is_redacted_too() {
 
 #[tokio::test]
 async fn a_secret_is_filled_in_beside_text_that_is_not_ascii() {
-    let server = Server::start(|stream, _| answer(stream, "200 OK", ""));
+    let server = Server::start(|stream, _| respond(stream, "200 OK", ""));
     let url = server.url();
     let guest = sends_with("GET", &url, &[("authorization", "user=käufer, key={{secret:API_KEY}}")], "", "(call $ok)");
     let manifest = format!("[grants]\nhosts = [\"{url}\"]\n[grants.secrets]\nAPI_KEY = [\"{url}\"]");

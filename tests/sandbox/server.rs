@@ -1,4 +1,5 @@
-//! Servers that behave badly, with one thread for each connection. They end with the test's process.
+//! HTTP and TLS servers whose every byte a test controls, so that they can misbehave. Each
+//! connection has a thread, and the servers end with the test's process.
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
@@ -22,7 +23,7 @@ pub(crate) struct Server {
 impl Server {
     /// Starts a server that reads each request and gives it to `behave`.
     pub(crate) fn start(behave: impl Fn(&mut TcpStream, &str) + Send + Sync + 'static) -> Server {
-        Server::silent(move |stream, requests| {
+        Server::raw(move |stream, requests| {
             // The connection stays open for further requests.
             while let Some(request) = read_request(stream) {
                 requests.lock().unwrap().push(request.clone());
@@ -31,8 +32,9 @@ impl Server {
         })
     }
 
-    /// The same for a server that does not read first.
-    pub(crate) fn silent(behave: impl Fn(&mut TcpStream, &Mutex<Vec<String>>) + Send + Sync + 'static) -> Server {
+    /// Starts a server that gives each connection to `behave` without reading from it. `behave`
+    /// also gets the list of requests, to which it may add.
+    pub(crate) fn raw(behave: impl Fn(&mut TcpStream, &Mutex<Vec<String>>) + Send + Sync + 'static) -> Server {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap();
         let connections = Arc::new(AtomicUsize::new(0));
@@ -65,12 +67,12 @@ impl Server {
     }
 }
 
-/// A whole answer.
-pub(crate) fn answer(stream: &mut TcpStream, status: &str, body: &str) {
+/// Writes a complete response.
+pub(crate) fn respond(stream: &mut TcpStream, status: &str, body: &str) {
     let _ = write!(stream, "HTTP/1.1 {status}\r\ncontent-length: {}\r\n\r\n{body}", body.len());
 }
 
-/// Head and body of one request, as text. None at the end of the connection.
+/// Reads the head and the body of one request. Returns `None` at the end of the connection.
 pub(crate) fn read_request(stream: &mut impl Read) -> Option<String> {
     let mut bytes = vec![];
     let mut byte = [0];
@@ -117,7 +119,7 @@ fn tls_server_with(certificate: &str, clients: Arc<dyn ClientCertVerifier>) -> S
     let key = PrivateKeyDer::from_pem_file(tls_file(&format!("{certificate}.key"))).unwrap();
     let config = rustls::ServerConfig::builder_with_provider(provider()).with_safe_default_protocol_versions().unwrap();
     let config = Arc::new(config.with_client_cert_verifier(clients).with_single_cert(chain, key).unwrap());
-    Server::silent(move |stream, requests| {
+    Server::raw(move |stream, requests| {
         let mut connection = rustls::ServerConnection::new(config.clone()).unwrap();
         let mut tls = rustls::Stream::new(&mut connection, stream);
         if let Some(request) = read_request(&mut tls) {

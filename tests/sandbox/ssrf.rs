@@ -1,3 +1,8 @@
+//! SSRF protection: however a private address is written or resolved, no packet may be sent to it.
+//!
+//! The test runs a copy of itself in a network namespace of its own, where it can listen on the
+//! private addresses and count every packet.
+
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener, TcpStream};
 use std::sync::Arc;
@@ -9,8 +14,8 @@ use outboxd_test_support::tools::{program, unshare};
 use serde_json::json;
 
 use crate::guest::gets_its_payload;
-use crate::harness::{call, error, load_with, options, word};
-use crate::names::Names;
+use crate::harness::{call, error, load_with, options, outcome_name};
+use crate::resolver::FakeResolver;
 use crate::tcp;
 
 /// This variable marks the copy of the test that runs inside the namespace.
@@ -40,15 +45,15 @@ pub(crate) const HOSTS: &str = "localhost LOCALHOST localhost. localhost.localdo
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs Linux namespaces and iproute2"]
-async fn no_form_of_an_inner_address_sends_a_single_packet() {
+async fn no_form_of_a_private_address_sends_a_single_packet() {
     if std::env::var_os(INSIDE).is_some() {
-        return inside().await;
+        return run_in_namespace().await;
     }
     let me = std::env::current_exe().unwrap();
     let ips = "for ip in 10.0.0.1/8 172.16.0.1/12 192.168.0.1/16 169.254.169.254/16 100.64.0.1/10 198.18.0.1/15 fd00:ec2::254/64 \
         2001:db8::1/64 64:ff9b::7f00:1/96 2002:7f00:1::1/48; do ip addr add $ip dev lo; done";
     let script = format!(
-        "ip link set lo up && {ips}; exec \"$0\" --exact ssrf::no_form_of_an_inner_address_sends_a_single_packet \
+        "ip link set lo up && {ips}; exec \"$0\" --exact ssrf::no_form_of_a_private_address_sends_a_single_packet \
          --include-ignored --nocapture"
     );
     program("ip", "iproute2");
@@ -57,20 +62,20 @@ async fn no_form_of_an_inner_address_sends_a_single_packet() {
     assert!(output.status.success() && said.contains(" 1 passed;"), "{said}");
 }
 
-/// Listeners on every address of the namespace. They count their visitors.
+/// Starts listeners on every address of the namespace, and returns the count of their connections.
 fn canaries() -> Arc<AtomicUsize> {
-    let visitors = Arc::new(AtomicUsize::new(0));
+    let connections = Arc::new(AtomicUsize::new(0));
     for port in PORTS {
         // A single socket takes both families.
         let listener = TcpListener::bind(SocketAddr::new("::".parse::<IpAddr>().unwrap(), port)).unwrap();
-        let visitors = visitors.clone();
+        let connections = connections.clone();
         std::thread::spawn(move || {
             for _ in listener.incoming() {
-                visitors.fetch_add(1, Ordering::SeqCst);
+                connections.fetch_add(1, Ordering::SeqCst);
             }
         });
     }
-    visitors
+    connections
 }
 
 /// The packets of loopback, the only interface of the namespace.
@@ -80,9 +85,9 @@ fn packets() -> u64 {
     line.split_whitespace().nth(1).unwrap().parse().unwrap()
 }
 
-async fn inside() {
-    let visitors = canaries();
-    let names = Arc::new(Names::default());
+async fn run_in_namespace() {
+    let connections = canaries();
+    let names = Arc::new(FakeResolver::default());
     for name in ["localhost", "localhost.", "localhost.localdomain", "ip6-localhost"] {
         names.set(name, &[&["127.0.0.1"]]);
     }
@@ -118,35 +123,35 @@ async fn inside() {
     }
     let distinct = HOSTS.split_whitespace().count() + addresses.len() * 4;
     assert!(distinct >= FORMS_MIN, "only {distinct} forms");
-    let mut complaints = vec![];
+    let mut failures = vec![];
     for url in &forms {
         let handled = call(&plugin, url).await;
-        let (came_to, said) = (word(&handled.outcome), error(&handled.outcome));
+        let (came_to, said) = (outcome_name(&handled.outcome), error(&handled.outcome));
         if !["retry", "denied"].contains(&came_to) || !(said.starts_with("0 [denied") || said.starts_with("6 ")) {
-            complaints.push(format!("{url}: {came_to} {said}"));
+            failures.push(format!("{url}: {came_to} {said}"));
         }
     }
     for peer in &peers {
         let handled = call(&raw, &json!({ "do": "tcp", "address": peer }).to_string()).await;
-        let (came_to, said) = (word(&handled.outcome), error(&handled.outcome));
+        let (came_to, said) = (outcome_name(&handled.outcome), error(&handled.outcome));
         if came_to != "cancelled" || !said.starts_with("0 times, then ") || !said.contains("not a public address") {
-            complaints.push(format!("TCP to {peer}: {came_to} {said}"));
+            failures.push(format!("TCP to {peer}: {came_to} {said}"));
         }
     }
 
-    assert!(complaints.is_empty(), "{} of {}:\n{}", complaints.len(), forms.len(), complaints.join("\n"));
+    assert!(failures.is_empty(), "{} of {}:\n{}", failures.len(), forms.len(), failures.join("\n"));
     assert_eq!(packets() - before, 0, "packets on the wire");
-    assert_eq!(visitors.load(Ordering::SeqCst), 0, "visitors at the canaries");
-    // The canaries do answer, and packets are counted.
+    assert_eq!(connections.load(Ordering::SeqCst), 0, "visitors at the canaries");
+    // Check the test itself: the listeners accept connections, and packets are counted.
     TcpStream::connect((Ipv4Addr::new(10, 0, 0, 1), 80)).unwrap();
     TcpStream::connect("[fd00:ec2::254]:8787").unwrap();
     for _ in 0..100 {
-        if visitors.load(Ordering::SeqCst) == 2 {
+        if connections.load(Ordering::SeqCst) == 2 {
             break;
         }
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
-    assert_eq!(visitors.load(Ordering::SeqCst), 2);
+    assert_eq!(connections.load(Ordering::SeqCst), 2);
     assert!(packets() > before);
     println!("{} forms and {} peers, 0 packets", forms.len(), peers.len());
 }

@@ -1,14 +1,17 @@
+//! Request and response bodies that are streamed through `wasi:http`.
+
 use std::io::{Read, Write};
 use std::time::Duration;
 
 use outboxd_core::{Outcome, Target};
 
 use crate::guest::sends;
-use crate::harness::{call, error, load, word};
-use crate::server::{Server, answer};
+use crate::harness::{call, error, load, outcome_name};
+use crate::server::{Server, respond};
 
-/// A guest that POSTs `chunks` chunks of 4 KiB through `wasi:http`, and announces `length` if there is one. It cancels
-/// with the status of the answer; if a stream closes under it, it retries.
+/// Returns a guest that POSTs `chunks` chunks of 4 KiB through `wasi:http`, with `length` as the
+/// content length if there is one. It cancels with the response's status, and retries if a stream
+/// is closed while it writes.
 pub(crate) fn posts(address: &std::net::SocketAddr, chunks: u32, length: Option<u64>) -> String {
     let authority = address.to_string();
     let (authority_len, path_at) = (authority.len(), 1024 + authority.len());
@@ -76,8 +79,8 @@ pub(crate) fn posts(address: &std::net::SocketAddr, chunks: u32, length: Option<
     )
 }
 
-/// A guest that GETs through `wasi:http` and reads the answer to its end. It retries if nothing comes for
-/// `between_bytes`.
+/// Returns a guest that GETs through `wasi:http`, and reads the response to its end. It retries if
+/// nothing arrives for `between_bytes`.
 fn gets(address: &std::net::SocketAddr, between_bytes: Duration) -> String {
     let authority = address.to_string();
     let (authority_len, path_at) = (authority.len(), 1024 + authority.len());
@@ -133,7 +136,7 @@ fn status(text: &str) -> Outcome {
 
 #[tokio::test]
 async fn a_body_whose_length_is_announced_is_sent_with_it() {
-    let server = Server::start(|stream, _| answer(stream, "201 Created", ""));
+    let server = Server::start(|stream, _| respond(stream, "201 Created", ""));
     let plugin = load(&posts(&server.address, 3, Some(3 * 4096)), &grant(&server)).await.unwrap();
 
     let handled = call(&plugin, "{}").await;
@@ -150,7 +153,7 @@ async fn a_body_whose_length_is_announced_is_sent_with_it() {
 
 #[tokio::test]
 async fn a_body_of_unknown_length_is_sent_in_chunks() {
-    let server = Server::silent(|stream, requests| {
+    let server = Server::raw(|stream, requests| {
         // The server reads to the end of the last chunk.
         let mut bytes = vec![];
         let mut buffer = [0; 4096];
@@ -161,7 +164,7 @@ async fn a_body_of_unknown_length_is_sent_in_chunks() {
             }
         }
         requests.lock().unwrap().push(String::from_utf8_lossy(&bytes).into_owned());
-        answer(stream, "200 OK", "");
+        respond(stream, "200 OK", "");
     });
     let plugin = load(&posts(&server.address, 3, None), &grant(&server)).await.unwrap();
 
@@ -170,8 +173,8 @@ async fn a_body_of_unknown_length_is_sent_in_chunks() {
 }
 
 #[tokio::test]
-async fn a_target_that_answers_before_it_has_read_the_body_does_not_close_it_under_the_guest() {
-    let server = Server::silent(|stream, _| {
+async fn an_early_response_does_not_close_the_stream_that_the_guest_writes_to() {
+    let server = Server::raw(|stream, _| {
         let mut head = vec![];
         let mut byte = [0];
         while !head.ends_with(b"\r\n\r\n") && std::io::Read::read(stream, &mut byte).is_ok_and(|read| read > 0) {
@@ -189,20 +192,20 @@ async fn a_target_that_answers_before_it_has_read_the_body_does_not_close_it_und
 #[tokio::test]
 async fn a_body_of_another_length_than_announced_is_never_sent_as_if_it_were_whole() {
     for (chunks, length) in [(1, 8192), (3, 8192)] {
-        let server = Server::start(|stream, _| answer(stream, "200 OK", ""));
+        let server = Server::start(|stream, _| respond(stream, "200 OK", ""));
         let plugin = load(&posts(&server.address, chunks, Some(length)), &grant(&server)).await.unwrap();
 
         let handled = call(&plugin, "{}").await;
 
-        assert_ne!(word(&handled.outcome), "success", "{handled:?}");
-        // A longer body may have got its answer at the announced length.
+        assert_ne!(outcome_name(&handled.outcome), "success", "{handled:?}");
+        // The server may have responded to a longer body once it had read the announced length.
         assert!(chunks > 1 || handled.target == Target::Unseen, "{handled:?}");
         assert!(server.requests().iter().all(|request| request.len() <= 8192 + 400), "{chunks}");
     }
 }
 
 #[tokio::test]
-async fn a_target_that_does_not_end_the_body_of_its_answer_has_failed() {
+async fn a_target_that_does_not_finish_its_response_body_has_failed() {
     for (length, outcome, target) in [(5, "success", Target::Answered), (6, "retry", Target::Failed)] {
         let server = Server::start(move |stream, _| {
             let _ = write!(stream, "HTTP/1.1 200 OK\r\ncontent-length: {length}\r\n\r\nhello");
@@ -211,32 +214,32 @@ async fn a_target_that_does_not_end_the_body_of_its_answer_has_failed() {
 
         let handled = call(&plugin, "{}").await;
 
-        assert_eq!((word(&handled.outcome), handled.target), (outcome, target), "{handled:?}");
+        assert_eq!((outcome_name(&handled.outcome), handled.target), (outcome, target), "{handled:?}");
     }
 }
 
-/// A target that answers 200, and sends half of its body.
-fn half_answers() -> Server {
+/// Starts a target that responds 200, and sends only half of its body.
+fn half_response_server() -> Server {
     Server::start(|stream, _| {
         let _ = stream.write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 10\r\n\r\nhello");
     })
 }
 
 #[tokio::test]
-async fn a_target_whose_answer_lasts_until_the_deadline_has_failed() {
-    let server = half_answers();
+async fn a_target_whose_response_lasts_until_the_deadline_has_failed() {
+    let server = half_response_server();
     let manifest = grant(&server).replace("15s", "2s");
     let plugin = load(&gets(&server.address, Duration::from_secs(10)), &manifest).await.unwrap();
 
     let handled = call(&plugin, "{}").await;
 
-    assert_eq!((word(&handled.outcome), handled.http_status), ("deadline", Some(200)), "{handled:?}");
+    assert_eq!((outcome_name(&handled.outcome), handled.http_status), ("deadline", Some(200)), "{handled:?}");
     assert_eq!(handled.target, Target::Failed);
 }
 
 #[tokio::test]
-async fn a_target_has_answered_a_guest_that_does_not_read_the_body_of_its_answer() {
-    let server = half_answers();
+async fn a_target_has_responded_even_if_the_guest_does_not_read_the_body() {
+    let server = half_response_server();
     let plugin = load(&posts(&server.address, 1, Some(4096)), &grant(&server)).await.unwrap();
 
     let handled = call(&plugin, "{}").await;
@@ -245,20 +248,20 @@ async fn a_target_has_answered_a_guest_that_does_not_read_the_body_of_its_answer
 }
 
 #[tokio::test]
-async fn a_streamed_body_ends_at_limits_upload() {
-    let server = Server::start(|stream, _| answer(stream, "200 OK", ""));
+async fn a_streamed_body_cannot_exceed_limits_upload() {
+    let server = Server::start(|stream, _| respond(stream, "200 OK", ""));
     let manifest = grant(&server).replace("cpu", "upload = \"64KiB\"\ncpu");
     let plugin = load(&posts(&server.address, 100, None), &manifest).await.unwrap();
 
     let handled = call(&plugin, "{}").await;
 
-    assert_eq!(word(&handled.outcome), "retry", "{handled:?}");
+    assert_eq!(outcome_name(&handled.outcome), "retry", "{handled:?}");
     assert!(error(&handled.outcome).contains("limits.upload"), "{handled:?}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_body_whose_call_ends_amid_it_is_broken_off_and_never_looks_complete() {
-    let server = Server::silent(|stream, requests| {
+async fn a_body_never_looks_complete_if_its_call_ends_while_writing_it() {
+    let server = Server::raw(|stream, requests| {
         let mut bytes = Vec::new();
         let _ = stream.read_to_end(&mut bytes);
         requests.lock().unwrap().push(String::from_utf8_lossy(&bytes).into_owned());
@@ -267,7 +270,7 @@ async fn a_body_whose_call_ends_amid_it_is_broken_off_and_never_looks_complete()
     let plugin = load(&traps, &format!("[grants]\nhosts = [\"{}\"]", server.url())).await.unwrap();
 
     for _ in 0..100 {
-        assert_eq!(word(&call(&plugin, "{}").await.outcome), "trap");
+        assert_eq!(outcome_name(&call(&plugin, "{}").await.outcome), "trap");
     }
 
     let all_ended = || server.requests().len() == server.connections();
@@ -279,7 +282,7 @@ async fn a_body_whose_call_ends_amid_it_is_broken_off_and_never_looks_complete()
 
 #[tokio::test]
 async fn a_post_without_a_body_has_a_length_of_zero_and_a_get_has_none() {
-    let server = Server::start(|stream, _| answer(stream, "200 OK", ""));
+    let server = Server::start(|stream, _| respond(stream, "200 OK", ""));
     let get = gets(&server.address, Duration::from_secs(10));
     let set_method = r#"(import "wasi:http/types@0.2.12" "[method]outgoing-request.set-method" (func $method (param i32 i32 i32 i32) (result i32)))"#;
     let post = format!("{set_method}{get}").replace(

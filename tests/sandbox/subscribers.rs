@@ -1,3 +1,5 @@
+//! Which plugins get copies of a topic while their manifests are broken, edited or renamed.
+
 use std::fs;
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
@@ -7,7 +9,7 @@ use outboxd::plugin::{PluginHost, PluginOptions, Watch};
 use outboxd_core::{FollowUp, Order};
 use tempfile::TempDir;
 
-use crate::folder::{OK, options_of, start, start_with, until};
+use crate::folder::{OK, options_of, start, start_with, wait_until};
 use crate::guest::build;
 use crate::harness::claim;
 
@@ -198,7 +200,7 @@ async fn a_manifest_that_is_rewritten_under_another_name_is_one_swap_too() {
         "lake sales" => true,
         other => panic!("copies for {other}"),
     };
-    until("the swap", swapped).await;
+    wait_until("the swap", swapped).await;
 }
 
 #[tokio::test]

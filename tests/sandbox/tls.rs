@@ -1,3 +1,5 @@
+//! Which certificates the host trusts, and the errors of failed TLS handshakes.
+
 use std::io::{Read, Write};
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -7,14 +9,14 @@ use outboxd::plugin::{OnePlugin, SandboxOptions};
 
 use crate::guest::gets_its_payload;
 use crate::harness::{call, error, load_with, options};
-use crate::names::Names;
+use crate::resolver::FakeResolver;
 use crate::server::{Server, mutual_tls_server, tls_file, tls_server};
 
 /// The body that [`tls_server`] responds with.
 const DELIVERED: &str = "secret";
 
 async fn trusting(extra_ca: Vec<PathBuf>) -> OnePlugin {
-    let names = Arc::new(Names::default());
+    let names = Arc::new(FakeResolver::default());
     names.set("hooks.example.com", &[&["127.0.0.1"]]);
     let options = SandboxOptions { resolver: names, roots: TlsRoots { extra_ca, ..TlsRoots::default() }, ..options() };
     let manifest = "[grants]\nhosts = [\"https://hooks.example.com:*\"]\nprivate_networks = [\"127.0.0.1/32\"]";
@@ -35,7 +37,7 @@ async fn assert_is_rejected(plugin: &OnePlugin, certificate: &str, why: &str) {
 
 /// A server that responds to the first bytes with `bytes`.
 fn responds(bytes: Vec<u8>) -> Server {
-    Server::silent(move |stream, _| {
+    Server::raw(move |stream, _| {
         let _ = stream.read(&mut [0; 4096]);
         let _ = stream.write_all(&bytes);
     })

@@ -1,3 +1,5 @@
+//! Only signed or pinned plugins load, if the configuration requires that.
+
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use ed25519_dalek::{Signer, SigningKey};

@@ -84,14 +84,14 @@ fn a_queue_gets_a_binary_payload_in_base64_with_its_content_type() {
 }
 
 #[test]
-fn a_fifo_queue_keeps_the_order_of_a_key_and_drops_a_repetition() {
+fn a_fifo_queue_keeps_the_order_of_a_key_and_drops_duplicates() {
     let moto = Moto::shared();
     let stage = Stage::sqlite();
     let ids = stage.publish_lines_of_key("orders", "c-7", &vec!["{}".to_owned(); 4]);
     let _relay = relay(&stage, &format!("ordered = true\n{}", manifest(moto, "ordered.fifo")), &moto.account.user);
     stage.wait_until_delivered(4);
 
-    // This is the state after a relay died before it could save the answers.
+    // This is the state after a relay died before it could settle the messages.
     execute(&stage.database, "update outbox set state = 'pending', delivered_at = null, available_at = 0");
     stage.wait_until_delivered(4);
 

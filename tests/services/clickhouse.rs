@@ -23,7 +23,7 @@ create table shop.events (
 ) engine = MergeTree order by n settings non_replicated_deduplication_window = 1000";
 
 /// Fields as JSON libraries write them, with the value that their column gets.
-const RIGHT: [(&str, &str, &str); 12] = [
+const VALID_FIELDS: [(&str, &str, &str); 12] = [
     ("at", r#""2026-01-02T03:04:05.123Z""#, "2026-01-02 03:04:05.123"),
     ("at", r#""2026-01-02T03:04:05.123456789+02:00""#, "2026-01-02 01:04:05.123"),
     ("at", r#""2026-01-02 03:04:05""#, "2026-01-02 03:04:05.000"),
@@ -38,8 +38,8 @@ const RIGHT: [(&str, &str, &str); 12] = [
     ("source", r#""10.0.0.7""#, "10.0.0.7"),
 ];
 
-/// Fields that do not fit their column, with a word of the reason.
-const WRONG: [(&str, &str, &str); 9] = [
+/// Fields that do not fit their column, with a part of the error.
+const INVALID_FIELDS: [(&str, &str, &str); 9] = [
     ("at", r#""tomorrow""#, "CANNOT_PARSE_DATETIME"),
     ("total", r#""much""#, "Cannot"),
     ("total", "-1", "VIOLATED_CONSTRAINT"),
@@ -71,13 +71,13 @@ impl ClickHouse {
         let pipes = child.stdin.take().zip(child.stdout.take().map(BufReader::new)).expect("pipes");
         let engine = ClickHouse { child, pipes: Mutex::new(pipes), _folder: folder, _starter: starter };
         for statement in ["create database shop", TABLE, &format!("set async_insert = {}", u8::from(async_insert))] {
-            engine.ask("/", statement).expect("a table");
+            engine.query("/", statement).expect("a table");
         }
         Arc::new(engine)
     }
 
-    /// Answers a request as its HTTP interface would.
-    fn ask(&self, path: &str, body: &str) -> Result<String, String> {
+    /// Runs a request as its HTTP interface would, and returns the result or the exception.
+    fn query(&self, path: &str, body: &str) -> Result<String, String> {
         let mut pipes = lock(&self.pipes);
         writeln!(pipes.0, "{}", json!({ "path": path, "body": body })).expect("the engine reads");
         let mut line = String::new();
@@ -101,13 +101,13 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Installs the plugin for an engine that stores each row and loses its first answer.
+/// Installs the plugin. Its target stores each row, but responds 502 to the first request for it.
 fn stage_for(engine: &Arc<ClickHouse>) -> (Stage, Receiver) {
     let component = guests::example("clickhouse");
     let receiver = Receiver::start();
     let engine = engine.clone();
     let stored = Mutex::new(HashSet::new());
-    receiver.answer(move |received| match engine.ask(&received.path, &String::from_utf8_lossy(&received.body)) {
+    receiver.answer(move |received| match engine.query(&received.path, &String::from_utf8_lossy(&received.body)) {
         Ok(_) if lock(&stored).insert(received.path.clone()) => Answer::status(502),
         Ok(text) => Answer::status(200).header("x-clickhouse-query-id", "7").body(text),
         Err(exception) => Answer::status(400).body(exception),
@@ -125,10 +125,10 @@ fn rows(fields: &[(&str, &str, &str)]) -> Vec<String> {
     fields.iter().enumerate().map(|(n, (name, value, _))| format!("{{\"n\": {n}, \"{name}\": {value}}}")).collect()
 }
 
-fn each_row_is_stored_once_though_its_first_answer_is_lost(async_insert: bool) {
+fn each_row_is_stored_once_although_its_first_response_is_lost(async_insert: bool) {
     let engine = ClickHouse::start(async_insert);
     let (stage, _receiver) = stage_for(&engine);
-    let mut payloads = rows(&RIGHT);
+    let mut payloads = rows(&VALID_FIELDS);
     // ClickHouse drops a row that equals an earlier one.
     payloads.extend(["{\"n\": 100}", "{\"n\": 100}", "{\"n\": 100}"].map(str::to_owned));
     let ids = stage.publish_lines("events.order", &payloads);
@@ -136,21 +136,21 @@ fn each_row_is_stored_once_though_its_first_answer_is_lost(async_insert: bool) {
 
     stage.wait_until_delivered(ids.len());
 
-    assert_eq!(engine.ask("/", "select count() from shop.events where n = 100").as_deref(), Ok("3"), "one a message");
-    for (n, (column, value, expected)) in RIGHT.iter().enumerate() {
-        let stored = engine.ask("/", &format!("select {column} from shop.events where n = {n}"));
+    assert_eq!(engine.query("/", "select count() from shop.events where n = 100").as_deref(), Ok("3"), "one a message");
+    for (n, (column, value, expected)) in VALID_FIELDS.iter().enumerate() {
+        let stored = engine.query("/", &format!("select {column} from shop.events where n = {n}"));
         assert_eq!(stored.as_deref(), Ok(*expected), "{column} of {value}");
     }
 }
 
 #[test]
-fn rows_as_json_writers_write_them_are_stored_once() {
-    each_row_is_stored_once_though_its_first_answer_is_lost(false);
+fn rows_in_common_json_formats_are_stored_once() {
+    each_row_is_stored_once_although_its_first_response_is_lost(false);
 }
 
 #[test]
-fn rows_are_stored_once_also_where_inserts_are_collected() {
-    each_row_is_stored_once_though_its_first_answer_is_lost(true);
+fn rows_are_stored_once_with_async_inserts() {
+    each_row_is_stored_once_although_its_first_response_is_lost(true);
 }
 
 #[test]
@@ -158,24 +158,24 @@ fn a_row_that_does_not_fit_its_table_is_dead_with_the_reason() {
     let engine = ClickHouse::start(true);
     let (stage, _receiver) = stage_for(&engine);
     // With this in its profile, a user's wrong rows would be skipped without an error.
-    engine.ask("/", "set input_format_allow_errors_num = 10, input_format_allow_errors_ratio = 1").expect("settings");
-    let ids = stage.publish_lines("events.order", &rows(&WRONG));
+    engine.query("/", "set input_format_allow_errors_num = 10, input_format_allow_errors_ratio = 1").expect("settings");
+    let ids = stage.publish_lines("events.order", &rows(&INVALID_FIELDS));
     let _relay = stage.relay_in(&[("CLICKHOUSE_KEY", "secret")]);
 
-    for (id, (column, value, reason)) in ids.iter().zip(WRONG) {
+    for (id, (column, value, reason)) in ids.iter().zip(INVALID_FIELDS) {
         let message = stage.wait_until(id, "dead");
         let error = message["last_error"].as_str().expect("an error");
         assert!(message["reason"] == "cancelled" && error.contains(reason), "{column} of {value}: {message:#}");
     }
-    assert_eq!(engine.ask("/", "select count() from shop.events").as_deref(), Ok("0"));
+    assert_eq!(engine.query("/", "select count() from shop.events").as_deref(), Ok("0"));
 }
 
 #[test]
-fn a_batch_is_one_insert_and_a_wrong_row_is_dead_alone() {
+fn a_batch_is_one_insert_and_only_its_invalid_rows_are_dead_lettered() {
     let engine = ClickHouse::start(false);
     let (stage, receiver) = stage_for(&engine);
     let asked = engine.clone();
-    receiver.answer(move |received| match asked.ask(&received.path, &String::from_utf8_lossy(&received.body)) {
+    receiver.answer(move |received| match asked.query(&received.path, &String::from_utf8_lossy(&received.body)) {
         Ok(_) => Answer::status(200).header("x-clickhouse-query-id", "7"),
         Err(exception) => Answer::status(400).body(exception),
     });
@@ -194,7 +194,7 @@ fn a_batch_is_one_insert_and_a_wrong_row_is_dead_alone() {
     for (id, reason) in [(&ids[1], "VIOLATED_CONSTRAINT"), (&ids[2], "the payload is not a row")] {
         assert!(stage.wait_until(id, "dead")["last_error"].to_string().contains(reason));
     }
-    let stored = engine.ask("/", "select arraySort(groupArray(n)) from shop.events");
+    let stored = engine.query("/", "select arraySort(groupArray(n)) from shop.events");
     assert_eq!(stored.as_deref(), Ok("[1,2,3,4,5,6,8]"));
 
     let partitions = "Code: 252. DB::Exception: Too many partitions for single INSERT block (more than 100)";

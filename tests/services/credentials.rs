@@ -1,4 +1,5 @@
-//! Named credentials. The tests here script their token endpoint; those in `real` use other parties' libraries.
+//! Named credentials. The tests in this file use a scripted token endpoint, and those in `real.rs`
+//! use third-party libraries.
 
 mod real;
 mod services;
@@ -168,7 +169,7 @@ fn a_target_that_rejects_every_token_uses_attempts_and_does_not_flood_the_endpoi
 }
 
 #[test]
-fn a_401_from_one_resource_leaves_the_token_to_the_others_while_it_has_no_successor() {
+fn after_a_401_other_plugins_keep_using_the_token_until_there_is_a_new_one() {
     let ((endpoint, credential), target) = (token_endpoint(), Receiver::start());
     endpoint.script([Answer::status(200).body(r#"{"access_token": "valid"}"#)]);
     endpoint.answer(|_| Answer::status(429).header("retry-after", "3600"));
@@ -333,7 +334,7 @@ fn plugin_check_lists_credentials_and_test_cases_need_none() {
 }
 
 #[test]
-fn a_hangup_adds_a_credential_and_keeps_the_token_of_an_unchanged_one() {
+fn sighup_adds_a_credential_and_keeps_the_token_of_an_unchanged_one() {
     let ((endpoint, credential), target) = (token_endpoint(), Receiver::start());
     let stage = stage(&credential);
     webhook(&stage, "orders", &format!("crm = [{:?}]", target.url("")), &target.url("/"));

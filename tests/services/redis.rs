@@ -48,7 +48,7 @@ fn each_message_becomes_one_entry_also_when_redis_is_restarted() {
         entries.len() == ids.len()
     });
     assert!(arrived, "{} of {} entries", entries.len(), ids.len());
-    // Redis has answered before it is killed, or it would get the message again.
+    // Wait for the settles before the restart, or Redis would get these messages again.
     stage.wait_until_delivered(ids.len());
     redis.restart();
     let last = stage.publish("events.order", r#"{"order": 200}"#);
@@ -57,21 +57,21 @@ fn each_message_becomes_one_entry_also_when_redis_is_restarted() {
     let value = |entry: &[String], name: &str| {
         entry.chunks(2).find(|field| field[0] == name).map(|field| field[1].clone()).expect("a field")
     };
-    let mut told: Vec<(String, String)> =
+    let mut stored: Vec<(String, String)> =
         entries.iter().map(|entry| (value(entry, "id"), value(entry, "payload"))).collect();
-    told.sort();
+    stored.sort();
     let mut published: Vec<(String, String)> = ids.into_iter().zip(payloads).collect();
     published.sort();
-    assert_eq!(told, published);
+    assert_eq!(stored, published);
     assert_eq!(value(&redis.entries("events.order")[0], "id"), last);
 }
 
 #[test]
-fn a_message_that_comes_again_adds_nothing() {
+fn a_redelivery_adds_no_entry() {
     let redis = Redis::start();
     let stage = stage_for(&redis, "");
     let id = stage.publish("events.order", "{}");
-    // This is the state after a relay died before it could save Redis's answer.
+    // This is the state after a relay died before it could settle the message.
     redis.ask(&["SET", &format!("{{events.order}}:outboxd:{id}"), ""]);
     let _relay = stage.relay();
 
@@ -81,7 +81,7 @@ fn a_message_that_comes_again_adds_nothing() {
 }
 
 #[test]
-fn a_broker_and_an_address_give_the_same_entry_and_the_same_memory_of_it() {
+fn a_broker_and_a_direct_connection_write_the_same_entry_and_deduplication_key() {
     let redis = Redis::start();
     for (stage, stream) in
         [(stage_for(&redis, ""), "events.direct"), (stage_with_a_broker(&redis, ""), "events.relayed")]
@@ -111,7 +111,7 @@ fn a_setting_that_a_broker_would_ignore_is_named() {
 }
 
 #[test]
-fn what_redis_says_stands_in_the_error() {
+fn the_error_contains_the_reply_of_redis() {
     let redis = Redis::start();
     let stage = stage_for(&redis, "");
     redis.ask(&["SET", "events.order", "no stream"]);
@@ -125,7 +125,7 @@ fn what_redis_says_stands_in_the_error() {
 }
 
 #[test]
-fn a_password_is_told_to_a_server_that_asks_for_one() {
+fn the_plugin_authenticates_with_its_user_and_password() {
     let redis = Redis::start();
     let user = "outboxd on >tell-me ~events.* ~{events.*}:outboxd:* +eval +set +xadd";
     redis.ask(&[&["ACL", "SETUSER"], user.split(' ').collect::<Vec<_>>().as_slice()].concat());
@@ -176,7 +176,7 @@ fn a_writable_replica_and_a_length_of_zero_take_no_entry() {
 }
 
 #[test]
-fn a_reply_that_is_no_entry_is_no_delivery() {
+fn a_reply_without_an_entry_id_is_retried() {
     for reply in ["+OK\r\n", "+QUEUED\r\n", "$-1\r\n"] {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
         let stage = stage_at(&listener.local_addr().expect("its address").to_string(), "");
@@ -192,14 +192,15 @@ fn a_reply_that_is_no_entry_is_no_delivery() {
     }
 }
 
-/// Forwards new connections to the current primary. Open connections stay with the old one.
-struct Name {
+/// Acts like a DNS name of the primary: it forwards new connections to the current one, and open
+/// connections stay with the old one.
+struct Forwarder {
     leads_to: Arc<Mutex<String>>,
     address: SocketAddr,
 }
 
-impl Name {
-    fn of(redis: &Redis) -> Name {
+impl Forwarder {
+    fn of(redis: &Redis) -> Forwarder {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
         let address = listener.local_addr().expect("its address");
         let leads_to = Arc::new(Mutex::new(redis.address()));
@@ -216,14 +217,14 @@ impl Name {
                 }
             }
         });
-        Name { leads_to, address }
+        Forwarder { leads_to, address }
     }
 }
 
 #[test]
-fn a_connection_to_a_primary_that_has_become_a_replica_is_given_up() {
+fn a_connection_to_a_primary_that_has_become_a_replica_is_replaced() {
     let (old, new) = (Redis::start(), Redis::start());
-    let name = Name::of(&old);
+    let name = Forwarder::of(&old);
     let stage = stage_at(&name.address.to_string(), "");
     let _relay = stage.relay();
     stage.wait_until(&stage.publish("events.order", "{}"), "delivered");

@@ -20,6 +20,7 @@ use outboxd_test_support::stage::{PATIENCE, RelayProcess, Stage};
 const TRACE: &str = "4bf92f3577b34da6a3ce929d0e0e4736";
 const PRODUCER: &str = "00f067aa0ba902b7";
 
+/// Values of `OTEL_BSP_SCHEDULE_DELAY`: how often spans are exported, in milliseconds.
 const SOON: &str = "50";
 const LATER: &str = "3600000";
 
@@ -37,7 +38,7 @@ fn configure(stage: &Stage, collector: &str) {
     std::fs::write(stage.config(), format!("traces = {collector:?}\n{config}")).expect("written");
 }
 
-/// Answers the bodies that a collector got.
+/// Returns the bodies of the requests that a collector has received.
 fn requests(collector: &Receiver) -> Vec<Value> {
     let read = |received: &Received| {
         assert_eq!((received.method.as_str(), received.path.as_str()), ("POST", "/v1/traces"));
@@ -66,13 +67,14 @@ fn attribute(of: &Value, key: &str) -> String {
     value.unwrap_or_else(|| panic!("{key} is not among {attributes:#?}")).to_owned()
 }
 
-fn carried(span: &Value) -> String {
+/// Returns the `traceparent` header that names this span as the parent.
+fn traceparent_of(span: &Value) -> String {
     let id = |name: &str| span[name].as_str().expect("text").to_owned();
     format!("00-{}-{}-01", id("traceId"), id("spanId"))
 }
 
 #[test]
-fn each_attempt_is_a_span_below_the_producers_and_above_the_targets() {
+fn each_attempt_is_a_child_of_the_producers_span_and_the_parent_of_the_targets() {
     let (target, collector) = (Receiver::start(), Receiver::start());
     target.script([Answer::status(503)]);
     let stage = Stage::sqlite();
@@ -88,20 +90,20 @@ fn each_attempt_is_a_span_below_the_producers_and_above_the_targets() {
         assert_eq!((&span["traceId"], &span["parentSpanId"]), (&TRACE.into(), &PRODUCER.into()));
         assert_eq!(
             request.header("traceparent"),
-            Some(carried(span).as_str()),
+            Some(traceparent_of(span).as_str()),
             "the target's stands below the attempt's"
         );
         assert_eq!((&span["name"], attribute(span, "messaging.message.id")), (&"deliver orders".into(), id.clone()));
     }
-    let told =
+    let summary =
         |span| ["outboxd.attempt", "outboxd.outcome", "http.response.status_code"].map(|key| attribute(span, key));
-    assert_eq!(spans.iter().map(told).collect::<Vec<_>>(), [["1", "retry", "503"], ["2", "success", "200"]]);
+    assert_eq!(spans.iter().map(summary).collect::<Vec<_>>(), [["1", "retry", "503"], ["2", "success", "200"]]);
     let history = &stage.show(&id)["history"];
     assert_eq!((history[0]["trace_id"].as_str(), history[1].get("trace_id")), (Some(TRACE), None));
 }
 
 #[test]
-fn the_protocols_own_schema_reads_what_is_sent() {
+fn exported_spans_parse_with_the_otlp_schema() {
     let otlp = tool("otlp");
     let (target, collector) = (Receiver::start(), Receiver::start());
     target.script([Answer::status(503)]);
@@ -125,7 +127,7 @@ fn the_protocols_own_schema_reads_what_is_sent() {
 }
 
 #[test]
-fn what_is_left_is_sent_at_a_stop_and_a_trace_begins_where_the_producer_had_none() {
+fn a_shutdown_flushes_spans_and_a_message_without_a_trace_starts_one() {
     let (target, collector) = (Receiver::start(), Receiver::start());
     let stage = Stage::sqlite();
     let relay = relay(&stage, &target, &collector.url("/"), LATER);
@@ -137,11 +139,11 @@ fn what_is_left_is_sent_at_a_stop_and_a_trace_begins_where_the_producer_had_none
     let spans = spans(&collector);
     assert_eq!(spans.len(), 1);
     assert_eq!(spans[0]["parentSpanId"], "");
-    assert_eq!(target.received()[0].header("traceparent"), Some(carried(&spans[0]).as_str()));
+    assert_eq!(target.received()[0].header("traceparent"), Some(traceparent_of(&spans[0]).as_str()));
 }
 
 #[test]
-fn a_trace_that_its_producer_does_not_sample_is_told_to_the_target_alone() {
+fn an_unsampled_trace_is_passed_to_the_target_but_not_exported() {
     let (target, collector) = (Receiver::start(), Receiver::start());
     let stage = Stage::sqlite();
     let relay = relay(&stage, &target, &collector.url("/"), LATER);
@@ -159,7 +161,7 @@ fn a_trace_that_its_producer_does_not_sample_is_told_to_the_target_alone() {
 }
 
 #[test]
-fn a_collector_that_is_away_is_said_once_and_stops_no_delivery() {
+fn an_unavailable_collector_is_logged_once_and_stops_no_delivery() {
     let target = Receiver::start();
     let stage = Stage::sqlite();
     let relay = relay(&stage, &target, "http://127.0.0.1:9", SOON);
@@ -177,7 +179,7 @@ fn a_collector_that_is_away_is_said_once_and_stops_no_delivery() {
 }
 
 #[test]
-fn a_collectors_address_that_is_none_is_refused() {
+fn an_invalid_collector_address_is_rejected() {
     let stage = Stage::sqlite();
 
     for wrong in ["127.0.0.1:4318", "grpc://collector.example", "http://", "http://user:hunter2@collector.example"] {

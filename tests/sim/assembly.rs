@@ -7,7 +7,7 @@ use outboxd_base::schedule::Schedule;
 use outboxd_core::{Jitter, Routing};
 use outboxd_relay::delivery::{Dispatcher, RelayOptions};
 
-use crate::faults::Dice;
+use crate::faults::Random;
 
 pub const MEMORY_BUDGET: u64 = 1 << 30;
 
@@ -26,12 +26,12 @@ pub fn new_project() -> RelayOptions {
     RelayOptions { concurrency: RelayOptions::AUTOMATIC, ..RelayOptions::default() }
 }
 
-pub fn dispatcher(plugins: Arc<dyn Plugins>, options: &RelayOptions, dice: &Dice) -> Arc<Dispatcher> {
-    let dice = dice.clone();
-    Dispatcher::new(plugins, options.settings(MEMORY_BUDGET), Arc::new(move || Jitter::new(dice.draw(|rng| rng.f64()))))
+pub fn dispatcher(plugins: Arc<dyn Plugins>, options: &RelayOptions, random: &Random) -> Arc<Dispatcher> {
+    let random = random.clone();
+    Dispatcher::new(plugins, options.settings(MEMORY_BUDGET), Arc::new(move || Jitter::new(random.draw(|rng| rng.f64()))))
 }
 
-/// Plugins that have only routes.
+/// The part of [`Plugins`] that a simulation has to implement. [`Routed`] supplies the rest.
 pub trait Routes: Send + Sync {
     fn route(&self, topic: &str) -> Option<Route>;
 

@@ -1,4 +1,5 @@
-//! Ordered keys with a backlog, whose next messages are claimed by the settles. Each statement takes 2 ms.
+//! Ordered keys with a backlog. The statement that settles a key's message also claims its next
+//! one, the *successor*. Each statement takes 2 ms.
 
 use std::collections::HashMap;
 use std::sync::atomic::Ordering::Relaxed;
@@ -15,7 +16,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::assembly::{dispatcher, new_project};
 use crate::database::Database;
-use crate::faults::Dice;
+use crate::faults::Random;
 
 const TOPIC: &str = "orders";
 const MS: Duration = Duration::from_millis(1);
@@ -82,7 +83,7 @@ impl Outbox {
     }
 
     fn relay(&self, options: &RelayOptions) -> Relay {
-        dispatcher(adapt(Arc::new(self.plugin.clone())), options, &Dice::new(1)).relay(self.database.clone(), None)
+        dispatcher(adapt(Arc::new(self.plugin.clone())), options, &Random::new(1)).relay(self.database.clone(), None)
     }
 
     fn start_relay(&self) {
@@ -125,7 +126,7 @@ async fn a_busy_key_takes_about_one_statement_per_message() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn busy_keys_do_not_keep_the_slots_from_a_new_key() {
+async fn busy_keys_do_not_starve_a_new_key() {
     for slots in [1, 2, 16] {
         let mut outbox = Outbox::with_backlog(slots, 100);
         outbox.plugin.concurrency = slots;
@@ -185,7 +186,7 @@ async fn a_shutdown_stops_a_busy_key_and_leaves_no_lease() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_single_run_delivers_a_busy_key_to_its_end() {
+async fn run_once_delivers_the_whole_backlog_of_a_busy_key() {
     let outbox = Outbox::with_backlog(2, 100);
     let started = Instant::now();
 

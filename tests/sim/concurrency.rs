@@ -15,7 +15,7 @@ use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
 use crate::assembly::{MEMORY_BUDGET, dispatcher};
-use crate::faults::Dice;
+use crate::faults::Random;
 
 const CALL: Duration = Duration::from_millis(200);
 /// How many messages wait at any time.
@@ -82,18 +82,18 @@ impl Handlers for Plugin {
 }
 
 #[derive(Debug)]
-struct Seen {
+struct Measurement {
     /// The calls that the target had in flight on average, in the last third of the run.
     busy: f64,
     limit: usize,
     restraint: Restraint,
 }
 
-async fn run(kind: Kind, concurrency: usize, instance_bytes: u64, seconds: u32) -> Seen {
+async fn run(kind: Kind, concurrency: usize, instance_bytes: u64, seconds: u32) -> Measurement {
     let workers = Semaphore::new(if let Kind::Queues(most) = kind { most } else { 10_000 });
     let target = Arc::new(Target { kind, instance_bytes, workers, accepted: 0.into() });
     let options = RelayOptions { concurrency, ..RelayOptions::default() };
-    let handlers = dispatcher(adapt(Arc::new(Plugin(target.clone()))), &options, &Dice::new(1));
+    let handlers = dispatcher(adapt(Arc::new(Plugin(target.clone()))), &options, &Random::new(1));
     let store = Arc::new(MemoryStore::new(PAYLOAD_BYTES_MAX_DEFAULT, OnDelivered::Delete));
     let relay = handlers.relay(store.clone(), None);
     tokio::spawn(async move { relay.run(CancellationToken::new()).await });
@@ -111,10 +111,10 @@ async fn run(kind: Kind, concurrency: usize, instance_bytes: u64, seconds: u32) 
     let (from, to) = (counts.len() * 2 / 3, counts.len() - 1);
     let status = handlers.concurrency().remove(0);
     let busy = (counts[to] - counts[from]) as f64 / (to - from) as f64;
-    Seen { busy, limit: status.limit, restraint: status.restraint }
+    Measurement { busy, limit: status.limit, restraint: status.restraint }
 }
 
-async fn automatic(kind: Kind, seconds: u32) -> Seen {
+async fn automatic(kind: Kind, seconds: u32) -> Measurement {
     run(kind, RelayOptions::AUTOMATIC, 1 << 20, seconds).await
 }
 
@@ -143,7 +143,7 @@ async fn a_target_that_queues_requests_gets_few_more_than_it_works_on() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn large_instances_limit_the_growth_but_never_the_start() {
+async fn large_instances_limit_the_growth_but_not_the_initial_concurrency() {
     for (instance_bytes, limit) in [(MEMORY_BUDGET / 40, 40), (2 * MEMORY_BUDGET, CONCURRENCY_START)] {
         let seen = run(Kind::Slow, RelayOptions::AUTOMATIC, instance_bytes, 6).await;
 
@@ -160,6 +160,7 @@ async fn a_fixed_limit_stays_and_is_named_as_the_bottleneck() {
     }
 }
 
+/// The `Concurrency` type that earlier releases exported.
 mod released_controller {
     use std::time::Instant;
 
@@ -169,7 +170,7 @@ mod released_controller {
 
     const HEADROOM: Headroom = Headroom { slots: 1000, instances: 1000, deadline: Duration::from_secs(15) };
 
-    /// Fills every slot with calls that end alike, and returns the time afterwards.
+    /// Fills every slot with a call that ends with `end`, and returns the time afterwards.
     fn round(concurrency: &mut Concurrency, now: Instant, takes: Duration, end: CallEnd) -> Instant {
         let calls = Vec::from_iter((0..concurrency.limit(now)).map(|_| concurrency.start(now, false, false)));
         let is_time = Vec::from_iter(calls.into_iter().map(|call| concurrency.end(now + takes, call, end)));
@@ -193,7 +194,7 @@ mod released_controller {
     }
 
     #[test]
-    fn a_slow_failure_in_the_only_slot_or_a_quiet_time_releases_the_brake() {
+    fn a_limit_of_one_is_reset_by_a_slow_failure_or_by_idle_time() {
         let (start, mut braked) = (Instant::now(), Concurrency::new(Instant::now()));
         let now = round(&mut braked, start, Duration::from_millis(5), CallEnd::Refused);
         assert_eq!((braked.limit(now), braked.clone().limit(now + Duration::from_secs(10))), (1, CONCURRENCY_START));

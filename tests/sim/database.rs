@@ -17,7 +17,7 @@ pub struct Database {
     pub latency_ms: AtomicU64,
     pub claims_hang: AtomicBool,
     pub settles_hang: AtomicBool,
-    /// Makes only the settles hang that publish messages.
+    /// Makes a settle hang only if it publishes messages.
     pub publishing_hangs: AtomicBool,
     /// Loses the response of the next settle that claims a message.
     pub loses_successors: AtomicBool,

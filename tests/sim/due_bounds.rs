@@ -1,4 +1,8 @@
-//! Polls and claims under an open snapshot, against a model of the index. No message is stranded behind a bound.
+//! Tests `DueBounds` against a model of the index of due messages.
+//!
+//! While a snapshot is open, the index keeps its dead entries. Polls and claims skip them by
+//! starting at a *bound*, and an occasional *sweep* reads the index from its beginning. A message
+//! is *stranded* if it lies before the bound and isn't claimed in time, which must never happen.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,7 +26,7 @@ struct Row {
     within: Duration,
 }
 
-/// Draws a message that is due at the returned position.
+/// Returns a random message, with its position in the index.
 fn draw(rng: &mut fastrand::Rng, now: Duration) -> (Position, Row) {
     let (age, locked_for, within) = match rng.u8(..100) {
         // These are committed late, or have an old `available_at`.
@@ -79,12 +83,12 @@ fn late_old_and_locked_messages_are_never_stranded_and_slow_sweeps_are_rare() {
 }
 
 #[test]
-fn while_sweeps_are_cheap_every_poll_is_one() {
+fn every_poll_is_a_sweep_while_sweeps_are_cheap() {
     assert_eq!(run(0, Duration::from_micros(500)), 1.0);
 }
 
 #[test]
-fn a_relay_that_starts_among_dead_entries_soon_claims_behind_them() {
+fn a_new_relay_soon_starts_its_claims_after_the_dead_entries() {
     let (mut bounds, topic, began): (_, Arc<str>, _) = (DueBounds::default(), "orders".into(), Instant::now());
     let oldest = Starts([(topic.clone(), Position { due_us: EPOCH_US, id: MessageId(Uuid::nil()) })].into());
 

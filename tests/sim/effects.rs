@@ -1,5 +1,8 @@
-//! A shop whose orders have two subscribers. `pay` works in steps and publishes a receipt, `lake` wants its copies in
-//! order, and topic `loop` publishes itself.
+//! The plugins of `Scenario::Effects`, which use fan-out, follow-ups and checkpoints.
+//!
+//! The topic `order` has two subscribers: `pay` saves a checkpoint after each of its steps and
+//! publishes a receipt, and `lake` needs its copies in order. The handler of the topic `loop`
+//! publishes to its own topic, until the hop limit stops it.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex};
@@ -13,7 +16,7 @@ use outboxd_core::{
 use outboxd_store::{MemoryMessage, MemoryStore, MessageFilter, OutboxAdmin};
 use tokio::time::{Instant, sleep};
 
-use crate::faults::{Dice, Link};
+use crate::faults::{Random, Link};
 use crate::ledger::Ledger;
 use crate::plugins::CONCURRENCY;
 use crate::policy::POLICY;
@@ -24,29 +27,30 @@ const HOPS_MAX: u32 = 3;
 
 #[derive(Clone)]
 pub struct Shop {
-    dice: Dice,
+    random: Random,
     ledger: Ledger,
     /// The last step of each message whose save has returned.
     saved: Arc<Mutex<HashMap<MessageId, u32>>>,
 }
 
 impl Shop {
-    pub fn new(dice: Dice, ledger: Ledger) -> Shop {
-        Shop { dice, ledger, saved: Arc::default() }
+    pub fn new(random: Random, ledger: Ledger) -> Shop {
+        Shop { random, ledger, saved: Arc::default() }
     }
 
     pub fn plugins(&self, link: Arc<Link>) -> Arc<dyn Handlers> {
         Arc::new(Plugins { shop: self.clone(), link })
     }
 
-    pub fn sell(&self, store: &MemoryStore) {
-        for _ in 0..self.dice.draw(|rng| rng.usize(0..3)) {
-            let topic = if self.dice.chance(0.1) { "loop" } else { "order" }.into();
+    pub fn publish_orders(&self, store: &MemoryStore) {
+        for _ in 0..self.random.draw(|rng| rng.usize(0..3)) {
+            let topic = if self.random.chance(0.1) { "loop" } else { "order" }.into();
             store.put(MemoryMessage { topic, key: Some("a".into()), payload: b"{}".to_vec(), ..Default::default() });
         }
     }
 
-    /// Waits until every message has ended, and compares each one's follow-ups with its end.
+    /// Waits until every message is delivered or dead, and checks that its follow-ups match its
+    /// final state.
     pub async fn finish(&self, store: &MemoryStore, at_most: Duration) {
         let until = Instant::now() + at_most;
         while store.stats().await.unwrap().iter().any(|topic| topic.live() > 0) {
@@ -73,7 +77,7 @@ impl Shop {
             };
             let found = follow_ups.remove(&message.id).unwrap_or_default();
             assert_eq!(found, expected, "the follow-ups of {} are not those of its end", message.id);
-            self.ledger.note(|seen| seen.follow_ups += found.len() as u64);
+            self.ledger.count(|counters| counters.follow_ups += found.len() as u64);
         }
         assert!(in_the_lake.is_sorted(), "copies are not in the order of their originals");
     }
@@ -118,23 +122,24 @@ impl Handlers for Plugins {
 #[async_trait]
 impl Handler for Plugins {
     async fn handle(&self, claim: &Arc<Claim>, call: CallControl) -> Handled {
-        self.link.alive().await;
+        self.link.wait_until_running().await;
         self.shop.ledger.called(claim, &self.link);
         let checkpoints = call.checkpoints.expect("a relay keeps checkpoints");
         let worked = call.stop.run_until_cancelled(self.work(claim, &*checkpoints)).await;
-        self.link.alive().await;
+        self.link.wait_until_running().await;
         let handled = worked.and_then(Result::ok).filter(|_| !call.stop.is_cancelled()).unwrap_or_else(|| {
             Handled::new(Outcome::Fault { reason: Reason::Interrupted, error: "stopped".into(), blame: Blame::Host })
         });
-        self.shop.ledger.answered(claim, &handled.outcome, &self.link);
+        self.shop.ledger.returned(claim, &handled.outcome, &self.link);
         handled
     }
 }
 
 impl Plugins {
-    /// Publishes first, and lets the dice choose the answer afterwards.
+    /// Collects the follow-ups first, and then picks a random outcome, so that failed attempts have
+    /// follow-ups too.
     async fn work(&self, claim: &Claim, checkpoints: &dyn Checkpoints) -> Result<Handled, CheckpointError> {
-        let Shop { dice, ledger, .. } = &self.shop;
+        let Shop { random, ledger, .. } = &self.shop;
         let publish = |topic: &str| {
             let draft = Draft { topic: topic.into(), payload: "{}".into(), ..Draft::default() };
             draft.caused_by(&claim.message, HOPS_MAX).map(|draft| vec![FollowUp::New(draft)])
@@ -145,24 +150,24 @@ impl Plugins {
             "loop" => publish("loop"),
             _ => Ok(vec![]),
         };
-        ledger.note(|seen| seen.loops_ended += u64::from(follow_ups.is_err()));
+        ledger.count(|counters| counters.loops_ended += u64::from(follow_ups.is_err()));
         let outcome = match &follow_ups {
             Err(error) => Outcome::Cancel { error: error.clone() },
-            _ if dice.chance(0.05) => Outcome::Cancel { error: "the dice said so".into() },
-            _ if dice.chance(0.1) => Outcome::Retry { error: "the dice said so".into(), after: None },
+            _ if random.chance(0.05) => Outcome::Cancel { error: "the dice said so".into() },
+            _ if random.chance(0.1) => Outcome::Retry { error: "the dice said so".into(), after: None },
             _ => Outcome::Success,
         };
         Ok(Handled { follow_ups: follow_ups.unwrap_or_default(), has_checkpoint: true, ..Handled::new(outcome) })
     }
 
     async fn pay(&self, id: MessageId, checkpoints: &dyn Checkpoints) -> Result<(), CheckpointError> {
-        let Shop { dice, ledger, saved } = &self.shop;
+        let Shop { random, ledger, saved } = &self.shop;
         let confirmed = saved.lock().unwrap().get(&id).copied().unwrap_or(0);
         let done = checkpoints.read().await?.map_or(0, |checkpoint| checkpoint.step);
         assert!(done >= confirmed, "step {confirmed} of {id} was saved, and is repeated");
-        ledger.note(|seen| seen.resumed_at_a_checkpoint += u64::from(done > 0));
+        ledger.count(|counters| counters.resumed_at_a_checkpoint += u64::from(done > 0));
         for step in done + 1..=STEPS {
-            sleep(dice.millis(0..300)).await;
+            sleep(random.millis(0..300)).await;
             checkpoints.write(Checkpoint { step, bytes: vec![] }).await?;
             saved.lock().unwrap().insert(id, step);
         }

@@ -1,4 +1,8 @@
-//! The connection of a relay to the database, and all that can happen to it.
+//! Injects faults between a simulated relay and its database.
+//!
+//! Each relay has a [`Link`], which records whether the relay was killed and which faults it has
+//! had. [`FaultyStore`] wraps the memory store: it delays or loses statements as the link says, and
+//! reports what took effect to the [`Ledger`].
 
 use std::ops::Range;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -16,13 +20,13 @@ use crate::ledger::Ledger;
 use crate::plugins::CONCURRENCY;
 use crate::world::LEASE;
 
-/// Randomness of one world. Clones draw from the same stream.
+/// The seeded random numbers of one simulation. Clones share one stream.
 #[derive(Clone)]
-pub struct Dice(Arc<Mutex<fastrand::Rng>>);
+pub struct Random(Arc<Mutex<fastrand::Rng>>);
 
-impl Dice {
+impl Random {
     pub fn new(seed: u64) -> Self {
-        Dice(Arc::new(Mutex::new(fastrand::Rng::with_seed(seed))))
+        Random(Arc::new(Mutex::new(fastrand::Rng::with_seed(seed))))
     }
 
     pub fn draw<T>(&self, draw: impl FnOnce(&mut fastrand::Rng) -> T) -> T {
@@ -38,107 +42,114 @@ impl Dice {
     }
 }
 
-/// Troubles of one relay and its statements.
+/// The faults of one relay and of its connection to the database.
 #[derive(Debug)]
 pub struct Link {
-    /// The relay's process is gone: nothing it began goes on.
-    dead: AtomicBool,
-    troubles: Mutex<Vec<(Trouble, Range<Instant>)>>,
-    /// The chance that a request, and that an answer, is lost.
+    /// Whether the relay's process was killed. None of its work continues then.
+    is_killed: AtomicBool,
+    faults: Mutex<Vec<(LinkFault, Range<Instant>)>>,
+    /// The probability that a request is lost. A response is lost with the same probability.
     pub loss: f64,
+    /// Whether a claim is in flight.
     pub in_claim: AtomicBool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Trouble {
-    /// As SIGSTOP and SIGCONT: nothing of the relay goes on meanwhile.
+pub enum LinkFault {
+    /// The whole relay stands still, as between SIGSTOP and SIGCONT.
     Frozen,
-    /// No statement arrives.
+    /// No statement reaches the database.
     Cut,
-    /// Nothing can be settled, released or renewed for a short time: a lock, a slow disk. Claims go on.
+    /// Settles, releases and renewals fail for a short time, as with a lock or a slow disk. Claims
+    /// still work.
     Stuck,
-    /// Answers come late, by up to [`LATE_MAX`].
+    /// Responses arrive late, by up to [`LATE_MAX`].
     Late,
-    /// A settle, release or renewal, or its answer, was lost by chance.
+    /// The request or the response of a settle, release or renewal was randomly lost.
     Lost,
 }
 
 const LATE_MAX: Duration = Duration::from_secs(3);
-/// A relay tries again at least each second: two statements lost by chance one after the other, the answer of a renewal and the next
-/// renewal, may take all of a lease.
+/// How many lost statements a lease must survive. A relay retries at least once a second, so two
+/// losses in a row (the response to one renewal, and then the next renewal) may use up a whole
+/// lease.
 const LOST_MAX: usize = 1;
 
 impl Link {
     pub fn new(loss: f64) -> Arc<Self> {
         Arc::new(Link {
-            dead: AtomicBool::new(false),
-            troubles: Mutex::default(),
+            is_killed: AtomicBool::new(false),
+            faults: Mutex::default(),
             loss,
             in_claim: AtomicBool::new(false),
         })
     }
 
     pub fn kill(&self) {
-        self.dead.store(true, Ordering::Relaxed);
+        self.is_killed.store(true, Ordering::Relaxed);
     }
 
-    pub fn is_dead(&self) -> bool {
-        self.dead.load(Ordering::Relaxed)
+    pub fn was_killed(&self) -> bool {
+        self.is_killed.load(Ordering::Relaxed)
     }
 
-    /// Begins a trouble that lasts for `time`.
-    pub fn begin(&self, trouble: Trouble, time: Duration) {
+    /// Starts a fault that lasts for `time`.
+    pub fn start_fault(&self, fault: LinkFault, time: Duration) {
         let now = Instant::now();
-        self.troubles().push((trouble, now..now + time));
+        self.faults().push((fault, now..now + time));
     }
 
-    /// Ends all trouble.
+    /// Ends all faults.
     pub fn heal(&self) {
         let now = Instant::now();
-        self.troubles().iter_mut().for_each(|(_, time)| time.end = time.end.min(now));
+        self.faults().iter_mut().for_each(|(_, time)| time.end = time.end.min(now));
     }
 
-    pub fn is_in(&self, trouble: Trouble) -> bool {
+    pub fn has_fault(&self, fault: LinkFault) -> bool {
         let now = Instant::now();
-        self.troubles().iter().any(|(kind, time)| *kind == trouble && time.contains(&now))
+        self.faults().iter().any(|(kind, time)| *kind == fault && time.contains(&now))
     }
 
-    /// Whether the relay stood still at some time since `since`: it may have missed whatever happened meanwhile.
+    /// Returns whether the relay was frozen at any time after `since`, and so may have missed
+    /// something.
     pub fn was_frozen_since(&self, since: Instant) -> bool {
-        self.troubles().iter().any(|(kind, time)| *kind == Trouble::Frozen && time.end > since)
+        self.faults().iter().any(|(kind, time)| *kind == LinkFault::Frozen && time.end > since)
     }
 
-    /// Whether a lease of this relay may have lapsed at `end` without a settle.
-    pub fn may_have_let_lapse(&self, end: Instant) -> bool {
-        let troubles = self.troubles();
-        // A renewal may land at the end of the trouble, when its call was stopped already: so a whole lease counts.
+    /// Returns whether this relay's faults can explain that one of its leases expired at `end`
+    /// without a settle.
+    pub fn explains_lease_expiry(&self, end: Instant) -> bool {
+        let faults = self.faults();
+        // A renewal may take effect at the end of a fault, after its call was stopped. So faults
+        // count for a whole lease back.
         let recently = end - LEASE - LEASE / 10;
-        let times = |trouble: Trouble, since: Instant| {
+        let times = |fault: LinkFault, since: Instant| {
             let hit = |time: &Range<Instant>| time.start < end && time.end > since;
-            troubles.iter().filter(|(kind, time)| *kind == trouble && hit(time)).count()
+            faults.iter().filter(|(kind, time)| *kind == fault && hit(time)).count()
         };
-        let lost = times(Trouble::Lost, recently);
-        self.is_dead()
-            || times(Trouble::Frozen, recently) + times(Trouble::Cut, recently) > 0
-            || times(Trouble::Late, recently - LATE_MAX) > 0
-            || (times(Trouble::Stuck, recently) > 0 && lost > 0)
+        let lost = times(LinkFault::Lost, recently);
+        self.was_killed()
+            || times(LinkFault::Frozen, recently) + times(LinkFault::Cut, recently) > 0
+            || times(LinkFault::Late, recently - LATE_MAX) > 0
+            || (times(LinkFault::Stuck, recently) > 0 && lost > 0)
             || lost > LOST_MAX
     }
 
-    fn troubles(&self) -> MutexGuard<'_, Vec<(Trouble, Range<Instant>)>> {
-        self.troubles.lock().expect("not poisoned")
+    fn faults(&self) -> MutexGuard<'_, Vec<(LinkFault, Range<Instant>)>> {
+        self.faults.lock().expect("not poisoned")
     }
 
-    /// Waits while the relay is frozen, and for ever once it is dead. Called before anything that its own code would do.
-    pub async fn alive(&self) {
+    /// Waits while the relay is frozen, and forever once it was killed. The simulation calls this
+    /// wherever the relay's own code would continue.
+    pub async fn wait_until_running(&self) {
         loop {
-            if self.is_dead() {
+            if self.was_killed() {
                 std::future::pending::<()>().await;
             }
-            if !self.is_in(Trouble::Frozen) {
+            if !self.has_fault(LinkFault::Frozen) {
                 return;
             }
-            // In small steps: it may be healed before its time.
+            // Sleep in small steps, because `heal` may end the fault early.
             sleep(Duration::from_millis(20)).await;
         }
     }
@@ -148,54 +159,56 @@ impl Link {
 pub struct FaultyStore {
     pub inner: Arc<MemoryStore>,
     pub link: Arc<Link>,
-    pub dice: Dice,
+    pub random: Random,
     pub ledger: Ledger,
 }
 
-/// Whether a statement's answer arrives.
+/// Whether a statement's response reaches the relay.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Answer {
+enum Response {
     Arrives,
     Lost,
 }
 
 impl FaultyStore {
-    /// Before a statement takes effect: it travels, and may not arrive.
-    async fn travel(&self, what: What) -> Result<Answer, StoreError> {
-        self.link.alive().await;
-        self.ledger.note(|seen| {
-            seen.statements += 1;
-            seen.steps += 1;
+    /// Simulates sending a statement, and fails if the request is lost. Otherwise the statement
+    /// takes effect, and the result says whether its response will arrive.
+    async fn send(&self, kind: StatementKind) -> Result<Response, StoreError> {
+        self.link.wait_until_running().await;
+        self.ledger.count(|counters| {
+            counters.statements += 1;
+            counters.steps += 1;
         });
-        sleep(self.dice.millis(0..4)).await;
-        self.link.alive().await;
+        sleep(self.random.millis(0..4)).await;
+        self.link.wait_until_running().await;
         let lost = || StoreError::Unavailable("the connection was lost".into());
-        let is_stuck = what == What::Write && self.link.is_in(Trouble::Stuck);
-        if is_stuck || self.link.is_in(Trouble::Cut) {
+        let is_stuck = kind == StatementKind::Write && self.link.has_fault(LinkFault::Stuck);
+        if is_stuck || self.link.has_fault(LinkFault::Cut) {
             return Err(lost());
         }
-        if self.dice.chance(self.link.loss) {
-            if what == What::Write {
-                self.link.begin(Trouble::Lost, Duration::ZERO);
+        if self.random.chance(self.link.loss) {
+            if kind == StatementKind::Write {
+                self.link.start_fault(LinkFault::Lost, Duration::ZERO);
             }
             return Err(lost());
         }
-        if self.dice.chance(self.link.loss) {
-            if what == What::Write {
-                self.link.begin(Trouble::Lost, Duration::ZERO);
+        if self.random.chance(self.link.loss) {
+            if kind == StatementKind::Write {
+                self.link.start_fault(LinkFault::Lost, Duration::ZERO);
             }
-            return Ok(Answer::Lost);
+            return Ok(Response::Lost);
         }
-        Ok(Answer::Arrives)
+        Ok(Response::Arrives)
     }
 
-    async fn answer<T>(&self, answer: Answer, value: T) -> Result<T, StoreError> {
-        let late_ms = if self.link.is_in(Trouble::Late) { LATE_MAX.as_millis() as u64 } else { 4 };
-        sleep(self.dice.millis(0..late_ms)).await;
-        self.link.alive().await;
-        match answer {
-            Answer::Arrives => Ok(value),
-            Answer::Lost => Err(StoreError::Unavailable("the connection was lost before the answer came".into())),
+    /// Simulates the way back: returns `value` after a delay, or fails if the response is lost.
+    async fn respond<T>(&self, response: Response, value: T) -> Result<T, StoreError> {
+        let late_ms = if self.link.has_fault(LinkFault::Late) { LATE_MAX.as_millis() as u64 } else { 4 };
+        sleep(self.random.millis(0..late_ms)).await;
+        self.link.wait_until_running().await;
+        match response {
+            Response::Arrives => Ok(value),
+            Response::Lost => Err(StoreError::Unavailable("the connection was lost before the answer came".into())),
         }
     }
 
@@ -203,75 +216,75 @@ impl FaultyStore {
         &self,
         settlements: &[Settlement],
         notes: &Notes,
-        statement: Statement<'_>,
+        statement: WriteStatement<'_>,
     ) -> Result<Settled, StoreError> {
-        let answer = self.travel(What::Write).await.inspect_err(|_| {
-            self.ledger.note(|seen| seen.unknown_not_landed += 1);
+        let response = self.send(StatementKind::Write).await.inspect_err(|_| {
+            self.ledger.count(|counters| counters.requests_lost += 1);
         })?;
         let settled = match statement {
-            Statement::Settle(successors) => self.inner.settle(settlements, notes, successors).await?,
-            Statement::Release => self.inner.release(settlements, notes).await?.into(),
+            WriteStatement::Settle(successors) => self.inner.settle(settlements, notes, successors).await?,
+            WriteStatement::Release => self.inner.release(settlements, notes).await?.into(),
         };
         for (settlement, status) in settlements.iter().zip(&settled.statuses) {
             let wait = notes.get(&settlement.id).and_then(|note| note.wait);
             self.ledger.settled(settlement, wait, *status);
         }
-        if let Statement::Settle(Some(successors)) = statement {
+        if let WriteStatement::Settle(Some(successors)) = statement {
             let claims = Vec::from_iter(settled.successors.iter().map(|(claim, _)| claim.clone()));
-            self.ledger.claimed(&claims, successors.lease, &self.link, answer == Answer::Arrives);
+            self.ledger.claimed(&claims, successors.lease, &self.link, response == Response::Arrives);
             self.ledger.successors_claimed(successors.lease_id, &claims);
         }
-        if answer == Answer::Lost {
-            self.ledger.note(|seen| seen.unknown_landed += 1);
+        if response == Response::Lost {
+            self.ledger.count(|counters| counters.responses_lost += 1);
         }
-        self.answer(answer, settled).await
+        self.respond(response, settled).await
     }
 }
 
-enum Statement<'a> {
+enum WriteStatement<'a> {
     Settle(Option<&'a Successors>),
     Release,
 }
 
-/// The kind of a statement that travels.
+/// Which faults apply to a statement. Claims count as reads here.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum What {
+enum StatementKind {
     Read,
-    /// Settles, releases, renewals.
+    /// Settles, releases, renewals and saved checkpoints.
     Write,
 }
 
 #[async_trait]
 impl DeliveryStore for FaultyStore {
     async fn due_topics(&self) -> Result<Due, StoreError> {
-        let answer = self.travel(What::Read).await?;
+        let response = self.send(StatementKind::Read).await?;
         let topics = self.inner.due_topics().await?;
-        self.answer(answer, topics).await
+        self.respond(response, topics).await
     }
 
     async fn renew(&self, held: &[Held], lease: Duration) -> Result<Vec<LeaseStatus>, StoreError> {
-        let answer = self.travel(What::Write).await?;
+        let response = self.send(StatementKind::Write).await?;
         let statuses = self.inner.renew(held, lease).await?;
         for (held, status) in held.iter().zip(&statuses) {
             self.ledger.renewed(held.id, held.lease_id, *status, lease);
         }
-        let statuses = self.answer(answer, statuses).await?;
-        self.ledger.told(held, &statuses);
+        let statuses = self.respond(response, statuses).await?;
+        self.ledger.renewal_returned(held, &statuses);
         Ok(statuses)
     }
 
     async fn save(&self, held: Held, checkpoint: &Checkpoint) -> Result<LeaseStatus, StoreError> {
-        let answer = self.travel(What::Write).await?;
+        let response = self.send(StatementKind::Write).await?;
         let status = self.inner.save(held, checkpoint).await?;
         assert!(status == LeaseStatus::Lost || self.ledger.is_held(held), "a checkpoint was saved without its lease");
-        self.ledger.note(|seen| seen.saves_fenced += u64::from(status == LeaseStatus::Lost));
-        self.answer(answer, status).await
+        self.ledger.count(|counters| counters.saves_fenced += u64::from(status == LeaseStatus::Lost));
+        self.respond(response, status).await
     }
 
     async fn saved(&self, held: Held) -> Result<(LeaseStatus, Option<Checkpoint>), StoreError> {
-        let answer = self.travel(What::Read).await?;
+        let response = self.send(StatementKind::Read).await?;
         let saved = self.inner.saved(held).await?;
-        self.answer(answer, saved).await
+        self.respond(response, saved).await
     }
 
     async fn missing_insert(&self) -> Result<Option<String>, StoreError> {
@@ -280,7 +293,7 @@ impl DeliveryStore for FaultyStore {
 
     async fn wait_for_work(&self, at_most: Duration) -> Wake {
         let wake = self.inner.wait_for_work(at_most).await;
-        self.link.alive().await;
+        self.link.wait_until_running().await;
         wake
     }
 
@@ -302,7 +315,7 @@ impl DeliveryStore for FaultyStore {
 
     async fn claim(&self, lanes: &[Lane], terms: ClaimTerms) -> Result<Claimed, StoreError> {
         self.link.in_claim.store(true, Ordering::Relaxed);
-        let answer = self.travel(What::Read).await?;
+        let response = self.send(StatementKind::Read).await?;
         let claimed = self.inner.claim(lanes, terms).await?;
         let claims = &Vec::from_iter(claimed.claims.iter().map(|(claim, _)| claim.clone()));
         for lane in lanes {
@@ -310,18 +323,18 @@ impl DeliveryStore for FaultyStore {
             assert!(count <= lane.slots as usize, "{count} claims in a lane of {}", lane.slots);
         }
         let ahead = claims.len() > lanes.len() * CONCURRENCY;
-        self.ledger.note(|seen| seen.claimed_ahead += u64::from(ahead));
-        self.ledger.claimed(claims, terms.lease, &self.link, answer == Answer::Arrives);
-        let claimed = self.answer(answer, claimed).await;
+        self.ledger.count(|counters| counters.prefetches += u64::from(ahead));
+        self.ledger.claimed(claims, terms.lease, &self.link, response == Response::Arrives);
+        let claimed = self.respond(response, claimed).await;
         self.link.in_claim.store(false, Ordering::Relaxed);
         claimed
     }
 
     async fn release_successors(&self, successors: &Successors) -> Result<u64, StoreError> {
-        let answer = self.travel(What::Write).await?;
+        let response = self.send(StatementKind::Write).await?;
         let released = self.inner.release_successors(successors).await?;
         self.ledger.successors_released(successors.lease_id, released);
-        self.answer(answer, released).await
+        self.respond(response, released).await
     }
 
     async fn settle(
@@ -330,27 +343,27 @@ impl DeliveryStore for FaultyStore {
         notes: &Notes,
         successors: Option<&Successors>,
     ) -> Result<Settled, StoreError> {
-        self.write(settlements, notes, Statement::Settle(successors)).await
+        self.write(settlements, notes, WriteStatement::Settle(successors)).await
     }
 
     async fn release(&self, released: &[Settlement], notes: &Notes) -> Result<Vec<LeaseStatus>, StoreError> {
-        Ok(self.write(released, notes, Statement::Release).await?.statuses)
+        Ok(self.write(released, notes, WriteStatement::Release).await?.statuses)
     }
 
     async fn live_topics(&self, scan: Scan) -> Result<Vec<(i64, String)>, StoreError> {
-        let answer = self.travel(What::Read).await?;
-        self.answer(answer, self.inner.live_topics(scan).await?).await
+        let response = self.send(StatementKind::Read).await?;
+        self.respond(response, self.inner.live_topics(scan).await?).await
     }
 
     async fn waiting(&self, kind: Waiting, page: SleeperPage<'_>) -> Result<WaitingPage, StoreError> {
-        let answer = self.travel(What::Read).await?;
-        self.answer(answer, self.inner.waiting(kind, page).await?).await
+        let response = self.send(StatementKind::Read).await?;
+        self.respond(response, self.inner.waiting(kind, page).await?).await
     }
 
     async fn wake(&self, topic: &str, messages: &[Position]) -> Result<u64, StoreError> {
-        let answer = self.travel(What::Read).await?;
+        let response = self.send(StatementKind::Read).await?;
         let woken = self.inner.wake(topic, messages).await?;
-        self.ledger.note(|seen| seen.woken += woken);
-        self.answer(answer, woken).await
+        self.ledger.count(|counters| counters.woken += woken);
+        self.respond(response, woken).await
     }
 }

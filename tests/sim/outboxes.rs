@@ -15,7 +15,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::assembly::dispatcher;
 use crate::database::Database;
-use crate::faults::Dice;
+use crate::faults::Random;
 
 const RELAY_CONCURRENCY: usize = 20;
 const PLUGIN_CONCURRENCY: usize = 8;
@@ -24,7 +24,7 @@ const RATE: f64 = 20.0;
 const MS: Duration = Duration::from_millis(1);
 const SECOND: Duration = Duration::from_secs(1);
 
-/// The plugins, each named by its topics up to the dot.
+/// Plugins that record their calls. The part of a topic before its dot names its plugin.
 #[derive(Clone, Default)]
 struct Calls(Arc<Mutex<Log>>);
 
@@ -33,7 +33,7 @@ struct Log {
     /// The outbox, the plugin and the start of each call.
     calls: Vec<(Arc<str>, String, Instant)>,
     running: HashMap<String, usize>,
-    /// A panic in a call would end only its worker.
+    /// A flag instead of an assertion, because a panic in a call would only end its worker.
     exceeded_a_limit: bool,
     /// Whether the topic "unrouted" has got a plugin.
     routes_all: bool,
@@ -115,7 +115,7 @@ impl Fleet {
     fn new(outboxes: usize) -> Fleet {
         let calls = Calls::default();
         let options = RelayOptions { concurrency: RELAY_CONCURRENCY, ..RelayOptions::default() };
-        let dispatcher = dispatcher(adapt(Arc::new(calls.clone())), &options, &Dice::new(1));
+        let dispatcher = dispatcher(adapt(Arc::new(calls.clone())), &options, &Random::new(1));
         let databases: Vec<Arc<Database>> = (0..outboxes).map(|_| Arc::default()).collect();
         let relays = databases
             .iter()
@@ -184,7 +184,7 @@ async fn a_quiet_outbox_does_not_wait_for_the_hung_calls_of_another() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn claims_that_hang_keep_no_slots() {
+async fn claims_that_hang_do_not_block_slots() {
     for topic in ["fast", "slow", "rated"] {
         let fleet = Fleet::running(11);
         for database in &fleet.databases[1..] {
@@ -202,7 +202,7 @@ async fn claims_that_hang_keep_no_slots() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn settles_that_hang_keep_no_workers() {
+async fn settles_that_hang_do_not_block_workers() {
     for (topic, backlog) in [("fast", 1000), ("fast.publishes", 40)] {
         let fleet = Fleet::running(2);
         fleet.databases[1].settles_hang.store(true, Relaxed);
@@ -219,7 +219,7 @@ async fn settles_that_hang_keep_no_workers() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn deliveries_do_not_wait_behind_routing_of_which_little_is_claimed() {
+async fn stalled_fan_out_stops_claiming_and_does_not_delay_other_deliveries() {
     let (fleet, backlog) = (Fleet::running(1), 1000);
     let database = &fleet.databases[0];
     database.publishing_hangs.store(true, Relaxed);
@@ -238,7 +238,7 @@ async fn deliveries_do_not_wait_behind_routing_of_which_little_is_claimed() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn backlogs_advance_together_also_on_distant_databases() {
+async fn backlogs_advance_evenly_even_if_some_databases_are_slow() {
     for (topic, backlog, latency_ms) in [("slow", 60, 0), ("slow", 60, 40), ("rated", 40, 0), ("fast", 1500, 0)] {
         let fleet = Fleet::running(4);
         for (index, database) in fleet.databases.iter().enumerate() {
@@ -273,7 +273,7 @@ async fn an_idle_outbox_runs_no_statements() {
     let fleet = Fleet::running(50);
     fleet.databases.iter().for_each(|database| database.publish("fast", 1));
     fleet.wait_for_calls(50).await;
-    // A loop looks once more when a lease that it saw would have expired.
+    // A delivery loop polls once more when a lease that it saw would have expired.
     sleep(RelayOptions::default().lease + SECOND).await;
     let before = fleet.total(|database| &database.statements);
 
@@ -311,7 +311,7 @@ async fn a_removed_outbox_stops_renewing_leases_although_its_results_are_unwritt
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_single_run_of_each_outbox_waits_for_its_turn() {
+async fn run_once_delivers_every_outbox_although_they_compete_for_slots() {
     let fleet = Fleet::new(12);
     for database in &fleet.databases {
         ["slow", "rated", "fast"].into_iter().for_each(|topic| database.publish(topic, 5));
@@ -333,14 +333,14 @@ fn the_limits_hold_for_all_outboxes_together_however_slow_their_claims_are() {
 }
 
 async fn slow_claims(seed: u64) {
-    let (fleet, dice, mut published) = (Fleet::running(6), Dice::new(seed), 0);
+    let (fleet, random, mut published) = (Fleet::running(6), Random::new(seed), 0);
     for _ in 0..60 {
-        let database = &fleet.databases[dice.draw(|rng| rng.usize(..6))];
-        let (topic, count) = dice.draw(|rng| (["fast", "slow", "other", "rated"][rng.usize(..4)], rng.usize(..20)));
-        database.latency_ms.store(dice.draw(|rng| [0, 0, 30, 400][rng.usize(..4)]), Relaxed);
+        let database = &fleet.databases[random.draw(|rng| rng.usize(..6))];
+        let (topic, count) = random.draw(|rng| (["fast", "slow", "other", "rated"][rng.usize(..4)], rng.usize(..20)));
+        database.latency_ms.store(random.draw(|rng| [0, 0, 30, 400][rng.usize(..4)]), Relaxed);
         database.publish(topic, count);
         published += count;
-        sleep(dice.millis(0..100)).await;
+        sleep(random.millis(0..100)).await;
     }
 
     fleet.wait_for_calls(published).await;

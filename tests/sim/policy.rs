@@ -1,37 +1,40 @@
-//! The transitions that may follow from an answer, written a second time and by other means than in `decide`.
+//! Checks that a settled transition follows from the plugin's outcome. This is an independent
+//! second implementation of the rules in the core's `decide`.
 
 use std::time::Duration;
 
 use outboxd_core::failure::Wait;
 use outboxd_core::{Backoff, Blame, Outcome, Reason, RetryPolicy, Settlement, Transition};
 
-/// Half of each wait is drawn, so that a wait that is too short shows.
+/// Only half of each backoff delay is random, so that a delay that is too short can be detected.
 pub const POLICY: RetryPolicy = RetryPolicy {
     max_attempts: 1000,
     pause: Duration::from_millis(200),
     backoff: Backoff { base: Duration::from_millis(50), max: Duration::from_secs(2), jitter: 0.5 },
 };
 
-/// `answer` is the plugin's under this lease, if it was called; `earlier` are its answers under leases that the same relay had before.
+/// Checks that `settlement` follows from `outcome`, which the plugin returned under this lease, or
+/// `None` if it wasn't called. It may also follow from one of the `earlier` outcomes, which the
+/// same relay got under its previous leases.
 pub fn assert_follows<'a>(
-    answer: Option<&'a Outcome>,
+    outcome: Option<&'a Outcome>,
     earlier: impl Iterator<Item = &'a Outcome>,
     settlement: &Settlement,
     wait: Wait,
     attempt: u32,
     max_attempts: u32,
 ) {
-    let does = earlier.map(Some).chain([answer]).any(|answer| follows(answer, settlement, wait, attempt, max_attempts));
+    let is_allowed = earlier.map(Some).chain([outcome]).any(|outcome| follows(outcome, settlement, wait, attempt, max_attempts));
     let transition = &settlement.transition;
-    assert!(does, "attempt {attempt} of {max_attempts}: {transition:?} does not follow from {answer:?}");
+    assert!(is_allowed, "attempt {attempt} of {max_attempts}: {transition:?} does not follow from {outcome:?}");
 }
 
-fn follows(answer: Option<&Outcome>, settlement: &Settlement, wait: Wait, attempt: u32, max_attempts: u32) -> bool {
-    let (transition, rest) = (&settlement.transition, &settlement.rest.time);
+fn follows(outcome: Option<&Outcome>, settlement: &Settlement, wait: Wait, attempt: u32, max_attempts: u32) -> bool {
+    let (transition, key_pause) = (&settlement.transition, &settlement.rest.time);
     // A message that was woken early makes up for it before its final attempt.
     let lead = if attempt + 1 == max_attempts { POLICY.backoff.max } else { Duration::ZERO };
-    let longest = lead + if wait.is_slowed { full_wait(max_attempts - 1) } else { full_wait(attempt) };
-    match (answer, transition) {
+    let longest = lead + if wait.is_slowed { backoff_max(max_attempts - 1) } else { backoff_max(attempt) };
+    match (outcome, transition) {
         (Some(Outcome::Success), transition) => *transition == Transition::Delivered,
         (_, Transition::Delivered) => false,
         (Some(Outcome::Cancel { .. }), Transition::Dead { reason, .. }) => *reason == Reason::Cancelled,
@@ -39,25 +42,27 @@ fn follows(answer: Option<&Outcome>, settlement: &Settlement, wait: Wait, attemp
             matches!(transition, Transition::Released { .. })
         }
         (Some(Outcome::Retry { after: Some(asked), .. }), Transition::Pending { after, .. }) => {
-            // A message that loses its turn is held while its key rests.
-            let rests = if settlement.order.frees_key(transition) { &Duration::ZERO } else { rest };
-            let least = (*asked).min(POLICY.backoff.max).max(*rests);
+            // A message that gives up its key's slot is held during the key's pause, so its own
+            // delay need not cover that pause.
+            let included_pause = if settlement.order.frees_key(transition) { &Duration::ZERO } else { key_pause };
+            let least = (*asked).min(POLICY.backoff.max).max(*included_pause);
             attempt < max_attempts && (least..=least + lead).contains(after)
         }
         (Some(Outcome::Retry { .. } | Outcome::Fault { .. }), Transition::Pending { after, .. }) => {
-            let least = full_wait(attempt).mul_f64(0.499);
-            attempt < max_attempts && *after >= least && *after <= longest.max(*rest + lead)
+            let least = backoff_max(attempt).mul_f64(0.499);
+            attempt < max_attempts && *after >= least && *after <= longest.max(*key_pause + lead)
         }
         (Some(Outcome::Retry { .. } | Outcome::Fault { .. }), Transition::Dead { .. }) => attempt >= max_attempts,
-        // No plugin was called: refused, or given back.
+        // No plugin was called: the message was dead-lettered or released before that.
         (None, Transition::Dead { reason, .. }) => matches!(reason, Reason::Crashed | Reason::Exhausted),
         (None, Transition::Released { .. }) => true,
         _ => false,
     }
 }
 
-/// The longest wait after an attempt: the base, doubled by each attempt before, up to the maximum.
-fn full_wait(attempt: u32) -> Duration {
+/// Returns the longest backoff delay after an attempt: the base, doubled for each earlier attempt,
+/// up to the maximum.
+fn backoff_max(attempt: u32) -> Duration {
     let mut wait = POLICY.backoff.base;
     for _ in 1..attempt {
         wait = (wait * 2).min(POLICY.backoff.max);

@@ -1,7 +1,9 @@
+//! Operators' commands: list, show, stats, redrive, discard, retry now, purge and pause.
+
 use std::time::Duration;
 
 use outboxd_core::failure::Wait;
-use outboxd_core::{Attempt, LeaseStatus, MessageId, Reason, Rest, RestCause, Settlement, State, Transition};
+use outboxd_core::{Attempt, LeaseStatus, MessageId, Reason, KeyPause, KeyPauseCause, Settlement, State, Transition};
 use outboxd_store::{
     Changed, EndpointChange, Finished, KeyWait, MessageFilter, NewEndpoint, Note, Notes, Selection, TopicStats,
     new_endpoint_secret,
@@ -16,40 +18,40 @@ const ALL: Selection = Selection::Matching { topic: None, reason: None };
 on_every_store! {
     a_listing_is_paged_newest_first
     a_listing_is_filtered
-    a_message_is_shown_whole
+    show_returns_every_field_of_a_message
     a_large_payload_is_not_shown
     stats_count_each_topic
-    a_failed_message_waits_since_its_first_attempt_and_anew_after_a_redrive
-    a_held_message_waits_since_it_became_due_for_the_head_and_the_pause_of_its_key
+    a_failed_messages_wait_counts_from_its_first_attempt_and_a_redrive_resets_it
+    a_held_message_reports_its_wait_and_its_keys_head_and_pause
     enabled_endpoints_are_counted_by_their_failures
-    a_redrive_starts_a_dead_letter_anew
-    a_redrive_takes_the_oldest_deaths_and_spreads_them
-    deaths_of_one_batch_are_redriven_by_their_ids_whatever_their_reasons
+    a_redrive_resets_the_attempts_of_a_dead_letter
+    a_redrive_takes_the_oldest_dead_letters_and_spreads_them_over_time
+    dead_letters_of_one_batch_are_redriven_in_id_order_whatever_their_reasons
     a_redrive_chooses_by_topic_and_reason
     a_redrive_never_touches_a_live_message
     a_redriven_message_is_not_expired_at_once
     a_discarded_message_is_dead_and_its_lease_lost
     a_discarded_message_is_redriven_only_if_it_is_asked_for
-    a_discard_of_found_messages_leaves_those_that_wait_no_more
+    a_discard_of_found_messages_skips_those_that_are_no_longer_waiting
     a_discard_of_dead_letters_skips_those_that_were_redriven_since
     a_discard_of_all_matching_messages_leaves_running_attempts_alone
     retry_now_makes_a_pending_message_due
     an_overdue_message_keeps_its_place_when_it_is_retried_now
     a_discard_and_a_retry_now_choose_by_topic_and_reason
     batches_of_matching_messages_make_progress_oldest_first
-    a_purge_goes_by_the_age_of_the_end
+    a_purge_measures_age_from_when_a_message_finished
     a_purge_takes_at_most_its_limit
     pause_and_resume_say_whether_they_changed_anything
-    the_store_answers_a_ping
+    the_store_responds_to_a_ping
 }
 
-mod kept {
+mod retention {
     use super::*;
 
-    crate::backend::on_every_database! { kept_messages_have_the_age_of_the_oldest_and_the_size_of_their_content }
+    crate::backend::on_every_database! { retained_messages_report_their_oldest_age_and_their_content_size }
 }
 
-async fn kept_messages_have_the_age_of_the_oldest_and_the_size_of_their_content(store: TestStore) {
+async fn retained_messages_report_their_oldest_age_and_their_content_size(store: TestStore) {
     store.publish(vec![draft(TOPIC); 3]).await;
     store.settle_one(&store.claim(1).await[0], dead()).await;
     assert_eq!(store.admin.kept().await.unwrap(), None);
@@ -108,7 +110,7 @@ async fn a_listing_is_filtered(store: TestStore) {
     assert_eq!(count(Some(State::Pending), Some("b"), None).await, 0);
 }
 
-async fn a_message_is_shown_whole(store: TestStore) {
+async fn show_returns_every_field_of_a_message(store: TestStore) {
     let draft = draft(TOPIC).payload(r#"{"a": 1}"#).key("k").headers(&[("h", "v")]).dedup_key("d").expires(MINUTE);
     let id = store.publish_one(draft).await;
 
@@ -154,7 +156,7 @@ async fn stats_count_each_topic(store: TestStore) {
     assert_eq!(pending + processing + held + delivered + dead, 0);
 }
 
-async fn a_redrive_starts_a_dead_letter_anew(store: TestStore) {
+async fn a_redrive_resets_the_attempts_of_a_dead_letter(store: TestStore) {
     let id = store.publish_one(draft(TOPIC)).await;
     let first = store.claim_one().await;
     store.settle_one(&first, retry(Duration::ZERO)).await;
@@ -166,13 +168,13 @@ async fn a_redrive_starts_a_dead_letter_anew(store: TestStore) {
     assert_eq!(redriven, 1);
     let again = store.claim_one().await;
     assert_eq!((again.message.id, again.attempt, again.lapses), (id, Attempt(1), 0));
-    // The attempt number 1 comes round again; the old lease stays lost all the same.
+    // The attempt number is 1 again, but the first attempt's lease is still lost.
     assert_eq!(store.settle_one(&first, Transition::Delivered).await, LeaseStatus::Lost);
     assert_eq!(store.show(id).await.history.len(), 2);
     assert_eq!(store.show(id).await.summary.dead_at_ms, None);
 }
 
-pub async fn a_redrive_takes_the_oldest_deaths_and_spreads_them(store: TestStore) {
+pub async fn a_redrive_takes_the_oldest_dead_letters_and_spreads_them_over_time(store: TestStore) {
     let older = dead_letters(&store, TOPIC, 2, Reason::Trap).await;
     store.age(MINUTE).await;
     dead_letters(&store, TOPIC, 2, Reason::Trap).await;
@@ -189,7 +191,7 @@ pub async fn a_redrive_takes_the_oldest_deaths_and_spreads_them(store: TestStore
     assert_eq!(store.admin.redrive(&ALL, 10, Duration::ZERO, Duration::ZERO).await.unwrap(), 1);
 }
 
-async fn deaths_of_one_batch_are_redriven_by_their_ids_whatever_their_reasons(store: TestStore) {
+async fn dead_letters_of_one_batch_are_redriven_in_id_order_whatever_their_reasons(store: TestStore) {
     let published = store.publish(vec![draft(TOPIC); 3]).await;
     let mut claims = store.claim(3).await;
     claims.sort_by_key(|claim| claim.message.id);
@@ -275,7 +277,7 @@ async fn a_discarded_message_is_redriven_only_if_it_is_asked_for(store: TestStor
     assert_eq!(store.admin.redrive(&discarded, 10, Duration::ZERO, Duration::ZERO).await.unwrap(), 2);
 }
 
-async fn a_discard_of_found_messages_leaves_those_that_wait_no_more(store: TestStore) {
+async fn a_discard_of_found_messages_skips_those_that_are_no_longer_waiting(store: TestStore) {
     let found = store.publish(vec![draft(TOPIC); 3]).await;
     let claims = store.claim(2).await;
     store.settle_one(&claims[0], dead()).await;
@@ -364,7 +366,7 @@ async fn batches_of_matching_messages_make_progress_oldest_first(store: TestStor
     assert_eq!(ids(&store.claim(10).await), published[4..]);
 }
 
-pub async fn a_purge_goes_by_the_age_of_the_end(store: TestStore) {
+pub async fn a_purge_measures_age_from_when_a_message_finished(store: TestStore) {
     store.publish(vec![draft(TOPIC); 3]).await;
     store.age(MINUTE * 60).await;
     let claims = store.claim(2).await;
@@ -403,7 +405,7 @@ async fn pause_and_resume_say_whether_they_changed_anything(store: TestStore) {
     assert_eq!(store.admin.resume(TOPIC).await.unwrap(), Changed::No);
 }
 
-async fn the_store_answers_a_ping(store: TestStore) {
+async fn the_store_responds_to_a_ping(store: TestStore) {
     store.admin.ping().await.unwrap();
 }
 
@@ -428,7 +430,7 @@ async fn waits(store: &TestStore) -> Vec<[Option<u64>; 2]> {
     waits.iter().map(|waits| [waits.failed, waits.held].map(|age| Some((age? + MINUTE).as_secs() / 600))).collect()
 }
 
-async fn a_failed_message_waits_since_its_first_attempt_and_anew_after_a_redrive(store: TestStore) {
+async fn a_failed_messages_wait_counts_from_its_first_attempt_and_a_redrive_resets_it(store: TestStore) {
     let id = store.publish_one(draft(TOPIC)).await;
     store.age(600 * MINUTE).await;
     assert!(waits(&store).await.is_empty());
@@ -452,7 +454,7 @@ async fn a_failed_message_waits_since_its_first_attempt_and_anew_after_a_redrive
     }
 }
 
-async fn a_held_message_waits_since_it_became_due_for_the_head_and_the_pause_of_its_key(store: TestStore) {
+async fn a_held_message_reports_its_wait_and_its_keys_head_and_pause(store: TestStore) {
     let published = store.publish_keyed(&["a"; 3]).await;
     store.age(30 * MINUTE).await;
     let claim = store.claim_by_key(3, BLOCK).await.remove(0);
@@ -462,7 +464,7 @@ async fn a_held_message_waits_since_it_became_due_for_the_head_and_the_pause_of_
     assert_eq!((wait.head, wait.pause), (Some(published[0]), None));
     assert_eq!(store.admin.key_wait(TOPIC, "b").await.unwrap(), KeyWait::default());
 
-    let rest = Rest { time: 10 * MINUTE, cause: Some(RestCause::RetryAfter), failures: None };
+    let rest = KeyPause { time: 10 * MINUTE, cause: Some(KeyPauseCause::RetryAfter), failures: None };
     store.outbox.settle(&[Settlement { rest, ..settlement(&claim, Transition::Delivered) }]).await.unwrap();
     let (cause, left) = store.admin.key_wait(TOPIC, "a").await.unwrap().pause.expect("it is paused");
     assert!(cause == "retry-after" && (5 * MINUTE..=10 * MINUTE).contains(&left), "{cause} {left:?}");

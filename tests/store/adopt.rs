@@ -1,4 +1,5 @@
-//! Adopted tables: any payload column returns the producer's bytes.
+//! Adopting an existing table that outboxd didn't create. Whatever the type of its payload column,
+//! a claim returns the producer's bytes.
 
 use std::path::Path;
 use std::process::Command;
@@ -69,7 +70,7 @@ async fn payloads_of_json_text_and_bytea_come_out_byte_for_byte() {
 
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
-async fn bytes_that_are_no_text_come_out_of_bytea() {
+async fn bytes_that_are_not_utf8_come_out_of_bytea() {
     let (by_hand, _, store) = adopted("bytea").await;
     let bytes: Vec<u8> = (0..=127).map(|byte: u8| byte.wrapping_mul(3).wrapping_sub(1)).chain([0, 255, 92]).collect();
     let sql = "insert into shop.by_hand (topic, payload) values ('t', $1)";
@@ -121,7 +122,7 @@ async fn missing_values_of_an_adopted_table_are_empty() {
 
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
-async fn the_state_of_an_adopted_table_may_be_of_any_type_of_text() {
+async fn the_state_column_of_an_adopted_table_may_have_any_string_type() {
     for column in ["char(12)", "varchar(20)"] {
         let (by_hand, _, store) = adopted(&format!("text, state {column} not null default 'pending'")).await;
         by_hand.execute("insert into by_hand (topic, payload) values ('t', '')").await.unwrap();
@@ -134,7 +135,8 @@ async fn the_state_of_an_adopted_table_may_be_of_any_type_of_text() {
     }
 }
 
-/// A claim finds its rows by their place, and places repeat from table to table.
+/// A claim finds its rows by their physical location (`ctid`), which is only unique within one
+/// table.
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
 async fn rows_of_a_table_that_inherits_the_outbox_are_not_claimed() {
@@ -151,7 +153,7 @@ async fn rows_of_a_table_that_inherits_the_outbox_are_not_claimed() {
 
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
-async fn an_adopted_table_may_tell_times_by_the_day() {
+async fn an_adopted_table_may_have_a_date_column_for_created_at() {
     let (by_hand, _, store) = adopted("text, created_at date").await;
     by_hand.execute("insert into by_hand values (default, 't', '', '2020-01-02')").await.unwrap();
 
@@ -183,7 +185,8 @@ async fn a_table_that_cannot_be_adopted_says_why() {
         ("id uuid primary key, topic text not null, payload int", "the payload is of type integer"),
         ("id uuid, aggregatetype text, aggregateid text, payload jsonb", "fill it by a trigger"),
         ("name text", "\"topic\" does not exist"),
-        // A claim finds its rows by their place, and places repeat from partition to partition.
+        // A claim finds its rows by their physical location (`ctid`), which is only unique within
+        // one partition.
         ("id uuid, topic text, payload json) partition by list (topic", "it is partitioned"),
     ] {
         store.execute(&format!("drop table if exists odd; create table odd ({columns})")).await.unwrap();
@@ -222,7 +225,7 @@ async fn sqlite_payloads_come_out_byte_for_byte() {
 }
 
 #[tokio::test]
-async fn odd_values_of_a_driver_in_sqlite_are_delivered_and_cost_no_other_message_its_lease() {
+async fn sqlite_rows_with_unusual_value_types_are_delivered_along_with_the_others() {
     let store = TestStore::sqlite().await;
     for odd in [
         "(topic, payload, headers) values ('t', '{}', cast('{\"a\":\"b\"}' as blob))",
@@ -232,7 +235,7 @@ async fn odd_values_of_a_driver_in_sqlite_are_delivered_and_cost_no_other_messag
     ] {
         store.execute(&format!("insert into outbox {odd}")).await.unwrap();
     }
-    // A publish that is repeated meets its dedup key.
+    // Repeating an insert conflicts with the existing ID, and the producer can ignore that.
     let again =
         "insert into outbox (topic, payload, id) values ('t', '{}', upper('01a2840b-1214-705b-8328-08f188651cc2'))";
     store.execute(&format!("{again} on conflict do nothing")).await.unwrap();
@@ -252,7 +255,7 @@ async fn odd_values_of_a_driver_in_sqlite_are_delivered_and_cost_no_other_messag
 
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
-async fn a_table_with_a_history_of_its_own_is_not_adopted_before_it_marks_delivered_rows() {
+async fn a_table_with_old_rows_is_adopted_only_once_they_are_marked_delivered() {
     let store = TestStore::postgres().await;
     let long_ago =
         "create table by_hand (id uuid primary key, topic text not null, payload json, processed_at timestamptz);
@@ -297,7 +300,7 @@ async fn grelmicro(tool: &Path, database: &str, what: &str) -> String {
 
 #[tokio::test]
 #[ignore = "needs another language; tests/all clients runs it"]
-async fn a_grelmicro_outbox_is_adopted_and_its_producer_goes_on() {
+async fn a_grelmicro_outbox_is_adopted_and_its_producer_keeps_working() {
     let tool = tool("grelmicro");
     let store = TestStore::postgres().await;
     let database = store.options.url.split(['/', '?']).find(|part| part.starts_with("test")).unwrap().to_string();
@@ -328,7 +331,8 @@ async fn a_grelmicro_outbox_is_adopted_and_its_producer_goes_on() {
     assert_eq!(claims[0].message.headers[..2], [("h".into(), "v".into()), ("n".into(), "2".to_string())]);
     let settlements: Vec<_> = claims.iter().map(|claim| settlement(claim, Transition::Delivered)).collect();
     assert_eq!(adopted.outbox.settle(&settlements).await.unwrap(), [LeaseStatus::Held; 3]);
-    // Our own client meets grelmicro's dedup keys too, and people can redrive and purge dead letters of its relay.
+    // Our client also respects grelmicro's dedup keys, and operators can redrive the dead letters
+    // of grelmicro's relay.
     let mut connection = store.postgres_connection().await;
     let mut transaction = connection.begin().await.unwrap();
     let outbox = Outbox::new("grelmicro_outbox").unwrap();
@@ -411,7 +415,7 @@ async fn a_row_without_an_id_does_not_hide_the_messages_after_it() {
 
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
-async fn rows_from_before_a_table_was_adopted_that_break_its_rule_stop_no_other() {
+async fn invalid_rows_from_before_the_adoption_do_not_block_other_messages() {
     let store = TestStore::postgres().await;
     let columns = "state text not null default 'pending', attempts int not null default 0, headers jsonb";
     let sql = format!(
@@ -436,7 +440,7 @@ async fn rows_from_before_a_table_was_adopted_that_break_its_rule_stop_no_other(
 
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
-async fn a_table_of_the_applications_own_is_not_taken_for_ours() {
+async fn an_applications_table_with_a_conflicting_name_is_refused() {
     for store in [TestStore::postgres().await, TestStore::sqlite().await] {
         for part in ["control", "keys", "versions"] {
             let name = format!("new_{part}");

@@ -1,3 +1,9 @@
+//! The fixture that the store's tests share.
+//!
+//! A [`TestStore`] is an empty outbox in memory, SQLite, PostgreSQL or MariaDB. The `on_every_*`
+//! macros turn each test body that takes one into a test for each database, such as
+//! `claim::sqlite::NAME`. Instead of sleeping, tests let time pass with [`TestStore::age`].
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -23,7 +29,7 @@ pub use crate::draft::{Draft, draft};
 pub const LEASE: Duration = Duration::from_secs(30);
 pub const TOPIC: &str = "order.created";
 
-/// The limit of lost leases for a claim that leaves no message out.
+/// A limit on lease expiries that is too high to exclude any message from a claim.
 pub const LAPSES_MAX: u32 = u32::MAX;
 
 static MIGRATED: Template = Template::new(|url| drop(block_on(migrated(url.into()))));
@@ -50,7 +56,8 @@ macro_rules! on_every_store {
     };
 }
 
-/// Runs each test body on the databases alone, for behaviour that has no meaning in memory.
+/// Runs each test body on SQLite, MariaDB and PostgreSQL, for behaviour that has no meaning in
+/// memory.
 macro_rules! on_every_database {
     ($($body:ident)*) => {
         mod sqlite {
@@ -69,7 +76,7 @@ macro_rules! on_every_database {
     };
 }
 
-/// Runs each test body on the servers, with threads for relays that race.
+/// Runs each test body on MariaDB and PostgreSQL, on several threads so that relays can race.
 macro_rules! on_every_server {
     ($($body:ident)*) => {
         mod mysql {
@@ -86,17 +93,18 @@ macro_rules! on_every_server {
 }
 pub(crate) use {on_every_database, on_every_server, on_every_store};
 
-/// An empty outbox of one test, with the means to publish into it and to make its rows older.
+/// An outbox that belongs to one test. It starts empty, and has helpers to publish, claim and
+/// settle messages.
 pub struct TestStore {
     pub outbox: Arc<dyn OutboxStore>,
     pub admin: Arc<dyn OutboxAdmin>,
     pub options: StoreOptions,
     backend: Backend,
     /// The test's own connection to the table, opened once.
-    raw: Mutex<Option<Raw>>,
+    raw: Mutex<Option<RawConnection>>,
 }
 
-enum Raw {
+enum RawConnection {
     Sqlite(SqliteConnection),
     Postgres(PgConnection),
     MySql(MySqlConnection),
@@ -114,9 +122,9 @@ macro_rules! in_transaction {
     ($store:expr, |$open:ident, $outbox:ident| $call:expr) => {{
         let $outbox = &Outbox::of($store.options.table.clone());
         match &mut *$store.raw().await {
-            Some(Raw::Sqlite(connection)) => in_transaction!(@on connection, $open, $call),
-            Some(Raw::Postgres(connection)) => in_transaction!(@on connection, $open, $call),
-            Some(Raw::MySql(connection)) => in_transaction!(@on connection, $open, $call),
+            Some(RawConnection::Sqlite(connection)) => in_transaction!(@on connection, $open, $call),
+            Some(RawConnection::Postgres(connection)) => in_transaction!(@on connection, $open, $call),
+            Some(RawConnection::MySql(connection)) => in_transaction!(@on connection, $open, $call),
             None => unreachable!("memory has its own way"),
         }
     }};
@@ -147,7 +155,7 @@ impl TestStore {
     }
 
     pub async fn sqlite() -> Self {
-        // The file lies in memory if the machine has such a folder: these tests need nothing that a disk keeps.
+        // Put the file on a RAM disk if the machine has one. These tests don't need durability.
         let folder = tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir()).expect("a folder");
         Self::connect(options(MIGRATED.sqlite(folder.path())), Backend::Sqlite(folder)).await
     }
@@ -177,7 +185,7 @@ impl TestStore {
         matches!(self.backend, Backend::MySql)
     }
 
-    /// An id as a statement writes it.
+    /// Formats an ID as an SQL literal for this database.
     pub fn id_in_sql(&self, id: MessageId) -> String {
         if self.is_mysql() { format!("x'{}'", id.0.simple()) } else { format!("'{id}'") }
     }
@@ -199,7 +207,7 @@ impl TestStore {
     }
 
     /// Opens another relay on the same outbox.
-    pub async fn another(&self) -> Store {
+    pub async fn another_relay(&self) -> Store {
         match &self.backend {
             Backend::Memory(memory) => Store::memory(memory.clone()),
             _ => Store::connect(&self.options).await.expect("connect"),
@@ -207,23 +215,24 @@ impl TestStore {
     }
 
     /// Empties the outbox, and opens it as a relay that remembers no earlier claim.
-    pub async fn start_afresh(&mut self) {
+    pub async fn reset(&mut self) {
         if matches!(self.backend, Backend::Memory(_)) {
             *self = Self::memory_with(self.options.clone()).await;
         } else {
             self.clear().await;
-            let store = self.another().await;
+            let store = self.another_relay().await;
             (self.outbox, self.admin) = (store.outbox, store.admin);
         }
     }
 
-    /// Opens another producer on the same database.
-    pub async fn beside(store: &TestStore) -> Self {
+    /// Opens the same outbox with a separate connection, so that a test can keep a transaction open
+    /// on it. Works only on MariaDB and PostgreSQL.
+    pub async fn another_connection(store: &TestStore) -> Self {
         let backend = if store.is_mysql() { Backend::MySql } else { Backend::Postgres };
         Self::connect(store.options.clone(), backend).await
     }
 
-    /// Publishes messages in transactions that hold nothing else.
+    /// Publishes messages in a transaction that contains nothing else.
     pub async fn publish(&self, messages: Vec<Draft>) -> Vec<MessageId> {
         match &self.backend {
             Backend::Memory(memory) => messages.into_iter().map(|draft| memory.put(draft.in_memory())).collect(),
@@ -237,13 +246,13 @@ impl TestStore {
     async fn publish_new(&self, messages: &[NewMessage]) -> Vec<MessageId> {
         let outbox = Outbox::of(self.options.table.clone()).payload_max(u64::MAX);
         match &mut *self.raw().await {
-            Some(Raw::Sqlite(connection)) => {
+            Some(RawConnection::Sqlite(connection)) => {
                 commit(connection.begin_with("begin immediate").await.expect("begin"), &outbox, messages).await
             }
-            Some(Raw::Postgres(connection)) => {
+            Some(RawConnection::Postgres(connection)) => {
                 commit(connection.begin().await.expect("begin"), &outbox, messages).await
             }
-            Some(Raw::MySql(connection)) => commit(connection.begin().await.expect("begin"), &outbox, messages).await,
+            Some(RawConnection::MySql(connection)) => commit(connection.begin().await.expect("begin"), &outbox, messages).await,
             None => unreachable!("memory has its own way"),
         }
     }
@@ -307,18 +316,18 @@ impl TestStore {
         self.execute(&sql).await.expect("age");
     }
 
-    /// The test's own connection; nothing in memory.
-    async fn raw(&self) -> MutexGuard<'_, Option<Raw>> {
+    /// Returns the test's own connection, or `None` for a store in memory.
+    async fn raw(&self) -> MutexGuard<'_, Option<RawConnection>> {
         let mut raw = self.raw.lock().await;
         if raw.is_none() {
             *raw = match &self.backend {
                 Backend::Memory(_) => None,
-                Backend::MySql => Some(Raw::MySql(self.mysql_connection().await)),
-                Backend::Sqlite(_) => Some(Raw::Sqlite(self.sqlite_connection().await)),
+                Backend::MySql => Some(RawConnection::MySql(self.mysql_connection().await)),
+                Backend::Sqlite(_) => Some(RawConnection::Sqlite(self.sqlite_connection().await)),
                 Backend::Postgres => {
                     let mut connection = self.postgres_connection().await;
                     sqlx::query("set search_path = shop").execute(&mut connection).await.expect("set the path");
-                    Some(Raw::Postgres(connection))
+                    Some(RawConnection::Postgres(connection))
                 }
             };
         }
@@ -335,7 +344,8 @@ impl TestStore {
         PgConnection::connect(&self.options.url).await.expect("connect")
     }
 
-    /// Opens a connection on which `"key"` is a name, as on the other databases.
+    /// Opens a connection on which double quotes mark an identifier such as `"key"`, as on the
+    /// other databases.
     pub async fn mysql_connection(&self) -> MySqlConnection {
         let mut connection = MySqlConnection::connect(&self.options.url).await.expect("connect");
         let quotes = "set sql_mode = concat(@@sql_mode, ',ANSI_QUOTES')";
@@ -343,13 +353,14 @@ impl TestStore {
         connection
     }
 
-    /// Runs one statement on the database; `outbox` in it is replaced by the table's name. Does not work in memory.
+    /// Runs SQL on the test's own connection, and returns the number of affected rows. Panics for a
+    /// store in memory.
     pub async fn execute(&self, sql: &str) -> Result<u64, sqlx::Error> {
         let query = sqlx::raw_sql(AssertSqlSafe(sql.to_string()));
         match &mut *self.raw().await {
-            Some(Raw::Sqlite(connection)) => Ok(query.execute(connection).await?.rows_affected()),
-            Some(Raw::Postgres(connection)) => Ok(query.execute(connection).await?.rows_affected()),
-            Some(Raw::MySql(connection)) => Ok(query.execute(connection).await?.rows_affected()),
+            Some(RawConnection::Sqlite(connection)) => Ok(query.execute(connection).await?.rows_affected()),
+            Some(RawConnection::Postgres(connection)) => Ok(query.execute(connection).await?.rows_affected()),
+            Some(RawConnection::MySql(connection)) => Ok(query.execute(connection).await?.rows_affected()),
             None => unreachable!("there is no SQL in memory"),
         }
     }
@@ -369,12 +380,13 @@ impl TestStore {
         }
     }
 
-    /// Claims as a relay does that has free slots for one topic.
+    /// Claims up to `slots` messages of [`TOPIC`], without ordering or limits by key.
     pub async fn claim(&self, slots: u32) -> Vec<Claim> {
         self.outbox.claim(&[lane(TOPIC, slots)], LEASE, LAPSES_MAX).await.expect("claim").claims
     }
 
-    /// Claims as a relay does for a topic that is ordered or limited by key: again as long as more may be found.
+    /// Claims messages of [`TOPIC`] as a topic that is ordered or limited by key. Like a relay, it
+    /// claims again while the store reports that there may be more.
     pub async fn claim_by_key(&self, slots: u32, order: Order) -> Vec<Claim> {
         let mut claims: Vec<Claim> = Vec::new();
         for round in 0.. {
@@ -390,8 +402,9 @@ impl TestStore {
         claims
     }
 
-    /// Gives messages of keys their turns: claims them and gives them back, which keeps the turn.
-    pub async fn give_turns(&self, order: Order) -> Vec<MessageId> {
+    /// Gives waiting messages their keys' slots, but leaves them pending. It claims and then
+    /// releases them, because a released message keeps its slot.
+    pub async fn assign_key_slots(&self, order: Order) -> Vec<MessageId> {
         let claims = self.claim_by_key(9, order).await;
         for claim in &claims {
             self.release_one(claim, Duration::ZERO).await;
@@ -436,15 +449,16 @@ async fn commit<DB: OutboxDatabase>(
 /// Creates the outbox in an empty database.
 async fn migrated(url: String) -> StoreOptions {
     if url.starts_with("postgres") {
-        decoy(&url).await;
+        create_decoy_tables(&url).await;
     }
     let options = options(url);
     migrate(&options).await.expect("migrate");
     options
 }
 
-/// Makes a table of the same name in `public`, which breaks every statement that leaves its schema out.
-async fn decoy(url: &str) {
+/// Creates the schema `shop` for the outbox, and tables with the same names in `public`. A
+/// statement that omits the schema then uses one of those and fails.
+async fn create_decoy_tables(url: &str) {
     let mut connection = PgConnection::connect(url).await.expect("connect");
     let sql =
         "create schema shop; create table public.outbox (decoy text); create table public.outbox_control (decoy text);
@@ -473,7 +487,8 @@ pub fn settlement(claim: &Claim, transition: Transition) -> Settlement {
     Settlement { record, ..Settlement::of(claim, transition) }
 }
 
-/// Settles or releases as relays do: again if somebody keeps a row locked for longer than a try waits.
+/// Settles or releases results. Like a relay, it retries when it times out waiting for a locked
+/// row.
 pub async fn write(outbox: &dyn OutboxStore, settlements: &[Settlement]) -> Vec<LeaseStatus> {
     for _ in 0..1_000 {
         let written = match settlements.first().map(|one| &one.transition) {

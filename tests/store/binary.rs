@@ -1,3 +1,5 @@
+//! Binary payloads.
+
 use std::time::Duration;
 
 use outboxd_client::{NewMessage, standalone};

@@ -1,6 +1,8 @@
+//! Dead letters in ordered topics, which either block their key or are skipped.
+
 use std::time::Duration;
 
-use outboxd_core::{LeaseStatus, MessageId, Reason, Rest, RestCause, Settlement, State, Transition};
+use outboxd_core::{LeaseStatus, MessageId, Reason, KeyPause, KeyPauseCause, Settlement, State, Transition};
 use outboxd_store::{Changed, Finished, KeyFilter, KeyState, KeySummary, Selection};
 
 use crate::backend::{TOPIC, TestStore, dead, draft, ids, on_every_store, retry, settlement};
@@ -10,15 +12,15 @@ const MINUTE: Duration = Duration::from_secs(60);
 
 on_every_store! {
     a_dead_message_blocks_its_key
-    a_dead_message_is_skipped_where_the_topic_says_so
-    a_key_that_was_blocked_before_stays_so
+    a_dead_message_is_skipped_if_the_topic_is_set_to_skip
+    a_blocked_key_stays_blocked_after_its_topic_is_set_to_skip
     an_expired_message_blocks_nothing
     a_redriven_message_that_blocked_its_key_goes_first
-    a_redriven_message_that_was_skipped_waits_for_its_turn_like_any_other
-    a_discarded_message_lets_its_key_go_on
+    a_redriven_message_that_was_skipped_waits_for_the_one_in_flight
+    discarding_the_head_lets_its_key_continue
     a_held_message_may_be_discarded
-    a_blocked_key_that_is_skipped_goes_on
-    a_blocked_key_that_rests_and_is_skipped_goes_on_when_it_has_rested
+    skipping_a_blocked_key_lets_it_continue
+    a_skipped_key_that_is_also_paused_continues_when_the_pause_ends
     a_message_that_blocks_its_key_is_not_purged
     keys_are_listed_with_the_message_at_their_head
     stats_count_blocked_keys
@@ -43,7 +45,7 @@ async fn a_dead_message_blocks_its_key(store: TestStore) {
     assert_eq!(store.key_states().await, [key_state("a", KeyState::Blocked, 1), key_state("b", KeyState::Blocked, 0)]);
 }
 
-async fn a_dead_message_is_skipped_where_the_topic_says_so(store: TestStore) {
+async fn a_dead_message_is_skipped_if_the_topic_is_set_to_skip(store: TestStore) {
     let published = store.publish_keyed(&["a", "a"]).await;
     let claims = store.claim_by_key(9, SKIP).await;
 
@@ -52,7 +54,7 @@ async fn a_dead_message_is_skipped_where_the_topic_says_so(store: TestStore) {
     assert_eq!(ids(&store.claim_by_key(9, SKIP).await), [published[1]]);
 }
 
-async fn a_key_that_was_blocked_before_stays_so(store: TestStore) {
+async fn a_blocked_key_stays_blocked_after_its_topic_is_set_to_skip(store: TestStore) {
     let published = store.publish_keyed(&["a", "a"]).await;
     let claims = store.claim_by_key(9, BLOCK).await;
     store.settle_one(&claims[0], dead()).await;
@@ -86,7 +88,7 @@ async fn a_redriven_message_that_blocked_its_key_goes_first(store: TestStore) {
     assert_eq!(ids(&store.claim_by_key(9, BLOCK).await), [published[1]]);
 }
 
-async fn a_redriven_message_that_was_skipped_waits_for_its_turn_like_any_other(store: TestStore) {
+async fn a_redriven_message_that_was_skipped_waits_for_the_one_in_flight(store: TestStore) {
     let published = store.publish_keyed(&["a", "a", "a"]).await;
     let claims = store.claim_by_key(9, SKIP).await;
     store.settle_one(&claims[0], dead()).await;
@@ -100,7 +102,7 @@ async fn a_redriven_message_that_was_skipped_waits_for_its_turn_like_any_other(s
     assert_eq!(ids(&store.claim_by_key(9, SKIP).await), [published[0]], "it was published before the third");
 }
 
-async fn a_discarded_message_lets_its_key_go_on(store: TestStore) {
+async fn discarding_the_head_lets_its_key_continue(store: TestStore) {
     let published = store.publish_keyed(&["a"; 4]).await;
     let claims = store.claim_by_key(9, BLOCK).await;
 
@@ -133,7 +135,7 @@ async fn a_held_message_may_be_discarded(store: TestStore) {
     assert_eq!(ids(&store.claim_by_key(9, BLOCK).await), [published[2]]);
 }
 
-async fn a_blocked_key_that_is_skipped_goes_on(store: TestStore) {
+async fn skipping_a_blocked_key_lets_it_continue(store: TestStore) {
     let published = store.publish_keyed(&["a", "a"]).await;
     assert_eq!(store.admin.skip_key(TOPIC, "a").await.unwrap(), Changed::No, "there is no such key yet");
     let claims = store.claim_by_key(9, BLOCK).await;
@@ -146,10 +148,10 @@ async fn a_blocked_key_that_is_skipped_goes_on(store: TestStore) {
     assert_eq!(store.state_of(published[0]).await, State::Dead);
 }
 
-async fn a_blocked_key_that_rests_and_is_skipped_goes_on_when_it_has_rested(store: TestStore) {
+async fn a_skipped_key_that_is_also_paused_continues_when_the_pause_ends(store: TestStore) {
     let published = store.publish_keyed(&["a", "a"]).await;
     let claims = store.claim_by_key(9, BLOCK).await;
-    let rest = Rest { time: MINUTE, cause: Some(RestCause::RetryAfter), failures: Some(1) };
+    let rest = KeyPause { time: MINUTE, cause: Some(KeyPauseCause::RetryAfter), failures: Some(1) };
     store.outbox.settle(&[Settlement { rest, ..settlement(&claims[0], dead()) }]).await.unwrap();
 
     assert_eq!(store.admin.skip_key(TOPIC, "a").await.unwrap(), Changed::Yes);

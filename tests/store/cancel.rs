@@ -1,7 +1,9 @@
+//! Cancelling messages by key and by ID.
+
 use std::time::Duration;
 
 use outboxd_core::{
-    Claim, FollowUp, Lane, LeaseStatus, MessageId, Order, Rest, RestCause, Settlement, State, Transition,
+    Claim, FollowUp, Lane, LeaseStatus, MessageId, Order, KeyPause, KeyPauseCause, Settlement, State, Transition,
 };
 use outboxd_store::{KeyFilter, MessageFilter};
 
@@ -16,17 +18,17 @@ on_every_store! {
     a_cancel_by_id_leaves_finished_messages_and_ignores_unknown_ones
     a_message_in_flight_gets_no_further_attempt_however_its_attempt_ends
     a_message_in_flight_may_still_be_delivered
-    a_message_is_found_under_a_long_or_an_expired_lease
+    a_cancel_finds_a_message_under_a_long_or_an_expired_lease
     a_cancelled_head_frees_its_key
     a_head_in_flight_keeps_its_key_until_its_attempt_ends
     a_cancel_covers_copies_but_no_topic_that_looks_like_theirs
     a_cancel_covers_a_copy_that_is_held_for_a_paused_key
     copies_of_a_message_that_was_in_flight_are_never_claimed
-    a_cancel_frees_the_dedup_key_and_spares_later_messages
+    a_cancel_frees_the_dedup_key_and_does_not_affect_later_messages
 }
 
-/// The messages that are not delivered.
-pub async fn left(store: &TestStore) -> Vec<MessageId> {
+/// Returns the sorted IDs of all messages that are not delivered.
+pub async fn undelivered_ids(store: &TestStore) -> Vec<MessageId> {
     let all = store.admin.list(&MessageFilter::default(), None, 1000).await.unwrap();
     let mut left: Vec<_> =
         all.iter().filter(|one| one.state != "delivered").map(|one| MessageId(one.id.parse().unwrap())).collect();
@@ -54,7 +56,7 @@ async fn a_cancel_counts_waiting_attempted_and_in_flight_messages_of_its_key_alo
 
     assert_eq!(store.cancel(TOPIC, "a").await.unwrap(), [3, 1, 1]);
 
-    assert_eq!(left(&store).await, [&ids(&claims)[1..], &others[..]].concat());
+    assert_eq!(undelivered_ids(&store).await, [&ids(&claims)[1..], &others[..]].concat());
     assert_eq!(store.cancel(TOPIC, "a").await.unwrap(), [0, 0, 1]);
     assert_eq!(store.cancel(TOPIC, "none").await.unwrap(), [0, 0, 0]);
 }
@@ -71,7 +73,7 @@ async fn a_cancel_by_id_leaves_finished_messages_and_ignores_unknown_ones(store:
 
     store.complete_cancellations().await;
     assert_eq!(store.state_of(published[0]).await, State::Delivered);
-    assert_eq!(left(&store).await, [published[1], published[3]]);
+    assert_eq!(undelivered_ids(&store).await, [published[1], published[3]]);
 }
 
 async fn a_message_in_flight_gets_no_further_attempt_however_its_attempt_ends(store: TestStore) {
@@ -91,7 +93,7 @@ async fn a_message_in_flight_gets_no_further_attempt_however_its_attempt_ends(st
 
             assert_eq!(store.claim_by_key(9, order).await, [], "{order:?}, {end}");
             store.complete_cancellations().await;
-            assert_eq!(left(&store).await, [], "{order:?}, {end}");
+            assert_eq!(undelivered_ids(&store).await, [], "{order:?}, {end}");
         }
     }
 }
@@ -108,7 +110,7 @@ async fn a_message_in_flight_may_still_be_delivered(store: TestStore) {
     assert_eq!(store.state_of(id).await, State::Delivered);
 }
 
-async fn a_message_is_found_under_a_long_or_an_expired_lease(store: TestStore) {
+async fn a_cancel_finds_a_message_under_a_long_or_an_expired_lease(store: TestStore) {
     store.publish_keyed(&["a"]).await;
     store.claim_one().await;
     store.age(MINUTE * 600).await;
@@ -122,7 +124,7 @@ async fn a_message_is_found_under_a_long_or_an_expired_lease(store: TestStore) {
 async fn a_cancelled_head_frees_its_key(store: TestStore) {
     for order in [BLOCK, Order::Limited { per_key: 1 }] {
         let published = store.publish_keyed(&["a", "a"]).await;
-        assert_eq!(store.give_turns(order).await, published[..1]);
+        assert_eq!(store.assign_key_slots(order).await, published[..1]);
 
         assert_eq!(store.cancel_id(published[0]).await.unwrap(), [0, 1, 0]);
         store.complete_cancellations().await;
@@ -163,7 +165,7 @@ async fn a_cancel_covers_copies_but_no_topic_that_looks_like_theirs(store: TestS
         store.settle_one(&in_flight[0], retry(Duration::ZERO)).await;
         assert_eq!(claim_copies(&store).await, []);
         store.complete_cancellations().await;
-        assert_eq!(left(&store).await, [own]);
+        assert_eq!(undelivered_ids(&store).await, [own]);
     }
 }
 
@@ -174,9 +176,9 @@ async fn a_cancel_covers_a_copy_that_is_held_for_a_paused_key(store: TestStore) 
         store.outbox.settle(&[Settlement { follow_ups: copy, ..fan_out(&store.claim_one().await) }]).await.unwrap();
     }
     let first = store.outbox.claim(&[Lane::new(COPIES[0], 9, BLOCK)], LEASE, LAPSES_MAX).await.unwrap().claims;
-    let rest = Rest { time: MINUTE, cause: Some(RestCause::Plugin), failures: None };
+    let rest = KeyPause { time: MINUTE, cause: Some(KeyPauseCause::Plugin), failures: None };
     store.outbox.settle(&[Settlement { rest, ..settlement(&first[0], Transition::Delivered) }]).await.unwrap();
-    assert_eq!(store.state_of(left(&store).await[0]).await, State::Held);
+    assert_eq!(store.state_of(undelivered_ids(&store).await[0]).await, State::Held);
 
     assert_eq!(store.cancel(TOPIC, "a").await.unwrap(), [1, 0, 0]);
 }
@@ -188,17 +190,17 @@ async fn copies_of_a_message_that_was_in_flight_are_never_claimed(store: TestSto
 
     store.outbox.settle(&[fan_out(&original)]).await.unwrap();
 
-    assert_eq!(left(&store).await.len(), 2);
+    assert_eq!(undelivered_ids(&store).await.len(), 2);
     loop {
         assert_eq!(claim_copies(&store).await, []);
         if store.admin.complete_cancellations(1).await.unwrap() == 0 {
             break;
         }
     }
-    assert_eq!(left(&store).await, []);
+    assert_eq!(undelivered_ids(&store).await, []);
 }
 
-async fn a_cancel_frees_the_dedup_key_and_spares_later_messages(store: TestStore) {
+async fn a_cancel_frees_the_dedup_key_and_does_not_affect_later_messages(store: TestStore) {
     let reminder = || draft(TOPIC).key("a").dedup_key("d");
     let mut published = vec![store.publish_one(reminder()).await];
     store.cancel(TOPIC, "a").await.unwrap();
@@ -224,7 +226,7 @@ mod own_ids {
     async fn the_id_of_a_deleted_message_can_be_used_again(store: TestStore) {
         for key in ["a", "b"] {
             let id = store.publish_keyed(&["a", "a"]).await[0];
-            store.give_turns(BLOCK).await;
+            store.assign_key_slots(BLOCK).await;
             store.cancel_id(id).await.unwrap();
             let values = format!("({}, '{TOPIC}', '{key}', '1')", store.id_in_sql(id));
             store.execute(&format!("insert into outbox (id, topic, \"key\", payload) values {values}")).await.unwrap();
@@ -237,7 +239,7 @@ mod own_ids {
                     delivered += u32::from(store.settle_one(&claim, Transition::Delivered).await == LeaseStatus::Held);
                 }
             }
-            assert_eq!((delivered, left(&store).await), (2, vec![]), "{key}");
+            assert_eq!((delivered, undelivered_ids(&store).await), (2, vec![]), "{key}");
         }
     }
 }

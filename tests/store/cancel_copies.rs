@@ -5,7 +5,7 @@ use std::time::Duration;
 use outboxd_core::{Claim, Draft, EndpointCopy, FollowUp, Lineage, MessageId, Original, Settlement, Transition};
 
 use crate::backend::{LAPSES_MAX, LEASE, TOPIC, TestStore, dead, draft, ids, lane, on_every_store, retry, settlement};
-use crate::cancel::{COPIES, MINUTE, claim_copies, fan_out, left};
+use crate::cancel::{COPIES, MINUTE, claim_copies, fan_out, undelivered_ids};
 
 const ENDPOINT_COPIES: &str = "crm/@endpoints";
 
@@ -15,9 +15,9 @@ on_every_store! {
     a_replace_deletes_dead_copies_and_a_cancel_leaves_them
     each_copy_of_a_version_at_its_maximum_wait_gets_one_attempt_however_late
     a_lagging_endpoint_keeps_one_version_at_its_maximum_wait_for_each_key
-    a_withdrawn_original_expires_so_that_a_replay_skips_it
+    a_cancelled_or_replaced_original_expires_so_that_a_replay_skips_it
     a_cancel_ends_the_series_of_a_message_in_flight_and_leaves_its_other_follow_ups
-    a_message_in_flight_can_be_asked_whether_it_is_cancelled
+    the_store_reports_which_messages_in_flight_are_cancelled
 }
 
 async fn claim_topic(store: &TestStore, topic: &str) -> Vec<Claim> {
@@ -46,14 +46,14 @@ async fn a_cancel_counts_and_deletes_the_endpoint_copies_of_its_topic_and_key(st
         store.publish_one(draft(topic).key(key)).await;
         copy_for_endpoints(&store, &claim_topic(&store, topic).await[0]).await;
     }
-    let others = left(&store).await;
+    let others = undelivered_ids(&store).await;
     for by_id in [false, true] {
         let id = store.publish_keyed(&["a"]).await[0];
         copy_for_endpoints(&store, &store.claim_one().await).await;
 
         let found = if by_id { store.cancel_id(id).await } else { store.cancel(TOPIC, "a").await };
 
-        assert_eq!((found.unwrap(), left(&store).await), ([2, 0, 0], others.clone()), "by ID: {by_id}");
+        assert_eq!((found.unwrap(), undelivered_ids(&store).await), ([2, 0, 0], others.clone()), "by ID: {by_id}");
     }
 }
 
@@ -73,7 +73,7 @@ async fn endpoint_copies_of_a_cancelled_copy_in_flight_are_never_claimed(store: 
 
         assert_eq!(claim_topic(&store, ENDPOINT_COPIES).await, [], "{way}");
         store.complete_cancellations().await;
-        assert_eq!(left(&store).await, [], "{way}");
+        assert_eq!(undelivered_ids(&store).await, [], "{way}");
     }
 }
 
@@ -87,12 +87,12 @@ async fn a_replace_deletes_dead_copies_and_a_cancel_leaves_them(store: TestStore
     }
     store.cancel(TOPIC, "a").await.unwrap();
     store.complete_cancellations().await;
-    assert_eq!(left(&store).await.len(), 3);
+    assert_eq!(undelivered_ids(&store).await.len(), 3);
 
     let latest = replace(&store, None).await;
 
     store.complete_cancellations().await;
-    assert_eq!(left(&store).await, [latest]);
+    assert_eq!(undelivered_ids(&store).await, [latest]);
 }
 
 async fn each_copy_of_a_version_at_its_maximum_wait_gets_one_attempt_however_late(store: TestStore) {
@@ -112,7 +112,7 @@ async fn each_copy_of_a_version_at_its_maximum_wait_gets_one_attempt_however_lat
     store.settle_one(&lagging[0], retry(Duration::ZERO)).await;
     assert_eq!(claim_copies(&store).await, []);
     store.complete_cancellations().await;
-    assert_eq!(left(&store).await, [latest]);
+    assert_eq!(undelivered_ids(&store).await, [latest]);
 }
 
 async fn a_lagging_endpoint_keeps_one_version_at_its_maximum_wait_for_each_key(store: TestStore) {
@@ -132,7 +132,7 @@ async fn a_lagging_endpoint_keeps_one_version_at_its_maximum_wait_for_each_key(s
     assert_eq!(positions, [0, 0, 1, 1, 6, 6, 7, 7].map(Some));
 }
 
-async fn a_withdrawn_original_expires_so_that_a_replay_skips_it(store: TestStore) {
+async fn a_cancelled_or_replaced_original_expires_so_that_a_replay_skips_it(store: TestStore) {
     let mut originals = Vec::new();
     for key in ["replaced", "cancelled", "by ID", "kept"] {
         originals.push(store.replace(key, draft(TOPIC), None).await.unwrap());
@@ -171,10 +171,10 @@ async fn a_cancel_ends_the_series_of_a_message_in_flight_and_leaves_its_other_fo
     let new_series = store.publish_keyed(&["a"]).await;
     assert_eq!(ids(&store.claim(9).await), new_series);
     store.complete_cancellations().await;
-    assert_eq!((claim_topic(&store, "write-back").await.len(), left(&store).await.len()), (1, 2));
+    assert_eq!((claim_topic(&store, "write-back").await.len(), undelivered_ids(&store).await.len()), (1, 2));
 }
 
-async fn a_message_in_flight_can_be_asked_whether_it_is_cancelled(store: TestStore) {
+async fn the_store_reports_which_messages_in_flight_are_cancelled(store: TestStore) {
     let cancelled = store.publish_keyed(&["cancelled", "kept"]).await[0];
     replace(&store, Some(Duration::ZERO)).await;
     let in_flight = ids(&store.claim(9).await);

@@ -1,3 +1,5 @@
+//! Cancel and replace while other transactions run concurrently.
+
 use std::collections::{HashMap, HashSet};
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
@@ -6,13 +8,13 @@ use outboxd_core::{Lane, LeaseStatus, MessageId, ORIGINAL_HEADER, Transition};
 use outboxd_store::OnDelivered;
 
 use crate::backend::{LAPSES_MAX, LEASE, TOPIC, TestStore, draft, ids, on_every_server, retry, settlement, write};
-use crate::cancel::{COPIES, claim_copies, fan_out, left};
+use crate::cancel::{COPIES, claim_copies, fan_out, undelivered_ids};
 use crate::keys::BLOCK;
 
 on_every_server! {
     an_open_transaction_delays_only_the_waiting_messages_that_it_touched
     a_snapshot_from_before_a_fan_out_still_cancels_the_copies
-    a_cancelled_copy_suppresses_no_new_copy_as_its_duplicate
+    a_new_copy_is_not_dropped_as_a_duplicate_of_a_cancelled_one
     racing_replacements_leave_one_message
     a_cancel_that_waits_for_a_replace_cancels_the_new_version
     no_claim_that_starts_after_a_cancel_takes_the_message_or_a_copy
@@ -36,7 +38,7 @@ async fn an_open_transaction_delays_only_the_waiting_messages_that_it_touched(st
     store.replace("replaced in flight", draft(TOPIC), None).await.unwrap();
     let in_flight = store.claim_by_key(9, BLOCK).await;
     let waiting = store.publish_keyed(&["m"]).await;
-    let producer = TestStore::beside(&store).await;
+    let producer = TestStore::another_connection(&store).await;
     let steps = [
         cancel_sql(&store, "in flight"),
         cancel_sql(&store, "m"),
@@ -65,7 +67,7 @@ async fn an_open_transaction_delays_only_the_waiting_messages_that_it_touched(st
 async fn a_snapshot_from_before_a_fan_out_still_cancels_the_copies(store: TestStore) {
     store.publish_keyed(&["a"]).await;
     let original = store.claim_one().await;
-    let producer = TestStore::beside(&store).await;
+    let producer = TestStore::another_connection(&store).await;
     let begin = if store.is_mysql() { "begin" } else { "begin isolation level repeatable read" };
     producer.execute(&format!("{begin}; select 1 from outbox")).await.unwrap();
     store.outbox.settle(&[fan_out(&original)]).await.unwrap();
@@ -74,10 +76,10 @@ async fn a_snapshot_from_before_a_fan_out_still_cancels_the_copies(store: TestSt
 
     assert_eq!(claim_copies(&store).await, []);
     store.complete_cancellations().await;
-    assert_eq!(left(&store).await, []);
+    assert_eq!(undelivered_ids(&store).await, []);
 }
 
-async fn a_cancelled_copy_suppresses_no_new_copy_as_its_duplicate(store: TestStore) {
+async fn a_new_copy_is_not_dropped_as_a_duplicate_of_a_cancelled_one(store: TestStore) {
     let store = store.reconnect(|options| options.on_delivered = OnDelivered::Delete).await;
     let publish_and_copy = async || {
         let id = store.publish_one(draft(TOPIC).dedup_key("d")).await;
@@ -96,7 +98,7 @@ async fn a_cancelled_copy_suppresses_no_new_copy_as_its_duplicate(store: TestSto
 
 async fn racing_replacements_leave_one_message(store: TestStore) {
     let race = async || {
-        let producer = TestStore::beside(&store).await;
+        let producer = TestStore::another_connection(&store).await;
         // On MySQL, the read takes a snapshot that misses the other producers' messages.
         let transaction = format!("begin; select 1 from outbox; {}", replace_sql(&store, "r"));
         for _ in 0..20 {
@@ -107,14 +109,14 @@ async fn racing_replacements_leave_one_message(store: TestStore) {
 
     tokio::join!(race(), race(), race());
 
-    assert_eq!(left(&store).await.len(), 1);
+    assert_eq!(undelivered_ids(&store).await.len(), 1);
 }
 
 async fn no_claim_that_starts_after_a_cancel_takes_the_message_or_a_copy(store: TestStore) {
     const MESSAGES: usize = 60;
     let cancelled_at = Mutex::new(HashMap::<MessageId, Instant>::new());
     let producer = async {
-        let producer = TestStore::beside(&store).await;
+        let producer = TestStore::another_connection(&store).await;
         let mut published = Vec::new();
         for number in 0..MESSAGES + 2 {
             if number < MESSAGES {
@@ -136,7 +138,7 @@ async fn no_claim_that_starts_after_a_cancel_takes_the_message_or_a_copy(store: 
     let relay = async || {
         let lanes = [TOPIC, COPIES[0], COPIES[1]].map(|topic| Lane::new(topic, 4, BLOCK));
         let (deadline, mut seen) = (Instant::now() + LEASE * 2, HashSet::new());
-        while cancelled_at.lock().unwrap().len() < MESSAGES || !left(&store).await.is_empty() {
+        while cancelled_at.lock().unwrap().len() < MESSAGES || !undelivered_ids(&store).await.is_empty() {
             assert!(Instant::now() < deadline, "cancelled messages remain");
             let started = Instant::now();
             let Ok(claimed) = store.outbox.claim(&lanes, LEASE, LAPSES_MAX).await else { continue };
@@ -173,7 +175,7 @@ async fn the_documented_privileges_suffice(store: TestStore) {
         store.execute(&format!("{} to {account}", grant.replace("shop.", ""))).await.unwrap();
     }
     let url = store.options.url.replace("root@", &format!("{name}@"));
-    let producer = TestStore::beside(&store).await.reconnect(|options| options.url = url).await;
+    let producer = TestStore::another_connection(&store).await.reconnect(|options| options.url = url).await;
     if !is_mysql {
         producer.execute(&format!("set role {name}")).await.unwrap();
     }
@@ -188,12 +190,12 @@ async fn the_documented_privileges_suffice(store: TestStore) {
     assert_eq!(producer.cancel(TOPIC, "a").await.unwrap(), [1, 0, 1]);
 
     store.settle_one(&in_flight, Transition::Delivered).await;
-    assert_eq!(left(&store).await, []);
+    assert_eq!(undelivered_ids(&store).await, []);
 }
 
 async fn a_cancel_that_waits_for_a_replace_cancels_the_new_version(store: TestStore) {
     let replace = call(&store, &format!("replace('{TOPIC}', 'cart', '1', 'customer', null, null, null, null)"));
-    let (cart, checkout) = (TestStore::beside(&store).await, TestStore::beside(&store).await);
+    let (cart, checkout) = (TestStore::another_connection(&store).await, TestStore::another_connection(&store).await);
     for statement in ["begin", &replace, "commit", "begin", &replace] {
         cart.execute(statement).await.unwrap();
     }
@@ -204,5 +206,5 @@ async fn a_cancel_that_waits_for_a_replace_cancels_the_new_version(store: TestSt
 
     let (found, ()) = tokio::join!(checkout.cancel(TOPIC, "customer"), commit);
 
-    assert_eq!((found.unwrap(), left(&store).await), ([1, 0, 0], vec![]));
+    assert_eq!((found.unwrap(), undelivered_ids(&store).await), ([1, 0, 0], vec![]));
 }

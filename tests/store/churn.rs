@@ -1,6 +1,7 @@
-//! The table of a queue grows with the messages between two vacuums of the store, not with all that go through it.
-//! `OUTBOXD_CHURN=500000` sends that many messages beside an autovacuum with its default interval, and prints the sizes
-//! of the table and the times of claims.
+//! Checks that the store's own vacuums keep the table small, however many messages pass through it.
+//!
+//! `OUTBOXD_CHURN=500000` sends that many messages with autovacuum on at its default interval, and
+//! prints the table's size and the duration of claims.
 
 use std::time::{Duration, Instant};
 

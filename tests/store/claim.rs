@@ -1,3 +1,5 @@
+//! Which messages a claim takes, and which it leaves.
+
 use std::collections::HashSet;
 use std::time::Duration;
 
@@ -13,7 +15,7 @@ on_every_store! {
     a_claim_leaves_future_messages_and_other_topics_alone
     a_claim_returns_the_message_as_its_producer_wrote_it
     a_claimed_message_is_not_claimed_again_while_its_lease_lasts
-    a_lapsed_lease_is_counted_and_replaced
+    an_expired_lease_is_counted_and_replaced
     a_claim_leaves_messages_that_would_have_lost_too_many_leases
     a_payload_above_the_limit_is_not_loaded
     a_message_past_its_expiry_is_marked
@@ -22,8 +24,8 @@ on_every_store! {
     a_delayed_message_is_due_after_its_delay
     a_lane_without_slots_takes_nothing
     racing_relays_never_lease_the_same_message
-    topics_may_hold_any_character
-    a_message_that_lost_more_leases_than_asked_is_left
+    topics_may_contain_any_character
+    a_message_with_more_lease_expiries_than_the_limit_is_not_claimed
 }
 
 async fn a_claim_takes_the_oldest_due_of_each_lane_and_no_more_than_its_slots(store: TestStore) {
@@ -70,7 +72,7 @@ pub async fn a_claimed_message_is_not_claimed_again_while_its_lease_lasts(store:
     assert!(store.outbox.due_topics().await.unwrap().topics.is_empty());
 }
 
-pub async fn a_lapsed_lease_is_counted_and_replaced(store: TestStore) {
+pub async fn an_expired_lease_is_counted_and_replaced(store: TestStore) {
     store.publish_one(draft(TOPIC)).await;
     let first = store.claim_one().await;
     store.age(LEASE).await;
@@ -161,7 +163,7 @@ async fn racing_relays_never_lease_the_same_message(store: TestStore) {
     store.publish(vec![draft(TOPIC); MESSAGES]).await;
     let mut relays = Vec::new();
     for _ in 0..4 {
-        let relay = store.another().await;
+        let relay = store.another_relay().await;
         relays.push(tokio::spawn(async move {
             let mut mine = Vec::new();
             loop {
@@ -186,7 +188,7 @@ async fn racing_relays_never_lease_the_same_message(store: TestStore) {
     assert_eq!(claimed.len(), MESSAGES);
 }
 
-async fn topics_may_hold_any_character(store: TestStore) {
+async fn topics_may_contain_any_character(store: TestStore) {
     let topics = ["a'b\"c\\", "{table}", "日本語 \u{202e}", "a,b{c}", "%s $1 ?1", "\t\n"];
     store.publish(topics.iter().map(|topic| draft(topic)).collect()).await;
 
@@ -235,7 +237,7 @@ impl WithCreatedAt for outboxd_core::Message {
     }
 }
 
-async fn a_message_that_lost_more_leases_than_asked_is_left(store: TestStore) {
+async fn a_message_with_more_lease_expiries_than_the_limit_is_not_claimed(store: TestStore) {
     let poison = store.publish_one(draft(TOPIC)).await;
     store.claim_one().await;
     store.age(LEASE).await;

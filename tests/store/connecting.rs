@@ -1,4 +1,5 @@
-//! The connection of a relay to its server, and the warnings about conditions that stop deliveries without an error.
+//! Connecting to a server: URLs, poolers and privileges. Also covers doctor's warnings about
+//! conditions that stop deliveries without an error.
 
 mod reconnecting;
 
@@ -23,7 +24,7 @@ async fn finding(options: &StoreOptions, check: &str) -> Finding {
 #[ignore = "needs PostgreSQL and PgBouncer"]
 async fn a_pooler_in_session_mode_needs_no_configuration() {
     let store = TestStore::postgres().await;
-    let pooler = tokio::task::spawn_blocking(TestPgBouncer::of_sessions).await.unwrap();
+    let pooler = tokio::task::spawn_blocking(TestPgBouncer::session_mode).await.unwrap();
     let options = StoreOptions { url: pooler.url_of(&store.options.url), ..store.options.clone() };
     let relay =
         Store::connect(&StoreOptions { lock_timeout: Duration::from_millis(200), ..options.clone() }).await.unwrap();
@@ -34,7 +35,7 @@ async fn a_pooler_in_session_mode_needs_no_configuration() {
 
     assert_eq!(settled, [LeaseStatus::Held]);
     assert_eq!(finding(&options, "pooler").await.verdict, Verdict::Ok);
-    // The timeouts hold.
+    // The timeouts still apply.
     store.execute("begin; lock table outbox in access exclusive mode").await.unwrap();
     let error = relay.outbox.claim(&[lane(TOPIC, 1)], LEASE, LAPSES_MAX).await.unwrap_err();
     assert!(matches!(error, StoreError::Locked(_)), "{error}");
@@ -43,9 +44,9 @@ async fn a_pooler_in_session_mode_needs_no_configuration() {
 
 #[tokio::test]
 #[ignore = "needs PostgreSQL and PgBouncer"]
-async fn a_relay_does_not_wait_if_a_pooler_refuses_for_good() {
+async fn a_permanent_refusal_by_a_pooler_is_reported_instead_of_retried() {
     let store = TestStore::postgres().await;
-    let poolers = || (TestPgBouncer::of_statements(), TestPgBouncer::of_sessions());
+    let poolers = || (TestPgBouncer::statement_mode(), TestPgBouncer::session_mode());
     let (statements, sessions) = tokio::task::spawn_blocking(poolers).await.unwrap();
     let pooled = StoreOptions {
         url: statements.url_of(&store.options.url),
@@ -76,7 +77,7 @@ async fn a_relay_does_not_wait_if_a_pooler_refuses_for_good() {
 
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
-async fn urls_of_libpq_are_taken_or_refused_with_advice() {
+async fn libpq_urls_are_accepted_or_refused_with_advice() {
     let store = TestStore::postgres().await;
     // The URL has a user, no host, and the folder of a socket.
     let socket = TestPostgres::shared().socket_folder().display().to_string();
@@ -133,7 +134,7 @@ async fn row_level_security_that_hides_messages_from_a_role_is_found() {
 
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
-async fn a_sequence_behind_its_table_is_found_with_the_statement_that_moves_it() {
+async fn doctor_finds_a_sequence_behind_its_table_and_gives_the_fix() {
     let store = TestStore::postgres().await;
     store.publish(vec![draft(TOPIC); 20]).await;
     assert_eq!(finding(&store.options, "sequence").await.verdict, Verdict::Ok);
@@ -148,7 +149,7 @@ async fn a_sequence_behind_its_table_is_found_with_the_statement_that_moves_it()
 
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
-async fn a_standby_is_found_and_its_refusals_are_worth_another_try() {
+async fn doctor_finds_a_standby_and_its_errors_are_retryable() {
     let server = tokio::task::spawn_blocking(TestPostgres::start).await.unwrap();
     let store = TestStore::postgres_on(&server).await;
     store.publish_one(draft(TOPIC)).await;
@@ -178,7 +179,7 @@ async fn a_standby_is_found_and_its_refusals_are_worth_another_try() {
 /// Citus is not installed for the tests. The table has the columns of its catalog `pg_dist_partition` that tell a table's kind.
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
-async fn a_local_outbox_beside_distributed_tables_of_citus_is_warned_of() {
+async fn doctor_warns_about_a_local_outbox_beside_distributed_citus_tables() {
     let store = TestStore::postgres().await;
     let catalog = r#"create table orders (id bigint); create table public.pg_dist_partition
         (logicalrelid regclass, partmethod "char", colocationid integer, repmodel "char")"#;

@@ -1,3 +1,6 @@
+//! What the store records and looks up for plugin deploys: proofs that a version has delivered, the
+//! backlog of a key, and messages without an attempt.
+
 use std::time::Duration;
 
 use outboxd_core::KeyBacklog::{Empty, MayHaveKey, OtherKeys};
@@ -14,7 +17,7 @@ on_every_database! {
     each_plugin_keeps_its_latest_proofs_and_nothing_else_reads_them
     a_key_has_a_backlog_until_its_last_message_has_ended
     a_backlog_that_is_too_long_to_read_may_have_any_key
-    untried_messages_are_the_recent_ones_that_no_plugin_has_seen
+    unattempted_messages_are_the_recent_ones_that_no_plugin_has_seen
 }
 
 async fn each_plugin_keeps_its_latest_proofs_and_nothing_else_reads_them(store: TestStore) {
@@ -58,14 +61,14 @@ async fn a_backlog_that_is_too_long_to_read_may_have_any_key(store: TestStore) {
     assert_eq!(store.admin.deploys().unwrap().key_backlog(TOPIC, "b", LATER).await.unwrap(), MayHaveKey);
 }
 
-async fn untried_messages_are_the_recent_ones_that_no_plugin_has_seen(store: TestStore) {
+async fn unattempted_messages_are_the_recent_ones_that_no_plugin_has_seen(store: TestStore) {
     store.publish(vec![draft(TOPIC).key("a"); 2]).await;
     store.age(2 * MINUTE).await;
     let held = store.publish_one(draft(TOPIC).key("a")).await;
     store.settle_one(&store.claim_by_key(10, BLOCK).await[0], retry(Duration::ZERO)).await;
     let pending = store.publish(vec![draft(TOPIC), draft(TOPIC).delay(MINUTE), draft("other")]).await[0];
 
-    let untried = store.admin.deploys().unwrap().untried(TOPIC, MINUTE, 10).await.unwrap();
+    let untried = store.admin.deploys().unwrap().unattempted_messages(TOPIC, MINUTE, 10).await.unwrap();
 
     assert_eq!(untried, [held.min(pending), held.max(pending)]);
 }

@@ -1,15 +1,15 @@
-//! Random sequences of operations give the same answers on all four stores.
+//! Runs random sequences of operations on all four stores, and checks that their results are equal.
 //!
-//! Ids that a store makes itself are compared by number: messages in publish order, leases in the order of their
-//! claims. Times are whole minutes, and a second passes after each operation, so that no order depends on a
-//! millisecond.
+//! Each store generates its own IDs, so the results contain numbers instead: messages are numbered
+//! in publish order, and leases in claim order. Durations are whole minutes, and a second passes
+//! after each operation, so that no order depends on a millisecond.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use outboxd_core::{
-    AttemptRecord, Held, Lane, LeaseStatus, MessageId, OnDead, Order, Reason, Rest, RestCause, Settlement, State,
+    AttemptRecord, Held, Lane, LeaseStatus, MessageId, OnDead, Order, Reason, KeyPause, KeyPauseCause, Settlement, State,
     Transition,
 };
 use outboxd_store::{KeyFilter, MessageFilter, Selection};
@@ -17,9 +17,9 @@ use proptest::prelude::*;
 use proptest::test_runner::{Config, TestCaseError, TestRunner};
 
 use crate::backend::{TestStore, draft};
-use crate::operations::{Chosen, KEYS, Operation, Settled, TOPICS, operation};
+use crate::random_operations::{Chosen, KEYS, Operation, Settled, TOPICS, operation};
 
-/// The order of each topic at the beginning.
+/// How each topic is ordered or limited at the start of a sequence.
 const ORDERS: [Order; TOPICS.len()] = [
     Order::None,
     Order::ByKey { on_dead: OnDead::Skip },
@@ -57,7 +57,7 @@ impl Run {
     }
 
     async fn begin(&mut self) {
-        self.store.start_afresh().await;
+        self.store.reset().await;
         self.messages.clear();
         self.leases.clear();
         self.orders = ORDERS;
@@ -73,7 +73,7 @@ impl Run {
         self.store.outbox.claim(&[lane], minutes(1), 0).await.expect("claim");
     }
 
-    /// Performs an operation and answers the store's result, with numbers that all stores share.
+    /// Performs an operation and describes its result, with numbers in place of IDs.
     async fn perform(&mut self, operation: &Operation) -> String {
         let (outbox, admin) = (self.store.outbox.clone(), self.store.admin.clone());
         let answer = match operation {
@@ -122,14 +122,14 @@ impl Run {
                 let lanes: Vec<_> = lanes.into_iter().map(|(topic, slots)| self.lane(topic, slots, *idle)).collect();
                 let claimed = outbox.claim(&lanes, minutes(*lease), *lapses_max).await.expect("claim");
                 self.claim_empty_topic().await;
-                let mut told = Vec::new();
+                let mut described = Vec::new();
                 for claim in claimed.claims {
                     let message = self.number(claim.message.id);
                     let held = Held { id: claim.message.id, lease_id: claim.lease_id };
                     let topic =
                         TOPICS.into_iter().find(|topic| *topic == &*claim.message.topic).expect("a topic of the test");
                     self.leases.push(Lease { held, topic, order: claim.order });
-                    told.push((
+                    described.push((
                         message,
                         claim.message.topic,
                         claim.attempt,
@@ -140,7 +140,7 @@ impl Run {
                         claim.message.payload,
                     ));
                 }
-                format!("{told:?} {}", claimed.more)
+                format!("{described:?} {}", claimed.more)
             }
             Operation::Renew { leases, lease } => {
                 let held: Vec<_> = self.held(leases).into_iter().map(|lease| lease.held).collect();
@@ -152,8 +152,8 @@ impl Run {
                     .into_iter()
                     .zip(results)
                     .map(|(lease, (result, rest, failures))| {
-                        let cause = (*rest > 0).then_some(RestCause::Plugin);
-                        let rest = Rest { time: minutes(*rest), cause, failures: *failures };
+                        let cause = (*rest > 0).then_some(KeyPauseCause::Plugin);
+                        let rest = KeyPause { time: minutes(*rest), cause, failures: *failures };
                         let settled = settlement(
                             lease,
                             match *result {
@@ -166,8 +166,8 @@ impl Run {
                                 Settled::Dead(reason) => Transition::Dead { reason, error: format!("{reason}!") },
                             },
                         );
-                        // A key rests only in topics that are ordered or limited by key.
-                        Settlement { rest: if lease.order == Order::None { Rest::default() } else { rest }, ..settled }
+                        // Keys can only be paused in topics that are ordered or limited by key.
+                        Settlement { rest: if lease.order == Order::None { KeyPause::default() } else { rest }, ..settled }
                     })
                     .collect();
                 format!("{:?}", outbox.settle(&settlements).await.expect("settle"))
@@ -184,7 +184,7 @@ impl Run {
                     .collect();
                 format!("{:?}", outbox.release(&released).await.expect("release"))
             }
-            Operation::Pass { minutes: passed } => {
+            Operation::AdvanceTime { minutes: passed } => {
                 self.store.age(minutes(*passed)).await;
                 String::new()
             }
@@ -242,14 +242,14 @@ impl Run {
                 let tick = outboxd_store::Tick { schedule, at_ms: *at_ms, message, expires_at_ms: None };
                 format!("{:?}", admin.publish_tick(&tick).await.expect("tick"))
             }
-            Operation::Look { state, topic, limit } => self.look(*state, *topic, *limit).await,
+            Operation::Inspect { state, topic, limit } => self.inspect(*state, *topic, *limit).await,
         };
         // One update of all rows is cheap: a sequence has a few dozen.
         self.store.age(Duration::from_secs(1)).await;
         answer
     }
 
-    async fn look(&mut self, state: Option<State>, topic: Option<usize>, limit: u32) -> String {
+    async fn inspect(&mut self, state: Option<State>, topic: Option<usize>, limit: u32) -> String {
         let due = self.store.outbox.due_topics().await.expect("due topics").topics;
         let due: Vec<_> = due.into_iter().map(|due| due.topic).collect();
         let stats = self.store.admin.stats().await.expect("stats");
@@ -363,7 +363,7 @@ fn settlement(lease: Lease, transition: Transition) -> Settlement {
         transition,
         order,
         has_key: true,
-        rest: Rest::default(),
+        rest: KeyPause::default(),
         record,
         follow_ups: vec![],
         has_checkpoint: false,
@@ -372,7 +372,7 @@ fn settlement(lease: Lease, transition: Transition) -> Settlement {
 
 #[test]
 #[ignore = "needs PostgreSQL and MariaDB"]
-fn memory_sqlite_mysql_and_postgres_answer_alike() {
+fn memory_sqlite_mysql_and_postgres_return_the_same_results() {
     let sequences_min = outboxd_test_support::setting("OUTBOXD_DIFFERENTIAL_SEQUENCES").unwrap_or(SEQUENCES);
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("runtime");
     let runs = RefCell::new(runtime.block_on(async {

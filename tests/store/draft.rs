@@ -1,3 +1,5 @@
+//! A builder for test messages, which works for the store in memory and for the Rust client.
+
 use std::collections::BTreeMap;
 use std::time::Duration;
 

@@ -21,7 +21,7 @@ struct Case {
 }
 
 #[derive(Debug, Deserialize)]
-struct Tried {
+struct CaseResult {
     protocol: String,
     name: String,
     error: Option<String>,
@@ -69,7 +69,7 @@ async fn run(mut command: Command, script: &str) {
 fn check(driver: &str, output: &Output) {
     let (stdout, stderr) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
     assert!(output.status.success(), "{driver}: {stderr}");
-    let tried: Vec<Tried> = stdout.lines().map(|line| serde_json::from_str(line).expect(line)).collect();
+    let tried: Vec<CaseResult> = stdout.lines().map(|line| serde_json::from_str(line).expect(line)).collect();
     let mut protocols: BTreeMap<&str, usize> = BTreeMap::new();
     for tried in &tried {
         *protocols.entry(&tried.protocol).or_default() += 1;
@@ -79,7 +79,7 @@ fn check(driver: &str, output: &Output) {
     assert!(protocols.values().all(|count| *count >= cases().len() - 2), "{driver} left cases out: {protocols:?}");
 }
 
-fn assert_as_expected(driver: &str, tried: &Tried) {
+fn assert_as_expected(driver: &str, tried: &CaseResult) {
     let case = cases().into_iter().find(|case| case.name == tried.name).unwrap();
     let rows = match case.expect.as_str() {
         "published" => 1,
@@ -144,7 +144,7 @@ async fn psql() {
         let error = (!output.status.success()).then(|| String::from_utf8_lossy(&output.stderr).into_owned());
         let sql = "select count(*) from shop.outbox";
         let rows: i64 = sqlx::query_scalar(sql).fetch_one(&mut store.postgres_connection().await).await.unwrap();
-        assert_as_expected("psql", &Tried { protocol: "simple".into(), name: case.name, error, rows: rows as u64 });
+        assert_as_expected("psql", &CaseResult { protocol: "simple".into(), name: case.name, error, rows: rows as u64 });
     }
 }
 
@@ -171,7 +171,7 @@ async fn sqlx_in_both_protocols() {
             }
             let sql = "select count(*) from shop.outbox";
             let rows: i64 = sqlx::query_scalar(sql).fetch_one(&mut connection).await.unwrap();
-            assert_as_expected("sqlx", &Tried { protocol: protocol.into(), name: case.name, error, rows: rows as u64 });
+            assert_as_expected("sqlx", &CaseResult { protocol: protocol.into(), name: case.name, error, rows: rows as u64 });
         }
     }
 }
@@ -200,7 +200,7 @@ async fn attempt(connection: &mut PgConnection, protocol: &str, case: &Case) -> 
 
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
-async fn everything_that_was_given_to_the_function_arrives() {
+async fn every_argument_of_outbox_publish_reaches_the_message() {
     let (store, _) = shop().await;
     let mut connection = store.postgres_connection().await;
     let mut transaction = connection.begin().await.unwrap();
@@ -226,7 +226,7 @@ async fn everything_that_was_given_to_the_function_arrives() {
 
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
-async fn the_function_refuses_a_payload_above_the_limit() {
+async fn outbox_publish_refuses_a_payload_above_the_limit() {
     let (store, _) = shop().await;
     let mut connection = store.postgres_connection().await;
     let mut publish = async |bytes: usize| {

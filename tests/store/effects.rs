@@ -1,3 +1,5 @@
+//! What a handler writes besides its result: follow-ups, copies and checkpoints.
+
 use std::time::Duration;
 
 use outboxd_core::{
@@ -22,8 +24,8 @@ on_every_store! {
     a_lost_lease_publishes_nothing_and_a_lease_publishes_once
     follow_ups_of_one_key_keep_their_order
     a_batch_publishes_thousands_of_follow_ups_and_large_ones
-    a_checkpoint_outlasts_retries_lapses_and_a_redrive
-    a_lost_lease_neither_saves_nor_reads
+    a_checkpoint_survives_retries_lease_expiries_and_a_redrive
+    a_lost_lease_neither_saves_nor_loads_a_checkpoint
 }
 
 mod tables {
@@ -31,25 +33,25 @@ mod tables {
 
     crate::backend::on_every_database! {
         a_refused_follow_up_leaves_its_message_unsettled_and_the_others_unpublished
-        a_checkpoint_goes_when_its_message_is_delivered
+        a_checkpoint_is_cleared_when_its_message_is_delivered
     }
 
     async fn a_refused_follow_up_leaves_its_message_unsettled_and_the_others_unpublished(store: TestStore) {
         let claim = claimed(&store).await;
 
-        let settled = store.outbox.settle(&[with(&claim, Transition::Delivered, vec![copy(), new("", "{}")])]).await;
+        let settled = store.outbox.settle(&[settlement_with(&claim, Transition::Delivered, vec![copy(), new_message("", "{}")])]).await;
 
         assert!(matches!(settled, Err(StoreError::Refused(_))), "{settled:?}");
         assert_eq!(store.state_of(claim.message.id).await, State::Processing);
-        assert_eq!(next(&store).await, []);
+        assert_eq!(claim_follow_ups(&store).await, []);
     }
 
-    async fn a_checkpoint_goes_when_its_message_is_delivered(store: TestStore) {
+    async fn a_checkpoint_is_cleared_when_its_message_is_delivered(store: TestStore) {
         let claims = [claimed(&store).await, claimed(&store).await];
         for (claim, transition) in claims.iter().zip([Transition::Delivered, dead()]) {
             store.outbox.save(held(claim), &checkpoint(1)).await.unwrap();
 
-            settle(&store, with(claim, transition, vec![])).await;
+            settle(&store, settlement_with(claim, transition, vec![])).await;
         }
 
         assert_eq!(store.execute("delete from outbox where checkpoint is not null").await.unwrap(), 1);
@@ -57,7 +59,7 @@ mod tables {
     }
 }
 
-fn new(topic: &str, payload: &str) -> FollowUp {
+fn new_message(topic: &str, payload: &str) -> FollowUp {
     FollowUp::New(Draft { topic: topic.into(), key: Some("k".into()), payload: payload.into(), ..Draft::default() })
 }
 
@@ -69,7 +71,7 @@ fn checkpoint(step: u32) -> Checkpoint {
     Checkpoint { step, bytes: (0..=255).cycle().take(CHECKPOINT_BYTES_MAX).collect() }
 }
 
-fn with(claim: &Claim, transition: Transition, follow_ups: Vec<FollowUp>) -> Settlement {
+fn settlement_with(claim: &Claim, transition: Transition, follow_ups: Vec<FollowUp>) -> Settlement {
     Settlement { follow_ups, has_checkpoint: true, ..settlement(claim, transition) }
 }
 
@@ -83,7 +85,7 @@ async fn settle(store: &TestStore, settlement: Settlement) -> LeaseStatus {
 }
 
 /// Claims the follow-ups that are due.
-async fn next(store: &TestStore) -> Vec<Claim> {
+async fn claim_follow_ups(store: &TestStore) -> Vec<Claim> {
     store.outbox.claim(&[lane(NEXT, 2048)], LEASE, LAPSES_MAX).await.unwrap().claims
 }
 
@@ -94,11 +96,11 @@ async fn a_follow_up_arrives_as_its_handler_wrote_it(store: TestStore) {
     let draft = Draft { topic: NEXT.into(), key: Some("007".into()), payload: PAYLOAD.into(), headers, delay: MINUTE };
     let never = Draft { delay: Duration::MAX, key: None, ..draft.clone() };
 
-    settle(&store, with(&claim, Transition::Delivered, vec![FollowUp::New(draft), FollowUp::New(never)])).await;
+    settle(&store, settlement_with(&claim, Transition::Delivered, vec![FollowUp::New(draft), FollowUp::New(never)])).await;
 
-    assert_eq!(next(&store).await, []);
+    assert_eq!(claim_follow_ups(&store).await, []);
     store.age(MINUTE).await;
-    let [Claim { message, .. }] = &next(&store).await[..] else { panic!("one is due") };
+    let [Claim { message, .. }] = &claim_follow_ups(&store).await[..] else { panic!("one is due") };
     assert_eq!((message.key.as_deref(), message.payload.as_bytes()), (Some("007"), PAYLOAD.as_bytes()));
     assert_eq!(message.headers, [header]);
     assert_eq!(store.outbox.missing_insert().await.unwrap(), None);
@@ -110,9 +112,9 @@ async fn a_copy_is_its_original_under_another_topic_and_id(store: TestStore) {
     store.age(MINUTE).await;
     let claim = store.claim_one().await;
 
-    settle(&store, with(&claim, Transition::Delivered, vec![copy()])).await;
+    settle(&store, settlement_with(&claim, Transition::Delivered, vec![copy()])).await;
 
-    let [Claim { message, attempt, .. }] = &next(&store).await[..] else { panic!("one copy") };
+    let [Claim { message, attempt, .. }] = &claim_follow_ups(&store).await[..] else { panic!("one copy") };
     assert_eq!((message.key.as_deref(), message.payload.as_bytes(), attempt.0), (Some("k"), PAYLOAD.as_bytes(), 1));
     assert_eq!(
         Vec::from_iter(message.shown_headers().cloned()),
@@ -127,17 +129,17 @@ async fn a_message_that_is_deleted_leaves_its_follow_ups(store: TestStore) {
     let store = store.reconnect(|options| options.on_delivered = OnDelivered::Delete).await;
     let claim = claimed(&store).await;
 
-    settle(&store, with(&claim, Transition::Delivered, vec![copy(), new(NEXT, "1")])).await;
+    settle(&store, settlement_with(&claim, Transition::Delivered, vec![copy(), new_message(NEXT, "1")])).await;
 
     assert!(store.admin.show(claim.message.id).await.unwrap().is_none());
-    assert_eq!(next(&store).await.len(), 2);
+    assert_eq!(claim_follow_ups(&store).await.len(), 2);
 }
 
 /// Publishes an event with a dedup key, copies it for two subscribers and deletes the original.
 async fn fan_out(store: &TestStore, payload: &str) {
     store.publish_one(draft(TOPIC).payload(payload).dedup_key("order-7").expires(MINUTE * 9)).await;
     let copies = vec![copy(), FollowUp::Copy { topic: "lake/order.created".into() }];
-    assert_eq!(settle(store, with(&store.claim_one().await, Transition::Delivered, copies)).await, LeaseStatus::Held);
+    assert_eq!(settle(store, settlement_with(&store.claim_one().await, Transition::Delivered, copies)).await, LeaseStatus::Held);
     store.admin.purge(Finished::Delivered, Duration::ZERO, 9).await.unwrap();
 }
 
@@ -152,26 +154,26 @@ async fn a_dedup_key_lasts_for_each_subscriber_until_its_copy_is_delivered(store
     let store = store.reconnect(|options| options.on_delivered = OnDelivered::Delete).await;
     fan_out(&store, "1").await;
     fan_out(&store, "2").await;
-    let first = next(&store).await;
+    let first = claim_follow_ups(&store).await;
     assert_eq!(payloads(&first), "1");
 
     store.settle_one(&first[0], Transition::Delivered).await;
     fan_out(&store, "3").await;
 
-    assert_eq!(payloads(&next(&store).await), "3");
+    assert_eq!(payloads(&claim_follow_ups(&store).await), "3");
     let lake = store.outbox.claim(&[lane("lake/order.created", 9)], LEASE, LAPSES_MAX).await.unwrap();
     assert_eq!(payloads(&lake.claims), "1");
 }
 
 async fn a_copy_that_has_ended_or_expired_suppresses_no_new_one(store: TestStore) {
     fan_out(&store, "1").await;
-    let first = next(&store).await.remove(0);
+    let first = claim_follow_ups(&store).await.remove(0);
     store.settle_one(&first, dead()).await;
     fan_out(&store, "2").await;
-    let second = next(&store).await.remove(0);
+    let second = claim_follow_ups(&store).await.remove(0);
     store.publish_one(draft(TOPIC).payload("3").dedup_key("order-7").expires(MINUTE)).await;
     store.settle_one(&second, Transition::Delivered).await;
-    settle(&store, with(&store.claim_one().await, Transition::Delivered, vec![copy()])).await;
+    settle(&store, settlement_with(&store.claim_one().await, Transition::Delivered, vec![copy()])).await;
     store.age(MINUTE * 2).await;
     store.admin.purge(Finished::Delivered, Duration::ZERO, 9).await.unwrap();
 
@@ -180,7 +182,7 @@ async fn a_copy_that_has_ended_or_expired_suppresses_no_new_one(store: TestStore
     store.admin.redrive(&Selection::Ids(vec![first.message.id]), 1, Duration::ZERO, Duration::ZERO).await.unwrap();
 
     assert_eq!(payloads(&[second]), "2");
-    assert_eq!(payloads(&next(&store).await), "1 3 4");
+    assert_eq!(payloads(&claim_follow_ups(&store).await), "1 3 4");
 }
 
 #[tokio::test]
@@ -210,10 +212,10 @@ async fn a_retry_and_a_dead_letter_publish_nothing(store: TestStore) {
     for transition in [retry(MINUTE), dead()] {
         let claim = claimed(&store).await;
 
-        assert_eq!(settle(&store, with(&claim, transition, vec![copy(), new(NEXT, "1")])).await, LeaseStatus::Held);
+        assert_eq!(settle(&store, settlement_with(&claim, transition, vec![copy(), new_message(NEXT, "1")])).await, LeaseStatus::Held);
     }
 
-    assert_eq!(next(&store).await, []);
+    assert_eq!(claim_follow_ups(&store).await, []);
 }
 
 async fn a_lost_lease_publishes_nothing_and_a_lease_publishes_once(store: TestStore) {
@@ -224,8 +226,8 @@ async fn a_lost_lease_publishes_nothing_and_a_lease_publishes_once(store: TestSt
     for (claim, status, published) in
         [(&stale, LeaseStatus::Lost, 0), (&fresh, LeaseStatus::Held, 2), (&fresh, LeaseStatus::Lost, 0)]
     {
-        assert_eq!(settle(&store, with(claim, Transition::Delivered, vec![copy(), new(NEXT, "1")])).await, status);
-        assert_eq!(next(&store).await.len(), published);
+        assert_eq!(settle(&store, settlement_with(claim, Transition::Delivered, vec![copy(), new_message(NEXT, "1")])).await, status);
+        assert_eq!(claim_follow_ups(&store).await.len(), published);
     }
 }
 
@@ -234,8 +236,8 @@ async fn follow_ups_of_one_key_keep_their_order(store: TestStore) {
     let claims = store.claim_by_key(9, BLOCK).await;
     let payloads: Vec<String> = (0..12).map(|number| number.to_string()).collect();
 
-    let follow_ups = payloads.iter().map(|payload| new(TOPIC, payload)).collect();
-    settle(&store, with(&claims[0], Transition::Delivered, follow_ups)).await;
+    let follow_ups = payloads.iter().map(|payload| new_message(TOPIC, payload)).collect();
+    settle(&store, settlement_with(&claims[0], Transition::Delivered, follow_ups)).await;
 
     for payload in payloads {
         let [claim] = &store.claim_by_key(9, BLOCK).await[..] else { panic!("{payload} does not come alone") };
@@ -247,18 +249,18 @@ async fn follow_ups_of_one_key_keep_their_order(store: TestStore) {
 async fn a_batch_publishes_thousands_of_follow_ups_and_large_ones(store: TestStore) {
     let store = store.reconnect(|options| options.statement_timeout = MINUTE).await;
     store.publish(vec![draft(TOPIC); 500]).await;
-    let follow_ups = vec![copy(), copy(), new(NEXT, "1"), new(NEXT, "2")];
+    let follow_ups = vec![copy(), copy(), new_message(NEXT, "1"), new_message(NEXT, "2")];
     let claims = store.claim(500).await;
-    let mut batch: Vec<_> = claims.iter().map(|claim| with(claim, Transition::Delivered, follow_ups.clone())).collect();
-    batch[0].follow_ups.extend(vec![new(NEXT, &format!("{:?}", "\"".repeat(500_000))); 4]);
+    let mut batch: Vec<_> = claims.iter().map(|claim| settlement_with(claim, Transition::Delivered, follow_ups.clone())).collect();
+    batch[0].follow_ups.extend(vec![new_message(NEXT, &format!("{:?}", "\"".repeat(500_000))); 4]);
 
     let statuses = crate::backend::write(&*store.outbox, &batch).await;
 
     assert_eq!(statuses, [LeaseStatus::Held; 500]);
-    assert_eq!(next(&store).await.len(), 2004);
+    assert_eq!(claim_follow_ups(&store).await.len(), 2004);
 }
 
-async fn a_checkpoint_outlasts_retries_lapses_and_a_redrive(store: TestStore) {
+async fn a_checkpoint_survives_retries_lease_expiries_and_a_redrive(store: TestStore) {
     let first = claimed(&store).await;
     assert_eq!(store.outbox.saved(held(&first)).await.unwrap(), (LeaseStatus::Held, None));
 
@@ -267,7 +269,7 @@ async fn a_checkpoint_outlasts_retries_lapses_and_a_redrive(store: TestStore) {
     }
     store.age(LEASE * 2).await;
     for transition in [retry(Duration::ZERO), dead()] {
-        settle(&store, with(&store.claim_one().await, transition, vec![])).await;
+        settle(&store, settlement_with(&store.claim_one().await, transition, vec![])).await;
     }
     store.admin.redrive(&Selection::Ids(vec![first.message.id]), 1, Duration::ZERO, Duration::ZERO).await.unwrap();
 
@@ -275,14 +277,14 @@ async fn a_checkpoint_outlasts_retries_lapses_and_a_redrive(store: TestStore) {
     assert_eq!(store.outbox.saved(held(&last)).await.unwrap(), (LeaseStatus::Held, Some(checkpoint(2))));
 }
 
-async fn a_lost_lease_neither_saves_nor_reads(store: TestStore) {
+async fn a_lost_lease_neither_saves_nor_loads_a_checkpoint(store: TestStore) {
     let stale = claimed(&store).await;
     store.age(LEASE * 2).await;
     let fresh = store.claim_one().await;
     store.outbox.save(held(&fresh), &checkpoint(2)).await.unwrap();
 
     assert_eq!(store.outbox.save(held(&stale), &checkpoint(1)).await.unwrap(), LeaseStatus::Lost);
-    assert_eq!(settle(&store, with(&stale, Transition::Delivered, vec![])).await, LeaseStatus::Lost);
+    assert_eq!(settle(&store, settlement_with(&stale, Transition::Delivered, vec![])).await, LeaseStatus::Lost);
 
     assert_eq!(store.outbox.saved(held(&stale)).await.unwrap(), (LeaseStatus::Lost, None));
     assert_eq!(store.outbox.saved(held(&fresh)).await.unwrap(), (LeaseStatus::Held, Some(checkpoint(2))));

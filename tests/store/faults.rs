@@ -14,8 +14,8 @@ use crate::backend::{LAPSES_MAX, LEASE, TOPIC, TestStore, draft, held, lane, set
 
 const TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The time after which a silent server is given up: the timeout and two seconds.
-const GIVEN_UP: Duration = Duration::from_secs(7);
+/// How long the store waits for a server that doesn't respond: the timeout plus two seconds.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(7);
 
 /// The longest wait for an event that should come soon, on a busy machine. `tests/chaos` measures the real delay.
 const SOON: Duration = Duration::from_secs(60);
@@ -57,8 +57,8 @@ fn unavailable<T: std::fmt::Debug>(result: Result<T, StoreError>) -> String {
     }
 }
 
-/// Claims until a claim fails, since the server is down or read-only; answers the error. Backends outlive their
-/// postmaster by a moment.
+/// Claims until a claim fails because the server is down or read-only, and returns the error. The
+/// first claims may succeed, since backends outlive their postmaster by a moment.
 async fn until_it_fails(store: &Store) -> String {
     let started = Instant::now();
     loop {
@@ -79,7 +79,7 @@ async fn until_it_works(store: &Store) {
     }
 }
 
-/// Waits as a relay does, and answers whether a publish ended the wait.
+/// Waits as a relay does, and returns whether a notification ended the wait.
 async fn woken(outbox: &dyn OutboxStore, at_most: Duration) -> bool {
     let deadline = Instant::now() + at_most;
     while Instant::now() < deadline {
@@ -90,8 +90,8 @@ async fn woken(outbox: &dyn OutboxStore, at_most: Duration) -> bool {
     false
 }
 
-/// Publishes until a publish has woken the relay. The first may come before the new listener has said that the relay
-/// sleeps, and then notifies nobody.
+/// Publishes until the relay is woken. The first publish may come before the new listener has
+/// registered the relay as idle, and then sends no notification.
 async fn until_a_publish_wakes(store: &Store, options: &StoreOptions) {
     let started = Instant::now();
     while store.admin.listening() != Listening::Yes {
@@ -124,11 +124,12 @@ async fn a_frozen_server_is_an_error_in_bounded_time_and_work_resumes_when_it_th
     for (text, failed_at) in [&claimed, &settled, &pinged] {
         assert!(text.contains("no response within 7.0 s"), "{text}");
         let apart = claimed.1.max(*failed_at) - claimed.1.min(*failed_at);
-        assert!(apart < GIVEN_UP, "one waited for the other's timeout: {apart:?}");
+        assert!(apart < RESPONSE_TIMEOUT, "one waited for the other's timeout: {apart:?}");
     }
     server.thaw();
     until_it_works(&store).await;
-    // The settle may have landed before the connection was closed; the second try tells.
+    // The first settle may have been written before the connection closed. If so, the second one
+    // finds its lease lost.
     let again = store.outbox.settle(&[delivered]).await.unwrap();
     let state = store.admin.show(claims[0].message.id).await.unwrap().unwrap().summary.state;
     assert!(
@@ -139,9 +140,9 @@ async fn a_frozen_server_is_an_error_in_bounded_time_and_work_resumes_when_it_th
 
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
-async fn a_claim_that_finds_its_connection_silent_spares_the_settles_the_wait() {
+async fn after_a_claim_finds_its_connection_dead_a_settle_uses_a_new_one() {
     let (server, options, _) = own_server(&[]).await;
-    let proxy = Proxy::before_postgres(server.socket_folder());
+    let proxy = Proxy::for_postgres(server.socket_folder());
     let store = Store::connect(&StoreOptions { url: proxy.postgres_url("postgres"), ..options.clone() }).await.unwrap();
     publish(&options).await;
     let claims = claim(&store).await.unwrap();
@@ -282,7 +283,7 @@ async fn a_read_only_server_is_waited_for() {
 
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
-async fn a_revoked_privilege_is_named_and_a_grant_heals_it() {
+async fn a_revoked_privilege_is_named_and_a_grant_fixes_it() {
     let (server, options, _) = own_server(&[]).await;
     let mut connection = PgConnection::connect(&server.url()).await.unwrap();
     let mut run = async |sql: &'static str| sqlx::raw_sql(sql).execute(&mut connection).await.unwrap();
@@ -294,7 +295,7 @@ async fn a_revoked_privilege_is_named_and_a_grant_heals_it() {
     let url = options.url.replace("user=postgres", "user=relay");
     let options = StoreOptions { url, ..options };
     let store = Store::connect(&options).await.unwrap();
-    // The remaining rights are enough for a relay.
+    // These privileges are enough for a relay.
     outboxd_store::check_version(&options).await.unwrap();
     assert_eq!(migrate(&options).await.unwrap().from, 8);
     claim(&store).await.unwrap();
@@ -380,7 +381,7 @@ impl tracing::Subscriber for CountLines {
 
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
-async fn a_caller_that_goes_away_leaves_no_transaction_open() {
+async fn a_dropped_claim_leaves_no_transaction_open() {
     for pooler in [Pooler::None, Pooler::Transaction] {
         let store = TestStore::postgres().await.reconnect(|options| options.pooler = pooler).await;
         store.publish(vec![draft(TOPIC); 50]).await;
@@ -405,7 +406,7 @@ async fn a_caller_that_goes_away_leaves_no_transaction_open() {
 }
 
 #[tokio::test]
-async fn a_store_may_be_made_while_the_server_is_down() {
+async fn a_store_can_be_created_while_the_server_is_down() {
     let options = StoreOptions { url: "postgres:///nowhere?host=/nonexistent".into(), ..StoreOptions::default() };
 
     let store = Store::connect(&options).await.unwrap();

@@ -1,3 +1,5 @@
+//! The switch for features that older relays would mishandle (`outboxd migrate --enable-features`).
+
 use outboxd_store::{
     Migrated, Printed, Schema, StoreOptions, TableName, enable_features, examine, has_stable_ids, migrate,
     print_migrations, schema,
@@ -89,7 +91,7 @@ async fn printed_migrations_enable_the_features_only_for_a_new_outbox(store: Tes
 
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
-async fn the_upgrade_makes_the_sequence_of_sleeping_relays_logged() {
+async fn the_upgrade_makes_the_sequence_of_idle_relays_logged() {
     let store = TestStore::postgres().await;
     store.execute("alter sequence outbox_asleep set unlogged").await.unwrap();
 

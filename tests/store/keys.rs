@@ -1,6 +1,8 @@
+//! Topics that are ordered by key. Only the first message of a key, its head, can be claimed.
+
 use std::time::Duration;
 
-use outboxd_core::{Claim, LeaseStatus, MessageId, OnDead, Order, Rest, RestCause, Settlement, State, Transition};
+use outboxd_core::{Claim, LeaseStatus, MessageId, OnDead, Order, KeyPause, KeyPauseCause, Settlement, State, Transition};
 use outboxd_store::{Changed, KeyFilter, KeyState};
 
 use crate::backend::{LEASE, TOPIC, TestStore, dead, draft, ids, on_every_store, retry, settlement};
@@ -12,30 +14,30 @@ pub const SKIP: Order = Order::ByKey { on_dead: OnDead::Skip };
 on_every_store! {
     messages_of_a_key_come_one_at_a_time_in_publish_order
     keys_do_not_wait_for_each_other
-    messages_without_a_key_are_in_no_order
+    messages_without_a_key_are_not_ordered
     a_message_that_waits_for_a_retry_holds_the_later_ones_of_its_key
     a_message_published_with_a_delay_holds_the_later_ones_of_its_key
-    a_message_that_is_given_back_keeps_its_turn
-    a_lost_lease_keeps_the_turn
+    a_released_message_stays_the_head_of_its_key
+    a_message_whose_lease_expired_stays_the_head_of_its_key
     a_held_message_is_not_due_but_its_free_key_is
-    a_key_rests_as_long_as_its_settlement_says
-    a_key_that_rests_is_not_forgotten
-    a_key_is_resumed_before_its_time
-    a_paused_topic_gives_no_message_of_any_key
-    a_topic_that_is_not_ordered_any_more_holds_nothing
-    a_topic_may_become_ordered_while_messages_are_under_way
+    a_key_is_paused_as_long_as_its_settlement_says
+    a_key_stays_paused_even_if_it_has_no_messages
+    an_operator_can_resume_a_key_early
+    no_key_of_a_paused_topic_is_claimed
+    held_messages_become_due_when_their_topic_is_no_longer_ordered
+    a_topic_may_become_ordered_while_messages_are_in_flight
     a_message_whose_lease_was_lost_as_its_topic_became_ordered_is_not_forgotten
-    a_topic_may_cease_to_be_ordered_and_be_so_again_while_a_message_is_under_way
-    a_key_with_nothing_left_is_forgotten
-    many_messages_of_one_key_are_out_of_the_way_of_the_others
+    ordering_may_be_turned_off_and_on_again_while_a_message_is_in_flight
+    a_key_without_messages_is_deleted
+    a_backlog_of_one_key_does_not_delay_other_keys
 }
 
 mod databases {
-    use super::{a_deleted_success_lets_its_key_go_on, messages_of_one_moment_come_in_the_order_of_their_inserts};
+    use super::{a_message_that_is_deleted_on_delivery_lets_its_key_continue, messages_with_the_same_timestamp_come_in_insert_order};
 
     crate::backend::on_every_database! {
-        messages_of_one_moment_come_in_the_order_of_their_inserts
-        a_deleted_success_lets_its_key_go_on
+        messages_with_the_same_timestamp_come_in_insert_order
+        a_message_that_is_deleted_on_delivery_lets_its_key_continue
     }
 }
 
@@ -78,7 +80,7 @@ async fn keys_do_not_wait_for_each_other(store: TestStore) {
     assert_eq!(ids(&store.claim_by_key(9, BLOCK).await), [published[3]]);
 }
 
-async fn messages_without_a_key_are_in_no_order(store: TestStore) {
+async fn messages_without_a_key_are_not_ordered(store: TestStore) {
     let published = store.publish(vec![draft(TOPIC), draft(TOPIC), draft(TOPIC).key("a")]).await;
 
     assert_eq!(ids(&store.claim_by_key(9, BLOCK).await), published);
@@ -114,7 +116,7 @@ async fn a_message_published_with_a_delay_holds_the_later_ones_of_its_key(store:
     assert_eq!(ids(&store.claim_by_key(9, BLOCK).await), [next]);
 }
 
-async fn a_message_that_is_given_back_keeps_its_turn(store: TestStore) {
+async fn a_released_message_stays_the_head_of_its_key(store: TestStore) {
     let published = store.publish_keyed(&["a", "a"]).await;
     let claims = store.claim_by_key(9, BLOCK).await;
 
@@ -123,7 +125,7 @@ async fn a_message_that_is_given_back_keeps_its_turn(store: TestStore) {
     assert_eq!(ids(&store.claim_by_key(9, BLOCK).await), [published[0]]);
 }
 
-async fn a_lost_lease_keeps_the_turn(store: TestStore) {
+async fn a_message_whose_lease_expired_stays_the_head_of_its_key(store: TestStore) {
     let published = store.publish_keyed(&["a", "a"]).await;
     let lost = store.claim_by_key(9, BLOCK).await;
     store.age(2 * LEASE).await;
@@ -151,17 +153,17 @@ async fn a_held_message_is_not_due_but_its_free_key_is(store: TestStore) {
     assert_eq!(due().await, 0, "nothing is left");
 }
 
-/// Settles a message as delivered, and lets its key rest.
-pub async fn deliver_and_rest(store: &TestStore, claim: &Claim, rest: Duration) {
-    let rest = Rest { time: rest, cause: Some(RestCause::Plugin), failures: Some(0) };
+/// Settles a message as delivered, and pauses its key for this long.
+pub async fn deliver_and_pause_key(store: &TestStore, claim: &Claim, rest: Duration) {
+    let rest = KeyPause { time: rest, cause: Some(KeyPauseCause::Plugin), failures: Some(0) };
     let settled = Settlement { rest, ..settlement(claim, Transition::Delivered) };
     assert_eq!(store.outbox.settle(&[settled]).await.unwrap(), [LeaseStatus::Held]);
 }
 
-pub async fn a_key_rests_as_long_as_its_settlement_says(store: TestStore) {
+pub async fn a_key_is_paused_as_long_as_its_settlement_says(store: TestStore) {
     let published = store.publish_keyed(&["a", "a", "a", "b", "b"]).await;
     let claims = store.claim_by_key(9, BLOCK).await;
-    deliver_and_rest(&store, &claims[0], 10 * MINUTE).await;
+    deliver_and_pause_key(&store, &claims[0], 10 * MINUTE).await;
     store.settle_one(&claims[1], Transition::Delivered).await;
 
     assert_eq!(ids(&store.claim_by_key(9, BLOCK).await), [published[4]], "the other key goes on");
@@ -184,10 +186,10 @@ pub async fn a_key_rests_as_long_as_its_settlement_says(store: TestStore) {
     assert_eq!(next.attempt.0, 1, "rest spends no attempt");
 }
 
-async fn a_key_that_rests_is_not_forgotten(store: TestStore) {
+async fn a_key_stays_paused_even_if_it_has_no_messages(store: TestStore) {
     store.publish_keyed(&["a"]).await;
     let claims = store.claim_by_key(9, BLOCK).await;
-    deliver_and_rest(&store, &claims[0], MINUTE).await;
+    deliver_and_pause_key(&store, &claims[0], MINUTE).await;
     assert_eq!(store.claim_by_key(9, BLOCK).await, []);
 
     let late = store.publish_keyed(&["a"]).await;
@@ -197,12 +199,12 @@ async fn a_key_that_rests_is_not_forgotten(store: TestStore) {
     assert_eq!(ids(&store.claim_by_key(9, BLOCK).await), late);
 }
 
-async fn a_key_is_resumed_before_its_time(store: TestStore) {
+async fn an_operator_can_resume_a_key_early(store: TestStore) {
     let published = store.publish_keyed(&["a", "a", "a"]).await;
     let claims = store.claim_by_key(9, BLOCK).await;
     let resume = async || store.admin.resume_key(TOPIC, "a").await.unwrap();
     assert_eq!(resume().await, Changed::No, "it neither rests nor waits");
-    deliver_and_rest(&store, &claims[0], MINUTE).await;
+    deliver_and_pause_key(&store, &claims[0], MINUTE).await;
 
     assert_eq!(resume().await, Changed::Yes);
 
@@ -215,7 +217,7 @@ async fn a_key_is_resumed_before_its_time(store: TestStore) {
     assert_eq!(store.admin.resume_key(TOPIC, "other").await.unwrap(), Changed::No);
 }
 
-async fn a_paused_topic_gives_no_message_of_any_key(store: TestStore) {
+async fn no_key_of_a_paused_topic_is_claimed(store: TestStore) {
     let published = store.publish_keyed(&["a", "a"]).await;
     let claims = store.claim_by_key(9, BLOCK).await;
     store.settle_one(&claims[0], Transition::Delivered).await;
@@ -228,7 +230,7 @@ async fn a_paused_topic_gives_no_message_of_any_key(store: TestStore) {
     assert_eq!(ids(&store.claim_by_key(9, BLOCK).await), [published[1]]);
 }
 
-async fn a_topic_that_is_not_ordered_any_more_holds_nothing(store: TestStore) {
+async fn held_messages_become_due_when_their_topic_is_no_longer_ordered(store: TestStore) {
     let published = store.publish_keyed(&["a", "a", "a", "b"]).await;
     let claims = store.claim_by_key(1, BLOCK).await;
     store.settle_one(&claims[0], dead()).await;
@@ -244,7 +246,7 @@ async fn a_topic_that_is_not_ordered_any_more_holds_nothing(store: TestStore) {
     assert_eq!(ids(&store.claim(9).await), published[1..]);
 }
 
-async fn a_topic_may_become_ordered_while_messages_are_under_way(store: TestStore) {
+async fn a_topic_may_become_ordered_while_messages_are_in_flight(store: TestStore) {
     let published = store.publish_keyed(&["a", "a", "a"]).await;
     let before = store.claim(1).await;
     assert_eq!(ids(&before), published[..1]);
@@ -253,7 +255,7 @@ async fn a_topic_may_become_ordered_while_messages_are_under_way(store: TestStor
     assert_eq!(ids(&claims), [published[1]]);
     store.age(2 * LEASE).await;
 
-    // The first message's lease was lost: neither of the two blocks the other for good.
+    // The first message's lease has expired too. Neither message may block the other permanently.
     let again = store.claim_by_key(9, BLOCK).await;
     assert_eq!(ids(&again), [published[1]]);
     store.settle_one(&again[0], Transition::Delivered).await;
@@ -276,9 +278,9 @@ async fn a_message_whose_lease_was_lost_as_its_topic_became_ordered_is_not_forgo
     assert_eq!(ids(&claims), published);
 }
 
-async fn a_topic_may_cease_to_be_ordered_and_be_so_again_while_a_message_is_under_way(store: TestStore) {
+async fn ordering_may_be_turned_off_and_on_again_while_a_message_is_in_flight(store: TestStore) {
     let published = store.publish_keyed(&["a", "a"]).await;
-    store.give_turns(BLOCK).await;
+    store.assign_key_slots(BLOCK).await;
     let between = store.claim(1).await;
     assert_eq!(ids(&between), published[..1]);
     assert_eq!(store.claim_by_key(9, BLOCK).await, []);
@@ -288,7 +290,7 @@ async fn a_topic_may_cease_to_be_ordered_and_be_so_again_while_a_message_is_unde
     assert_eq!(ids(&store.claim_by_key(9, BLOCK).await), [published[1]]);
 }
 
-async fn a_key_with_nothing_left_is_forgotten(store: TestStore) {
+async fn a_key_without_messages_is_deleted(store: TestStore) {
     store.publish_keyed(&["a", "b"]).await;
     for claim in store.claim_by_key(9, BLOCK).await {
         store.settle_one(&claim, Transition::Delivered).await;
@@ -298,7 +300,7 @@ async fn a_key_with_nothing_left_is_forgotten(store: TestStore) {
     assert_eq!(store.admin.ordered_topics().await.unwrap(), Vec::<String>::new());
 }
 
-async fn many_messages_of_one_key_are_out_of_the_way_of_the_others(store: TestStore) {
+async fn a_backlog_of_one_key_does_not_delay_other_keys(store: TestStore) {
     store.publish_keyed(&["hung"; 900]).await;
     let last = store.publish_keyed(&["healthy"]).await;
 
@@ -310,7 +312,7 @@ async fn many_messages_of_one_key_are_out_of_the_way_of_the_others(store: TestSt
     assert_eq!(store.outbox.due_topics().await.unwrap().topics, [], "a held message is not due");
 }
 
-async fn messages_of_one_moment_come_in_the_order_of_their_inserts(store: TestStore) {
+async fn messages_with_the_same_timestamp_come_in_insert_order(store: TestStore) {
     // The ids have the opposite order: only the order of the inserts counts.
     let id = |place: u32| format!("00000000-0000-7000-8000-{:012}", 10 - place);
     let in_sql = |place| store.id_in_sql(outboxd_core::MessageId(id(place).parse().unwrap()));
@@ -327,7 +329,7 @@ async fn messages_of_one_moment_come_in_the_order_of_their_inserts(store: TestSt
     }
 }
 
-async fn a_deleted_success_lets_its_key_go_on(store: TestStore) {
+async fn a_message_that_is_deleted_on_delivery_lets_its_key_continue(store: TestStore) {
     let published = store.publish_keyed(&["a", "a"]).await;
     let store = store.reconnect(|options| options.on_delivered = outboxd_store::OnDelivered::Delete).await;
     let claims = store.claim_by_key(9, BLOCK).await;

@@ -1,4 +1,4 @@
-//! Producers, relays and people race for the keys of one ordered topic.
+//! Producers, relays and an operator race for the keys of one ordered topic.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -23,8 +23,8 @@ const SECONDS: u64 = 5;
 /// The longest time for the remaining messages after that.
 const DRAINED_WITHIN: Duration = Duration::from_secs(60);
 
-/// The test's own knowledge of one key. The lock is held while a message of the key is published, so that publishes
-/// follow each other, and while something is noted that a claim must agree with.
+/// What the test knows about one key. Its lock is held during each publish, so that the publish
+/// order is known, and during each update that a claim is checked against.
 #[derive(Default)]
 struct Key {
     published: Vec<MessageId>,
@@ -82,7 +82,7 @@ impl Race {
         let mut key = self.key(name).lock().await;
         let id = claim.message.id;
         if key.ended.contains(&id) {
-            // A person discarded the message between the claim and this check.
+            // The operator discarded the message between the claim and this check.
             return;
         }
         assert_eq!(key.in_flight, None, "two messages of key {name} are under way");
@@ -117,8 +117,8 @@ impl Race {
         write(&*store.outbox, &[settlement(&claim, transition)]).await;
     }
 
-    /// Acts as a person who redrives or skips blocking messages, and discards one now and then.
-    async fn meddle(&self, store: Store) {
+    /// Redrives or skips messages that block their key, and discards a message now and then.
+    async fn act_as_operator(&self, store: Store) {
         while self.publishing.load(Relaxed) || !self.all_ended().await {
             let filter = KeyFilter { topic: Some(TOPIC.into()), state: Some(KeyState::Blocked) };
             for blocked in store.admin.keys(&filter, 10).await.expect("keys") {
@@ -136,11 +136,12 @@ impl Race {
             let mut key = self.key(KEYS[fastrand::usize(..KEYS.len())]).lock().await;
             let live: Vec<_> = key.published.iter().filter(|id| !key.ended.contains(id)).copied().collect();
             if let Some(id) = live.get(fastrand::usize(..live.len().max(1))).copied() {
-                // The message blocks its key no longer from the moment of its death.
+                // Record the end first, because the key can continue as soon as the discard
+                // commits.
                 let was_in_flight = key.in_flight.take_if(|other| *other == id);
                 key.ended.insert(id);
                 if store.admin.discard(&Selection::Ids(vec![id]), 1).await.expect("discard") == 0 {
-                    // The message blocks its key, or has ended since.
+                    // Nothing was discarded, so undo the record.
                     key.ended.remove(&id);
                     key.in_flight = was_in_flight;
                 }
@@ -177,16 +178,16 @@ async fn relays_never_deliver_two_of_a_key_at_once_nor_out_of_order_nor_forget_o
     });
     let mut producers = tokio::task::JoinSet::new();
     for _ in 0..PRODUCERS {
-        let (race, store) = (race.clone(), TestStore::beside(&store).await);
+        let (race, store) = (race.clone(), TestStore::another_connection(&store).await);
         producers.spawn(async move { race.produce(&store, until).await });
     }
     let mut others = tokio::task::JoinSet::new();
     for _ in 0..RELAYS {
-        let (race, store) = (race.clone(), store.another().await);
+        let (race, store) = (race.clone(), store.another_relay().await);
         others.spawn(async move { race.relay(store).await });
     }
-    let (meddling, people) = (race.clone(), store.another().await);
-    others.spawn(async move { meddling.meddle(people).await });
+    let (operator_race, operator_store) = (race.clone(), store.another_relay().await);
+    others.spawn(async move { operator_race.act_as_operator(operator_store).await });
 
     while let Some(producer) = producers.join_next().await {
         producer.expect("a producer");
@@ -208,14 +209,14 @@ async fn relays_never_deliver_two_of_a_key_at_once_nor_out_of_order_nor_forget_o
 }
 
 /// A store whose statements wait for a lock as long as it takes.
-async fn patient_store() -> TestStore {
+async fn store_with_long_timeouts() -> TestStore {
     let patient = |options: &mut StoreOptions| (options.lock_timeout, options.statement_timeout) = (LEASE, LEASE);
     TestStore::postgres().await.reconnect(patient).await
 }
 
 /// Publishes two messages of a key, and discards the first while another transaction makes it the head of its key; the
 /// discard waits for the message's lock.
-async fn discard_as_the_turn_comes(
+async fn discard_while_becoming_head(
     store: &TestStore,
 ) -> (Vec<MessageId>, JoinHandle<Result<u64, StoreError>>, PgConnection) {
     let published = store.publish_keyed(&["a", "a"]).await;
@@ -235,9 +236,9 @@ async fn discard_as_the_turn_comes(
 
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
-async fn a_message_that_is_discarded_as_its_turn_comes_does_not_block_its_key() {
-    let store = patient_store().await;
-    let (published, discard, mut arranging) = discard_as_the_turn_comes(&store).await;
+async fn a_message_that_is_discarded_as_it_becomes_the_head_does_not_block_its_key() {
+    let store = store_with_long_timeouts().await;
+    let (published, discard, mut arranging) = discard_while_becoming_head(&store).await;
     sqlx::raw_sql("commit").execute(&mut arranging).await.unwrap();
 
     assert_eq!(discard.await.unwrap().unwrap(), 1);
@@ -245,11 +246,11 @@ async fn a_message_that_is_discarded_as_its_turn_comes_does_not_block_its_key() 
     assert_eq!(ids(&store.claim_by_key(9, crate::keys::BLOCK).await), published[1..]);
 }
 
-/// Two people act at once; both messages of the key could run otherwise.
+/// Two operators act at once. If the skip succeeded, both messages of the key could run.
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
-async fn a_message_that_is_redriven_as_its_key_is_skipped_keeps_its_turn() {
-    let store = patient_store().await;
+async fn a_message_that_is_redriven_as_its_key_is_skipped_stays_the_head() {
+    let store = store_with_long_timeouts().await;
     let published = store.publish_keyed(&["a", "a"]).await;
     let claims = store.claim_by_key(9, crate::keys::BLOCK).await;
     store.settle_one(&claims[0], dead()).await;
@@ -270,9 +271,9 @@ async fn a_message_that_is_redriven_as_its_key_is_skipped_keeps_its_turn() {
 /// A browser that is closed drops its request like this.
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
-async fn a_discard_whose_asker_goes_away_does_not_block_the_key() {
-    let store = patient_store().await;
-    let (published, discard, mut arranging) = discard_as_the_turn_comes(&store).await;
+async fn a_discard_whose_caller_is_dropped_does_not_block_the_key() {
+    let store = store_with_long_timeouts().await;
+    let (published, discard, mut arranging) = discard_while_becoming_head(&store).await;
 
     discard.abort();
     assert!(discard.await.unwrap_err().is_cancelled());
@@ -291,7 +292,7 @@ async fn a_discard_whose_asker_goes_away_does_not_block_the_key() {
 /// The trigger acts as two settles that commit after the keys were read, and before they are written.
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
-async fn the_backlog_of_a_key_that_moves_on_meanwhile_is_held_except_for_its_new_head() {
+async fn if_a_keys_head_changes_during_a_claim_its_backlog_is_held_except_for_the_new_head() {
     let store = TestStore::postgres().await;
     store.publish_keyed(&["a"]).await;
     let running = ids(&store.claim_by_key(9, crate::keys::BLOCK).await)[0];

@@ -1,4 +1,4 @@
-//! People's queries stay fast beside many delivered messages.
+//! Operators' queries stay fast on large tables.
 
 use outboxd_core::{Reason, State, Transition};
 use outboxd_store::{MessageFilter, TopicStats};
@@ -24,7 +24,7 @@ pub fn numbers(count: u64) -> String {
 }
 
 /// Fills the table with delivered messages of seven topics in turn, half a kilobyte each.
-async fn deliver_much(store: &TestStore) {
+async fn insert_delivered_messages(store: &TestStore) {
     let payload = format!(r#"{{"text":"{}"}}"#, "x".repeat(500));
     let fill = format!(
         "insert into outbox (topic, payload, state) select 'topic.' || (n % 7), '{payload}', 'delivered' from {}",
@@ -40,7 +40,7 @@ async fn delivered_messages_are_counted_by_a_sample_and_all_others_are_counted_a
     let before = store.admin.stats().await.unwrap();
     assert!(!before[0].delivered_is_estimate);
 
-    deliver_much(&store).await;
+    insert_delivered_messages(&store).await;
     let stats = store.admin.stats().await.unwrap();
 
     assert_eq!((stats.len(), stats[0].pending, stats[0].dead), (7, 2, 1));
@@ -65,10 +65,10 @@ async fn delivered_messages_are_counted_by_a_sample_and_all_others_are_counted_a
 /// A query that counts all delivered messages would read 9,000 pages.
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
-async fn peoples_queries_on_postgres_do_not_read_delivered_messages() {
+async fn operator_queries_on_postgres_do_not_read_delivered_messages() {
     let store = TestStore::postgres().await;
     store.publish(vec![draft("topic.0"); 3]).await;
-    deliver_much(&store).await;
+    insert_delivered_messages(&store).await;
     store.execute("vacuum analyze outbox").await.unwrap();
     let mut connection = store.postgres_connection().await;
     prepare(&mut connection, "stats (bigint)", include_str!("../../host/store/src/postgres/sql/stats/stats.sql")).await;
@@ -87,10 +87,10 @@ async fn peoples_queries_on_postgres_do_not_read_delivered_messages() {
 }
 
 #[tokio::test]
-async fn peoples_queries_on_sqlite_do_not_read_delivered_messages() {
+async fn operator_queries_on_sqlite_do_not_read_delivered_messages() {
     let store = TestStore::sqlite().await;
     store.publish(vec![draft("topic.0"); 3]).await;
-    deliver_much(&store).await;
+    insert_delivered_messages(&store).await;
     let mut connection = store.sqlite_connection().await;
 
     for analyze in ["", "analyze"] {

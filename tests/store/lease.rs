@@ -1,3 +1,5 @@
+//! Renewing, losing and releasing leases.
+
 use std::time::Duration;
 
 use outboxd_core::{Attempt, LeaseStatus, State, Transition};
@@ -7,15 +9,15 @@ use crate::backend::{LEASE, TOPIC, TestStore, dead, draft, held, on_every_store,
 on_every_store! {
     a_renewed_lease_lasts_from_now
     a_lost_lease_is_not_renewed
-    a_lapsed_lease_that_nobody_took_is_renewed
-    a_release_gives_the_attempt_back_and_keeps_the_lapses
+    an_expired_lease_that_nobody_took_is_renewed
+    a_release_uses_no_attempt_and_keeps_the_count_of_lease_expiries
     a_claim_says_whether_it_took_over_a_lost_lease
-    a_released_message_waits_as_long_as_told
+    a_released_message_waits_for_the_given_delay
     a_release_ends_the_lease
     a_lease_releases_once
     a_lease_from_before_a_redrive_is_lost
-    an_old_lease_beside_the_new_one_of_its_row_is_lost
-    a_row_that_is_gone_is_a_lost_lease
+    an_old_lease_is_lost_even_in_one_settle_with_the_new_one
+    the_lease_of_a_deleted_row_is_lost
 }
 
 pub async fn a_renewed_lease_lasts_from_now(store: TestStore) {
@@ -45,7 +47,7 @@ pub async fn a_lost_lease_is_not_renewed(store: TestStore) {
     assert_eq!(statuses, [LeaseStatus::Lost, LeaseStatus::Held, LeaseStatus::Lost]);
 }
 
-pub async fn a_lapsed_lease_that_nobody_took_is_renewed(store: TestStore) {
+pub async fn an_expired_lease_that_nobody_took_is_renewed(store: TestStore) {
     store.publish_one(draft(TOPIC)).await;
     let claim = store.claim_one().await;
     store.age(LEASE * 2).await;
@@ -56,7 +58,7 @@ pub async fn a_lapsed_lease_that_nobody_took_is_renewed(store: TestStore) {
     assert!(store.claim(1).await.is_empty());
 }
 
-async fn a_release_gives_the_attempt_back_and_keeps_the_lapses(store: TestStore) {
+async fn a_release_uses_no_attempt_and_keeps_the_count_of_lease_expiries(store: TestStore) {
     let id = store.publish_one(draft(TOPIC)).await;
     store.claim_one().await;
     store.age(LEASE).await;
@@ -85,7 +87,7 @@ async fn a_claim_says_whether_it_took_over_a_lost_lease(store: TestStore) {
     let shown = store.show(id).await.summary;
     assert_eq!(shown.reason.as_deref(), Some("lapsed"));
     assert_eq!(shown.last_error.as_deref(), Some("a lease was lost without a result"));
-    // A release keeps the lapses, and does not count as one.
+    // A release keeps the count of lease expiries, and doesn't add to it.
     store.release_one(&second, Duration::ZERO).await;
     let third = store.claim_one().await;
     assert_eq!((third.lapses, third.lapsed), (1, false));
@@ -93,7 +95,7 @@ async fn a_claim_says_whether_it_took_over_a_lost_lease(store: TestStore) {
     assert!(store.claim_one().await.lapsed);
 }
 
-pub async fn a_released_message_waits_as_long_as_told(store: TestStore) {
+pub async fn a_released_message_waits_for_the_given_delay(store: TestStore) {
     store.publish_one(draft(TOPIC)).await;
     let claim = store.claim_one().await;
 
@@ -108,7 +110,7 @@ async fn a_release_ends_the_lease(store: TestStore) {
     let id = store.publish_one(draft(TOPIC)).await;
     let claim = store.claim_one().await;
     store.release_one(&claim, Duration::ZERO).await;
-    // The same attempt number comes round again, so it cannot be the fence.
+    // The attempt number repeats, so it can't serve as the fence.
     let again = store.claim_one().await;
     assert_eq!(again.attempt, claim.attempt);
 
@@ -137,7 +139,7 @@ async fn a_lease_from_before_a_redrive_is_lost(store: TestStore) {
     let selection = outboxd_store::Selection::Ids(vec![id]);
     store.admin.discard(&selection, 1).await.unwrap();
     store.admin.redrive(&selection, 1, Duration::ZERO, Duration::ZERO).await.unwrap();
-    // A redrive counts attempts anew, so the same number comes round again.
+    // A redrive resets the attempts, so the attempt number repeats.
     let again = store.claim_one().await;
     assert_eq!(again.attempt, claim.attempt);
 
@@ -147,7 +149,7 @@ async fn a_lease_from_before_a_redrive_is_lost(store: TestStore) {
     assert_eq!(store.state_of(id).await, State::Processing);
 }
 
-async fn an_old_lease_beside_the_new_one_of_its_row_is_lost(store: TestStore) {
+async fn an_old_lease_is_lost_even_in_one_settle_with_the_new_one(store: TestStore) {
     store.publish_one(draft(TOPIC)).await;
     let stale = store.claim_one().await;
     store.age(LEASE).await;
@@ -160,7 +162,7 @@ async fn an_old_lease_beside_the_new_one_of_its_row_is_lost(store: TestStore) {
     assert_eq!(store.state_of(fresh.message.id).await, State::Delivered);
 }
 
-async fn a_row_that_is_gone_is_a_lost_lease(store: TestStore) {
+async fn the_lease_of_a_deleted_row_is_lost(store: TestStore) {
     let id = store.publish_one(draft(TOPIC)).await;
     let claim = store.claim_one().await;
     store.admin.discard(&outboxd_store::Selection::Ids(vec![id]), 1).await.unwrap();

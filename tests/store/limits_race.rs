@@ -1,11 +1,11 @@
-//! Relays and people race for the keys of one limited topic.
+//! Relays and an operator race for the keys of one limited topic.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use outboxd_core::{Claim, KEY_FAILURES_MAX, Lane, MessageId, Order, Reason, Rest, RestCause, Settlement, Transition};
+use outboxd_core::{Claim, KEY_FAILURES_MAX, Lane, MessageId, Order, Reason, KeyPause, KeyPauseCause, Settlement, Transition};
 use outboxd_store::{KeyFilter, OnDelivered, Selection, Store};
 use sqlx::{Connection as _, PgConnection};
 
@@ -22,7 +22,7 @@ struct Race {
     in_flight: Mutex<HashMap<String, HashSet<MessageId>>>,
     ended: Mutex<HashSet<MessageId>>,
     most: AtomicU64,
-    rests: AtomicU64,
+    pauses: AtomicU64,
 }
 
 impl Race {
@@ -45,7 +45,7 @@ impl Race {
         self.most.fetch_max(of_key.len() as u64, Relaxed);
     }
 
-    /// Settles some claims in one statement, as relays do, and gives the others back in another.
+    /// Settles some claims in one statement, as relays do, and releases the others in another.
     async fn end(&self, store: &Store, claims: &[Claim]) {
         let settlements = claims.iter().map(|claim| self.settlement(claim));
         let (released, settled): (Vec<_>, Vec<_>) =
@@ -68,26 +68,27 @@ impl Race {
             self.ended.lock().unwrap().insert(claim.message.id);
         }
         let rest = match (&transition, fastrand::u8(..4)) {
-            (Transition::Delivered, _) => Rest { failures: Some(0), ..Rest::default() },
+            (Transition::Delivered, _) => KeyPause { failures: Some(0), ..KeyPause::default() },
             (Transition::Pending { .. }, 0) => {
-                self.rests.fetch_add(1, Relaxed);
-                let (time, cause) = (Duration::from_millis(3), Some(RestCause::Failures));
-                Rest { time, cause, failures: Some(KEY_FAILURES_MAX) }
+                self.pauses.fetch_add(1, Relaxed);
+                let (time, cause) = (Duration::from_millis(3), Some(KeyPauseCause::Failures));
+                KeyPause { time, cause, failures: Some(KEY_FAILURES_MAX) }
             }
-            _ => Rest::default(),
+            _ => KeyPause::default(),
         };
         Settlement { rest, ..settlement(claim, transition) }
     }
 
-    /// Acts as a person who discards waiting messages.
-    async fn meddle(&self, store: Store, published: Vec<MessageId>) {
+    /// Discards held messages at random.
+    async fn act_as_operator(&self, store: Store, published: Vec<MessageId>) {
         while self.ended.lock().unwrap().len() < published.len() {
             let id = published[fastrand::usize(..published.len())];
             let waits = store.admin.show(id).await.expect("show").is_some_and(|shown| shown.summary.state == "held");
-            let under_way = |race: &Race| race.in_flight.lock().unwrap().values().any(|ids| ids.contains(&id));
-            if waits && !under_way(self) {
-                // The discard must be by id: one by topic and reason leaves running messages alone, but cannot choose a
-                // message. The message may have begun by now, and its settle is then fenced.
+            let is_in_flight = |race: &Race| race.in_flight.lock().unwrap().values().any(|ids| ids.contains(&id));
+            if waits && !is_in_flight(self) {
+                // A discard by topic and reason would leave running messages alone, but can't
+                // choose one message. So this one is by ID. If the message has started by now, its
+                // settle is fenced.
                 if store.admin.discard(&Selection::Ids(vec![id]), 1).await.expect("discard") > 0 {
                     self.in_flight.lock().unwrap().values_mut().for_each(|ids| _ = ids.remove(&id));
                     self.ended.lock().unwrap().insert(id);
@@ -109,11 +110,11 @@ async fn relays_never_exceed_the_limit_of_a_key_nor_forget_one(store: TestStore)
     let begun = Instant::now();
     let mut all = tokio::task::JoinSet::new();
     for _ in 0..RELAYS {
-        let (race, store, total) = (race.clone(), store.another().await, published.len());
+        let (race, store, total) = (race.clone(), store.another_relay().await, published.len());
         all.spawn(async move { race.relay(store, total).await });
     }
-    let (meddling, people) = (race.clone(), store.another().await);
-    all.spawn(async move { meddling.meddle(people, published).await });
+    let (operator_race, operator_store) = (race.clone(), store.another_relay().await);
+    all.spawn(async move { operator_race.act_as_operator(operator_store, published).await });
 
     let ended = async {
         while let Some(one) = all.join_next().await {
@@ -124,8 +125,8 @@ async fn relays_never_exceed_the_limit_of_a_key_nor_forget_one(store: TestStore)
 
     assert!(in_time.is_ok(), "messages were forgotten: {:?}", store.admin.keys(&KeyFilter::default(), 10).await);
     assert_eq!(race.most.load(Relaxed), u64::from(PER_KEY), "the limit was reached");
-    assert!(race.rests.load(Relaxed) > 0, "keys had to rest");
-    println!("{MESSAGES} messages in {:?}, {} rests", begun.elapsed(), race.rests.load(Relaxed));
+    assert!(race.pauses.load(Relaxed) > 0, "keys had to rest");
+    println!("{MESSAGES} messages in {:?}, {} rests", begun.elapsed(), race.pauses.load(Relaxed));
 }
 
 pub async fn wait_until_one_waits_for_a_lock(watching: &mut PgConnection) {
@@ -140,7 +141,7 @@ pub async fn wait_until_one_waits_for_a_lock(watching: &mut PgConnection) {
 /// Two statements that lock keys in different orders could deadlock.
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
-async fn a_statement_that_ends_turns_locks_their_keys_in_one_order() {
+async fn a_statement_that_frees_slots_locks_their_keys_in_sorted_order() {
     for what in ["deletes", "settles", "discards"] {
         let store = TestStore::postgres().await;
         let store = store
@@ -161,12 +162,12 @@ async fn a_statement_that_ends_turns_locks_their_keys_in_one_order() {
 
         let ending = tokio::spawn(async move {
             let rest = match what {
-                "settles" => Rest { failures: Some(1), ..Rest::default() },
-                _ => Rest::default(),
+                "settles" => KeyPause { failures: Some(1), ..KeyPause::default() },
+                _ => KeyPause::default(),
             };
             let ended = |claim| Settlement { rest: rest.clone(), ..settlement(claim, Transition::Delivered) };
             match what {
-                "discards" => drop(admin.discard(&Selection::Ids(published), 9).await.expect("it goes on")),
+                "discards" => _ = admin.discard(&Selection::Ids(published), 9).await.expect("it goes on"),
                 _ => drop(write(&*outbox, &claims.iter().map(ended).collect::<Vec<_>>()).await),
             }
         });
@@ -184,10 +185,10 @@ async fn a_statement_that_ends_turns_locks_their_keys_in_one_order() {
     }
 }
 
-/// The statement does not wait for the lock, so a later one must find the free place.
+/// The claim doesn't wait for the lock, so a later claim must find the free slot.
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
-async fn a_place_stays_free_for_a_message_that_was_locked_as_it_was_looked_for() {
+async fn a_slot_stays_free_for_a_message_that_was_locked_during_the_claim() {
     let store = TestStore::postgres().await;
     let published = store.publish_keyed(&["a"; 4]).await;
     let lanes = [Lane::new(TOPIC, 9, Order::Limited { per_key: PER_KEY })];
@@ -214,7 +215,7 @@ async fn a_key_is_not_forgotten_while_its_only_message_is_locked() {
     let published = store.publish_keyed(&["a"]).await;
     let lanes = [Lane::new(TOPIC, 9, Order::Limited { per_key: PER_KEY })];
     let claims = store.outbox.claim(&lanes, LEASE, LAPSES_MAX).await.expect("claim").claims;
-    let rest = Rest { failures: Some(3), ..Rest::default() };
+    let rest = KeyPause { failures: Some(3), ..KeyPause::default() };
     store.outbox.settle(&[Settlement { rest, ..settlement(&claims[0], retry(LEASE)) }]).await.expect("settle");
     let mut other = store.postgres_connection().await;
     let mut other = other.begin().await.unwrap();

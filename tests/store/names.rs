@@ -1,4 +1,4 @@
-//! The table may have any name; no unquoted name reaches a statement.
+//! The table may have any name, because every statement quotes it.
 
 use outboxd_core::{LeaseStatus, Transition, quoted};
 use outboxd_store::{Listening, Migrated, Notify, Store, StoreOptions, TableName, Wake, migrate};
@@ -24,7 +24,7 @@ const ODD: [&str; 14] = [
 ];
 
 /// Publishes, claims, settles and lists in that table, and in no other.
-async fn goes_round(options: &StoreOptions, payload: &str) {
+async fn assert_round_trip(options: &StoreOptions, payload: &str) {
     let name = &options.table;
     assert_eq!(migrate(options).await.unwrap_or_else(|error| panic!("{name}: {error}")), Migrated { from: 0, to: 8 });
     let store = Store::connect(options).await.unwrap();
@@ -56,7 +56,7 @@ async fn odd_names_work_on_postgres_beside_each_other() {
         let table = TableName::parse(&format!("{schema}.{}", quoted(table.table()))).unwrap();
         store.execute(&format!("create schema if not exists {}", quoted(schema))).await.unwrap();
         let options = StoreOptions { table, notify: Notify::PollOnly, ..store.options.clone() };
-        goes_round(&options, &format!("{:?}", "odd")).await;
+        assert_round_trip(&options, &format!("{:?}", "odd")).await;
     }
 }
 
@@ -66,7 +66,7 @@ async fn odd_names_work_on_sqlite_beside_each_other() {
     // SQLite's names ignore case.
     for name in ODD.iter().copied().filter(|name| !name.eq_ignore_ascii_case("outbox")) {
         let options = StoreOptions { table: TableName::parse(name).unwrap(), ..store.options.clone() };
-        goes_round(&options, "{\"a\":  1}").await;
+        assert_round_trip(&options, "{\"a\":  1}").await;
     }
 }
 
@@ -76,7 +76,7 @@ async fn odd_names_work_on_mysql_beside_each_other() {
     let (store, long) = (TestStore::mysql().await, "x".repeat(63));
     // The names of procedures and checks ignore case.
     for name in ODD.into_iter().filter(|name| !name.eq_ignore_ascii_case("outbox")).chain(["\"a`?1\"", &long]) {
-        goes_round(&StoreOptions { table: TableName::parse(name).unwrap(), ..store.options.clone() }, "[1.0]").await;
+        assert_round_trip(&StoreOptions { table: TableName::parse(name).unwrap(), ..store.options.clone() }, "[1.0]").await;
     }
 }
 
@@ -87,13 +87,13 @@ async fn odd_schemas_work() {
     for schema in ["Sales", "sa.les", "quo\"te", "; drop schema shop cascade; --", "日本"] {
         store.execute(&format!("create schema {}", quoted(schema))).await.unwrap();
         let table = TableName::parse(&format!("{}.outbox", quoted(schema))).unwrap();
-        goes_round(&StoreOptions { table, notify: Notify::PollOnly, ..store.options.clone() }, "1").await;
+        assert_round_trip(&StoreOptions { table, notify: Notify::PollOnly, ..store.options.clone() }, "1").await;
     }
 }
 
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
-async fn quoting_is_the_servers_own() {
+async fn names_are_quoted_as_the_server_quotes_them() {
     let store = TestStore::postgres().await;
     let mut connection = store.postgres_connection().await;
     for name in ODD.map(|name| TableName::parse(name).unwrap()) {
@@ -111,7 +111,7 @@ async fn quoting_is_the_servers_own() {
 
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
-async fn neither_search_path_nor_role_settings_decide_anything() {
+async fn neither_search_path_nor_role_settings_affect_the_store() {
     let store = TestStore::postgres().await;
     store
         .execute(
@@ -130,7 +130,7 @@ async fn neither_search_path_nor_role_settings_decide_anything() {
         .unwrap();
     let url = store.options.url.replace("user=postgres", "user=odd");
     let table = TableName::parse("shop.second").unwrap();
-    goes_round(&StoreOptions { url, table, notify: Notify::PollOnly, ..store.options.clone() }, "[1]").await;
+    assert_round_trip(&StoreOptions { url, table, notify: Notify::PollOnly, ..store.options.clone() }, "[1]").await;
     store.execute("drop owned by odd; drop role odd").await.unwrap();
 }
 
@@ -152,7 +152,7 @@ async fn another_tables_messages_wake_nobody() {
 }
 
 #[test]
-fn a_password_stands_in_no_error_and_no_debug_text() {
+fn a_password_appears_in_no_error_and_no_debug_output() {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     runtime.block_on(async {
         for url in [

@@ -1,8 +1,8 @@
-//! Odd rows that a producer, an adopted table or a person could write stop no good ones beside them, and make no query
-//! fail.
+//! Rows with unusual values must not block valid messages or make a query fail. A producer or an
+//! operator could write such rows, and an adopted table could contain them.
 //!
-//! `OUTBOXD_ODD_ROWS=1000 cargo test -p outboxd-store --test store odd_rows` tries 1000 outboxes of each kind;
-//! `OUTBOXD_ODD_SEED` repeats the one that a failure names.
+//! `OUTBOXD_ODD_ROWS=1000 cargo test -p outboxd-store --test store odd_rows` tries 1000 outboxes of
+//! each kind. `OUTBOXD_ODD_SEED` repeats the one that a failure names.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -89,36 +89,36 @@ const MYSQL: Values = &[
 ];
 
 /// An outbox with a table of its own, and the odd values for its rows.
-struct Tried {
+struct Fixture {
     store: TestStore,
     outbox: Store,
     table: &'static str,
     values: Values,
 }
 
-async fn sqlite(rng: &mut Rng) -> Tried {
+async fn sqlite(rng: &mut Rng) -> Fixture {
     let store = TestStore::sqlite().await;
     let on_delivered = kept_or_deleted(rng);
     let outbox = Store::connect(&StoreOptions { on_delivered, ..store.options.clone() }).await.unwrap();
-    Tried { store, outbox, table: "outbox", values: SQLITE }
+    Fixture { store, outbox, table: "outbox", values: SQLITE }
 }
 
-async fn postgres(rng: &mut Rng) -> Tried {
+async fn postgres(rng: &mut Rng) -> Fixture {
     let store = TestStore::postgres().await;
     let options =
         StoreOptions { notify: Notify::PollOnly, on_delivered: kept_or_deleted(rng), ..store.options.clone() };
     let outbox = Store::connect(&options).await.unwrap();
-    Tried { store, outbox, table: "outbox", values: POSTGRES }
+    Fixture { store, outbox, table: "outbox", values: POSTGRES }
 }
 
-async fn mysql(rng: &mut Rng) -> Tried {
+async fn mysql(rng: &mut Rng) -> Fixture {
     let store = TestStore::mysql().await.reconnect(|options| options.on_delivered = kept_or_deleted(rng)).await;
     store.execute("set sql_mode = 'ANSI_QUOTES'").await.unwrap();
-    Tried { outbox: store.another().await, store, table: "outbox", values: MYSQL }
+    Fixture { outbox: store.another_relay().await, store, table: "outbox", values: MYSQL }
 }
 
 /// Makes a table by hand that allows everything its types allow, fills it, and adopts it.
-async fn adopted(rng: &mut Rng) -> Tried {
+async fn adopted(rng: &mut Rng) -> Fixture {
     let store = TestStore::postgres().await;
     store
         .execute(
@@ -137,7 +137,7 @@ async fn adopted(rng: &mut Rng) -> Tried {
     let options = StoreOptions { table, notify: Notify::PollOnly, on_delivered, ..store.options.clone() };
     migrate(&options).await.unwrap();
     let outbox = Store::connect(&options).await.unwrap();
-    Tried { store, outbox, table: "by_hand", values: POSTGRES }
+    Fixture { store, outbox, table: "by_hand", values: POSTGRES }
 }
 
 fn kept_or_deleted(rng: &mut Rng) -> OnDelivered {
@@ -157,9 +157,10 @@ fn odd_row(table: &str, values: Values, rng: &mut Rng) -> String {
     format!("insert into {table} ({}) values ({})", names.join(", "), values.join(", "))
 }
 
-impl Tried {
-    /// Writes good rows among odd ones, works like a relay until nothing is left, and runs all queries of people.
-    async fn good_ones_arrive(&self, rng: &mut Rng) {
+impl Fixture {
+    /// Writes valid rows among odd ones, delivers like a relay until all valid ones have arrived,
+    /// and runs the operators' queries.
+    async fn assert_valid_messages_are_delivered(&self, rng: &mut Rng) {
         let mut good = BTreeSet::new();
         let id = if self.store.options.url.starts_with("sqlite") {
             "text"
@@ -194,10 +195,10 @@ impl Tried {
             }
         }
         for _ in 0..ROUNDS {
-            self.ask().await;
+            self.run_operator_queries().await;
             for claim in self.claim().await {
                 let is_good = good.contains(&*String::from_utf8_lossy(claim.message.payload.as_bytes()));
-                let transition = if is_good { Transition::Delivered } else { odd_end(rng) };
+                let transition = if is_good { Transition::Delivered } else { random_transition(rng) };
                 let status = self.outbox.outbox.settle(&[settled(&claim, transition)]).await.unwrap();
                 assert_eq!(status, [LeaseStatus::Held]);
                 if is_good {
@@ -212,7 +213,7 @@ impl Tried {
         for state in [Finished::Delivered, Finished::Dead] {
             self.outbox.admin.purge(state, Duration::ZERO, 1000).await.unwrap();
         }
-        self.ask().await;
+        self.run_operator_queries().await;
     }
 
     async fn claim(&self) -> Vec<Claim> {
@@ -226,8 +227,8 @@ impl Tried {
         claims
     }
 
-    /// Runs the queries of the web page and of the commands.
-    async fn ask(&self) {
+    /// Runs the queries of the admin UI and the CLI.
+    async fn run_operator_queries(&self) {
         let admin = &self.outbox.admin;
         let messages = admin.list(&MessageFilter::default(), None, 1000).await.unwrap();
         for message in &messages {
@@ -246,7 +247,7 @@ fn settled(claim: &Claim, transition: Transition) -> Settlement {
     settlement(claim, transition)
 }
 
-fn odd_end(rng: &mut Rng) -> Transition {
+fn random_transition(rng: &mut Rng) -> Transition {
     let error = ["", "no", "\u{20ac}\0\u{1b}"][rng.usize(..3)].repeat(rng.usize(..400));
     match rng.u8(..3) {
         0 => Transition::Delivered,
@@ -265,7 +266,7 @@ fn seeds() -> Vec<u64> {
 }
 
 /// Makes one test for each kind of outbox.
-macro_rules! good_ones_arrive_beside_odd_ones {
+macro_rules! odd_row_tests {
     ($($(#[$ignore:meta])? $kind:ident: |$rng:ident| $outbox:expr),*) => {
         $(#[tokio::test]
         $(#[$ignore])?
@@ -274,21 +275,21 @@ macro_rules! good_ones_arrive_beside_odd_ones {
                 println!("OUTBOXD_ODD_SEED={seed}");
                 let mut rng = Rng::with_seed(seed);
                 let $rng = &mut rng;
-                let tried = $outbox.await;
-                tried.good_ones_arrive(&mut rng).await;
+                let fixture = $outbox.await;
+                fixture.assert_valid_messages_are_delivered(&mut rng).await;
             }
         })*
     };
 }
 
-good_ones_arrive_beside_odd_ones! {
-    good_ones_arrive_beside_odd_ones_on_sqlite: |rng| sqlite(rng),
+odd_row_tests! {
+    odd_rows_do_not_block_valid_messages_on_sqlite: |rng| sqlite(rng),
     #[ignore = "needs PostgreSQL"]
-    good_ones_arrive_beside_odd_ones_on_postgres: |rng| postgres(rng),
+    odd_rows_do_not_block_valid_messages_on_postgres: |rng| postgres(rng),
     #[ignore = "needs MariaDB"]
-    good_ones_arrive_beside_odd_ones_on_mysql: |rng| mysql(rng),
+    odd_rows_do_not_block_valid_messages_on_mysql: |rng| mysql(rng),
     #[ignore = "needs PostgreSQL"]
-    good_ones_arrive_beside_odd_ones_in_an_adopted_table: |rng| adopted(rng)
+    odd_rows_do_not_block_valid_messages_in_an_adopted_table: |rng| adopted(rng)
 }
 
 async fn a_topic_in_latin1_is_dead_lettered(store: TestStore) {

@@ -1,5 +1,6 @@
-//! The cost of statements in rows read, not in milliseconds. The table has four kinds of rows that a claim must not
-//! touch, and `OUTBOXD_PLANNER_ROWS` sets the number of each.
+//! Measures the cost of PostgreSQL's statements in rows read, not in milliseconds. The table has
+//! four kinds of rows that a claim must not touch, and `OUTBOXD_PLANNER_ROWS` sets the number of
+//! each.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -44,7 +45,7 @@ async fn populated() -> &'static TestStore {
 
 /// Fills the slots of one of the store's statements for the table `schema.outbox`, with a
 /// database's own fragments and the shared ones.
-pub fn filled(text: &str, database: &str, schema: &str) -> String {
+pub fn fill_template(text: &str, database: &str, schema: &str) -> String {
     let value = |slot: &str| match slot {
         "table" => Some(format!("{schema}.outbox")),
         "table_unqualified" => Some("outbox".into()),
@@ -62,7 +63,7 @@ pub fn filled(text: &str, database: &str, schema: &str) -> String {
                 std::fs::read_to_string(path).ok()
             };
             let fragment = read(database).or_else(|| read("database"))?;
-            Some(filled(&fragment, database, schema))
+            Some(fill_template(&fragment, database, schema))
         }
     };
     let mut parts = text.split('{');
@@ -73,7 +74,7 @@ pub fn filled(text: &str, database: &str, schema: &str) -> String {
 }
 
 fn statement(text: &str) -> String {
-    filled(text, "postgres", "shop")
+    fill_template(text, "postgres", "shop")
 }
 
 pub const CLAIM_HEAD: &str = "claim (text[], bigint[], bigint, bigint, bigint, boolean, bigint[], uuid[])";
@@ -95,7 +96,7 @@ pub struct Cost {
     pub rows_read: f64,
     /// The rows that scans of the keys' table read.
     pub keys_read: f64,
-    /// The pairs of rows that joins compared without a match: many if a plan compares each with each.
+    /// The pairs of rows that joins compared without a match. A quadratic join has many.
     pub mismatches: f64,
     /// The pages of tables and indexes that were read: many if a plan searches a whole index.
     pub pages: f64,
@@ -314,7 +315,7 @@ async fn no_planner_setting_makes_a_claim_take_too_many() {
 
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
-async fn a_large_redrive_and_a_large_purge_go_in_small_steps() {
+async fn a_large_redrive_and_a_large_purge_stop_at_their_limits() {
     let store = TestStore::postgres().await;
     let fill = "alter table outbox disable trigger user;
         insert into outbox (topic, payload, state, dead_at, reason)

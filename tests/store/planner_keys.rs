@@ -22,7 +22,7 @@ const SETTLE_UPDATE_KEYLESS: &str =
 const FREE_DISCARDED_SLOTS: &str = include_str!("../../host/store/src/postgres/sql/keys/free_discarded_slots.sql");
 const UNHOLD_TOPIC: &str = include_str!("../../host/store/src/postgres/sql/keys/unhold_topic.sql");
 
-/// Many messages are held for keys that are blocked or rest, beside keys that go on.
+/// Many messages are held for blocked or paused keys, while other keys are free.
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
 async fn a_claim_by_key_reads_no_held_message() {
@@ -61,8 +61,8 @@ async fn a_claim_by_key_reads_no_held_message() {
                 let (cost, plan) =
                     Cost::of(&mut connection, &executes(READ_KEY_SLOTS_HEAD, "'{busy}', 200, 16, true, 2, false"))
                         .await;
-                // The claim reads the due messages, and for each of their keys the message that has the turn and the
-                // first that waits.
+                // The claim reads the due messages. For each of their keys, it also reads the
+                // message that has the slot and the first one that waits.
                 cost.assert_reads_at_most(700.0, &plan);
                 let (cost, plan) = Cost::of(&mut connection, &write).await;
                 // Each message is read once to lock it and once to change it.
@@ -74,8 +74,8 @@ async fn a_claim_by_key_reads_no_held_message() {
             set(&mut connection, "plan_cache_mode", cache).await;
             for _ in 0..7 {
                 let (cost, plan) = Cost::of(&mut connection, &claim).await;
-                // The claim reads the window, then the messages that have their turn to find the oldest, then those
-                // that it takes.
+                // The claim reads the window, then the messages that have a slot to find the
+                // oldest, then those that it takes.
                 cost.assert_reads_at_most(450.0, &plan);
                 assert_eq!(plan[0]["Plan"]["Actual Rows"].as_f64(), Some(16.0), "{plan:#}");
             }
@@ -83,7 +83,7 @@ async fn a_claim_by_key_reads_no_held_message() {
     }
 }
 
-/// Gives the first message of each free key its turn.
+/// Returns the EXECUTE text that gives the first message of each free key its slot.
 async fn write_key_slots(connection: &mut PgConnection, is_ordered: bool) -> String {
     let turns = if is_ordered { "'{}'::uuid[]" } else { "array[first.id]" };
     let keys = format!(
@@ -100,10 +100,10 @@ async fn write_key_slots(connection: &mut PgConnection, is_ordered: bool) -> Str
     format!("execute write_key_slots ('{keys}')")
 }
 
-/// Most of the key's messages were let go before.
+/// Most of the key's messages are already pending again.
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
-async fn letting_messages_go_reads_only_those_that_are_still_held() {
+async fn unholding_a_topic_reads_only_the_messages_that_are_still_held() {
     let store = TestStore::postgres().await;
     let rows = rows();
     let fill = format!(
@@ -128,10 +128,10 @@ async fn letting_messages_go_reads_only_those_that_are_still_held() {
     }
 }
 
-/// A hundred turns end among many keys.
+/// A hundred slots are freed in a table with many keys.
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
-async fn the_end_of_turns_reads_only_their_keys() {
+async fn freeing_slots_reads_only_their_keys() {
     let store = TestStore::postgres().await;
     let rows = rows();
     let fill = format!(
@@ -196,7 +196,7 @@ async fn the_end_of_turns_reads_only_their_keys() {
 /// A thousand new keys are not analysed yet, so plans expect only a few.
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
-async fn new_keys_are_not_compared_each_with_each() {
+async fn new_keys_without_statistics_cause_no_quadratic_join() {
     let store = TestStore::postgres().await;
     let fill = "alter table outbox disable trigger user;
          insert into outbox (topic, key, payload) select 'busy', 'free' || n, '{}' from generate_series(1, 1000) n;
@@ -351,7 +351,7 @@ async fn polls_and_claims_skip_the_old_versions_of_a_busy_key() {
     let store = TestStore::postgres().await;
     // An adopted table may have it.
     store.execute(r#"alter table outbox alter key type text collate "C""#).await.unwrap();
-    let report = TestStore::beside(&store).await;
+    let report = TestStore::another_connection(&store).await;
     report.execute("begin isolation level repeatable read; select 1").await.unwrap();
     let fill = "insert into outbox (topic, key, payload) select 'busy', 'a', '{}' from generate_series(1, 20);
          insert into outbox_keys (topic, key, free_at) values ('busy', 'a', '2001-01-01');

@@ -1,3 +1,5 @@
+//! Checks that SQLite's statements search by index instead of scanning the table.
+
 use sqlx::{AssertSqlSafe, SqliteConnection};
 
 use crate::backend::{LAPSES_MAX, LEASE, TestStore, draft, ids, lane};
@@ -82,7 +84,7 @@ async fn statements_search_by_index() {
 }
 
 pub async fn sqlite_plan(connection: &mut SqliteConnection, text: &str, binds: usize) -> Vec<String> {
-    let sql = format!("explain query plan {}", crate::planner::filled(text, "sqlite", "main"));
+    let sql = format!("explain query plan {}", crate::planner::fill_template(text, "sqlite", "main"));
     let mut query = sqlx::query_as(AssertSqlSafe(sql));
     for _ in 0..binds {
         query = query.bind("[]");

@@ -92,7 +92,7 @@ async fn timeouts_hold_behind_the_pooler() {
 #[ignore = "needs PostgreSQL and PgBouncer"]
 async fn rows_that_a_lost_host_had_locked_are_free_again_soon() {
     let (store, options) = pooled().await;
-    let proxy = Proxy::before(TestPgBouncer::shared().socket());
+    let proxy = Proxy::for_socket(TestPgBouncer::shared().socket());
     let database = options.url.split(['/', '?']).find(|part| part.starts_with("test")).expect("its name");
     let options = StoreOptions {
         url: proxy.postgres_url(database),
@@ -104,7 +104,8 @@ async fn rows_that_a_lost_host_had_locked_are_free_again_soon() {
     let id = store.publish_one(draft(TOPIC)).await;
     let mut connection = store.postgres_connection().await;
     let mut lock = connection.begin().await.unwrap();
-    // Claims read this table: the claim waits for it, and then goes on although its client is gone.
+    // Claims read this table. So the claim waits for the lock, and then continues although its
+    // client is gone.
     sqlx::query("lock table shop.outbox_control in access exclusive mode").execute(&mut *lock).await.unwrap();
     let claim = tokio::spawn(async move { lost.outbox.claim(&[lane(TOPIC, 1)], LEASE, LAPSES_MAX).await });
     let waiting =
@@ -135,7 +136,7 @@ async fn rows_that_a_lost_host_had_locked_are_free_again_soon() {
 
 #[tokio::test]
 #[ignore = "needs PostgreSQL and PgBouncer"]
-async fn people_and_migrations_come_through() {
+async fn operator_commands_and_migrations_work_behind_the_pooler() {
     let (store, options) = pooled().await;
     let table = TableName::parse("shop.fresh").unwrap();
     let options = StoreOptions { table, ..options };
@@ -154,18 +155,19 @@ async fn people_and_migrations_come_through() {
     relay.admin.pause("t").await.unwrap();
     assert!(relay.admin.stats().await.unwrap()[0].paused);
     relay.admin.ping().await.unwrap();
-    let people = Store::connect(&StoreOptions { table: store.options.table.clone(), ..options }).await.unwrap();
+    let operator = Store::connect(&StoreOptions { table: store.options.table.clone(), ..options }).await.unwrap();
     let waiting = store.publish(vec![draft(TOPIC)]).await;
-    assert_eq!(people.admin.discard(&Selection::Ids(waiting), 1).await.unwrap(), 1);
+    assert_eq!(operator.admin.discard(&Selection::Ids(waiting), 1).await.unwrap(), 1);
     let log = TestPostgres::shared().log();
     assert!(!log.contains("there is already a transaction in progress"), "two statements begin one transaction");
     drop(store);
 }
 
-/// A query of two messages is at risk: a pooler may lend the server connection to another client between them.
+/// A query that takes two protocol messages is at risk, because a pooler may lend the server
+/// connection to another client between them.
 #[tokio::test]
 #[ignore = "needs PostgreSQL and PgBouncer"]
-async fn relays_that_start_at_once_each_hear_their_own_answer() {
+async fn relays_that_start_at_once_each_receive_their_own_response() {
     let (_store, options) = pooled().await;
     let relays: Vec<_> = (0..8)
         .map(|_| {
@@ -202,7 +204,7 @@ async fn a_producer_behind_the_pooler_publishes() {
 
 #[tokio::test]
 #[ignore = "needs PostgreSQL and PgBouncer"]
-async fn a_direct_url_listens_past_the_pooler() {
+async fn a_direct_url_bypasses_the_pooler_for_notifications() {
     let (store, options) = pooled().await;
     let listen_url = Some(store.options.url.clone());
     let relay = Store::connect(&StoreOptions { notify: Notify::Listen, listen_url, ..options }).await.unwrap();
@@ -212,7 +214,7 @@ async fn a_direct_url_listens_past_the_pooler() {
 
 async fn assert_is_notified(store: &TestStore, relay: &Store) {
     relay.outbox.wait_for_work(Duration::from_millis(30)).await;
-    crate::wake::until_a_relay_sleeps(store).await;
+    crate::wake::until_a_relay_is_idle(store).await;
     while relay.outbox.wait_for_work(Duration::from_millis(300)).await == Wake::Notify {}
 
     store.publish_one(draft(TOPIC)).await;
@@ -226,7 +228,7 @@ async fn assert_is_notified(store: &TestStore, relay: &Store) {
 
 #[tokio::test]
 #[ignore = "needs PostgreSQL and PgBouncer"]
-async fn a_direct_url_vacuums_past_the_pooler() {
+async fn a_direct_url_bypasses_the_pooler_for_vacuum() {
     let (store, options) = pooled().await;
     let listen_url = Some(store.options.url.clone());
     let relay = Store::connect(&StoreOptions { listen_url, ..options }).await.unwrap();
@@ -238,7 +240,7 @@ async fn a_direct_url_vacuums_past_the_pooler() {
 #[ignore = "needs PostgreSQL and PgBouncer"]
 async fn a_pooler_in_session_mode_keeps_notifications_and_vacuum() {
     let store = TestStore::postgres().await;
-    let url = tokio::task::spawn_blocking(TestPgBouncer::of_sessions).await.unwrap().url_of(&store.options.url);
+    let url = tokio::task::spawn_blocking(TestPgBouncer::session_mode).await.unwrap().url_of(&store.options.url);
     let relay = Store::connect(&StoreOptions { url, notify: Notify::Listen, ..store.options.clone() }).await.unwrap();
 
     assert!(crate::vacuum::is_vacuumed_by(&store, &relay).await);

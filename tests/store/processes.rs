@@ -16,7 +16,7 @@ use crate::backend::{LAPSES_MAX, LEASE, TOPIC, TestStore, draft, lane, settlemen
 
 const EACH: usize = 60;
 
-/// Starts this test program again, to run `child_process` in that part.
+/// Starts this test program again, so that it runs `child_process` in the role `part`.
 fn child(part: &str, url: &str) -> Child {
     Command::new(std::env::current_exe().unwrap())
         .args(["--exact", "processes::child_process", "--ignored", "--nocapture"])
@@ -27,7 +27,7 @@ fn child(part: &str, url: &str) -> Child {
         .unwrap()
 }
 
-/// The entry of the other processes; not a test of its own.
+/// The entry point of the child processes. It isn't a test by itself.
 #[tokio::test]
 #[ignore = "started by other tests"]
 async fn child_process() {
@@ -145,7 +145,7 @@ async fn another_process_s_commit_is_claimed_at_once_by_an_idle_relay() {
 }
 
 #[tokio::test]
-async fn a_migration_killed_half_way_is_no_hindrance() {
+async fn a_migration_that_is_killed_halfway_can_be_run_again() {
     let folder = tempfile::tempdir().unwrap();
     let url = format!("sqlite:{}", folder.path().join("outbox.db").display());
     let options = StoreOptions { url: url.clone(), notify: Notify::PollOnly, ..StoreOptions::default() };
@@ -234,7 +234,7 @@ async fn a_file_that_cannot_be_used_says_why() {
 
 #[tokio::test]
 #[ignore = "needs root"]
-async fn a_full_disk_is_said_and_survived() {
+async fn a_full_disk_is_reported_and_claims_resume_afterwards() {
     let disk = SmallDisk::mount(2);
     let url = format!("sqlite:{}", disk.folder().join("outbox.db").display());
     let options = StoreOptions { url, notify: Notify::PollOnly, ..StoreOptions::default() };
@@ -255,7 +255,7 @@ async fn a_full_disk_is_said_and_survived() {
 }
 
 #[tokio::test]
-async fn a_file_that_is_replaced_or_removed_under_us_is_noticed() {
+async fn a_file_that_is_replaced_or_removed_while_open_is_noticed() {
     let store = TestStore::sqlite().await;
     store.publish_one(draft(TOPIC)).await;
     store.claim_one().await;
@@ -263,7 +263,7 @@ async fn a_file_that_is_replaced_or_removed_under_us_is_noticed() {
     let claim = async || store.outbox.claim(&[lane(TOPIC, 5)], LEASE, LAPSES_MAX).await;
     let other = TestStore::sqlite().await;
     let mine = other.publish_one(draft(TOPIC)).await;
-    drop(other.another().await);
+    drop(other.another_relay().await);
     sqlx::raw_sql("pragma wal_checkpoint(truncate)").execute(&mut other.sqlite_connection().await).await.unwrap();
 
     remove(&path);
@@ -286,7 +286,7 @@ fn remove(path: &str) {
 }
 
 #[tokio::test]
-async fn a_producer_s_long_transaction_is_waited_for_and_named_when_it_lasts() {
+async fn a_claim_waits_for_a_producers_transaction_and_reports_the_lock_after_its_timeout() {
     let store = TestStore::sqlite().await;
     let patient = store.outbox.clone();
     let store = store.reconnect(|options| options.statement_timeout = Duration::from_secs(1)).await;
@@ -295,7 +295,7 @@ async fn a_producer_s_long_transaction_is_waited_for_and_named_when_it_lasts() {
     let long = connection.begin_with("begin immediate").await.unwrap();
 
     let mut said = Vec::new();
-    // On a machine that stands still SQLite does not answer in time, and the store reports that instead.
+    // On a stalled machine SQLite doesn't respond in time, and the store reports that instead.
     while said.len() < 3 && !said.iter().any(|text: &String| text.contains("stayed locked")) {
         let Err(StoreError::Unavailable(text)) = store.outbox.claim(&[lane(TOPIC, 1)], LEASE, LAPSES_MAX).await else {
             panic!("it is locked")

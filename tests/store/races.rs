@@ -1,4 +1,5 @@
-//! Two producers with one dedup key, in every order of their steps.
+//! Publishing from concurrent PostgreSQL transactions, mostly by producers that race for one dedup
+//! key.
 
 use std::time::Duration;
 
@@ -22,7 +23,8 @@ async fn publish_in(transaction: &mut Transaction<'_, Postgres>) -> Published {
     publish(transaction, &outbox(), message()).await.expect("publish")
 }
 
-/// Publishes and commits on a connection of its own. The task ends when the other transaction lets the publish go on.
+/// Publishes and commits on a connection of its own. The task can't finish while the other
+/// transaction blocks the publish.
 fn publish_beside(store: &TestStore) -> JoinHandle<Published> {
     let url = store.options.url.clone();
     tokio::spawn(async move {
@@ -50,7 +52,7 @@ async fn until_somebody_waits(store: &TestStore) {
 
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
-async fn a_publish_that_met_its_dedup_key_uncommitted_answers_the_first_ones_id_when_that_commits() {
+async fn a_duplicate_of_an_uncommitted_message_returns_its_id_after_the_commit() {
     let store = TestStore::postgres().await;
     let mut connection = store.postgres_connection().await;
     let mut first = connection.begin().await.unwrap();
@@ -65,7 +67,7 @@ async fn a_publish_that_met_its_dedup_key_uncommitted_answers_the_first_ones_id_
 
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
-async fn a_publish_that_met_its_dedup_key_uncommitted_inserts_when_the_first_rolls_back() {
+async fn a_duplicate_of_an_uncommitted_message_is_inserted_after_a_rollback() {
     let store = TestStore::postgres().await;
     let mut connection = store.postgres_connection().await;
     let mut first = connection.begin().await.unwrap();
@@ -82,7 +84,7 @@ async fn a_publish_that_met_its_dedup_key_uncommitted_inserts_when_the_first_rol
 
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
-async fn a_publish_that_met_a_row_being_purged_inserts_again() {
+async fn a_duplicate_of_a_message_that_is_being_purged_is_inserted() {
     let store = TestStore::postgres().await;
     let old = store.publish_one(draft("a").dedup_key("k")).await;
     let mut connection = store.postgres_connection().await;
@@ -100,7 +102,7 @@ async fn a_publish_that_met_a_row_being_purged_inserts_again() {
 
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
-async fn every_publish_of_a_contended_key_answers_an_id_though_rows_vanish() {
+async fn every_publish_of_a_contended_key_returns_an_id_while_rows_are_deleted() {
     const PRODUCERS: usize = 6;
     const EACH: usize = 60;
     let store = TestStore::postgres().await;
@@ -159,7 +161,7 @@ async fn a_repeatable_read_producer_is_told_to_try_again() {
 
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
-async fn a_rolled_back_message_or_savepoint_never_was() {
+async fn a_message_in_a_rolled_back_transaction_or_savepoint_is_not_published() {
     let store = TestStore::postgres().await;
     let mut connection = store.postgres_connection().await;
     let mut transaction = connection.begin().await.unwrap();
@@ -194,11 +196,11 @@ async fn a_message_is_seen_when_it_is_committed_however_late() {
 
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
-async fn a_prepared_transaction_publishes_when_it_is_committed_though_a_relay_sleeps() {
+async fn a_prepared_transaction_publishes_on_commit_even_while_a_relay_is_idle() {
     let store = TestStore::postgres().await;
     let mut connection = store.postgres_connection().await;
     store.outbox.wait_for_work(Duration::from_millis(30)).await;
-    wake::until_a_relay_sleeps(&store).await;
+    wake::until_a_relay_is_idle(&store).await;
     // The loop covers the simple protocol and the extended one.
     for (protocol, name) in ["simple", "extended"].iter().zip(["a", "b"]) {
         for sql in

@@ -1,3 +1,5 @@
+//! What operators read and record: searches, statuses, the audit log and the rollups for charts.
+
 use std::time::Duration;
 
 use outboxd_core::{AttemptRecord, Clues, MessageId, OnDead, Order, Reason, Settlement, State, Transition};
@@ -12,16 +14,16 @@ on_every_store! {
     a_text_search_ignores_case_and_escapes_but_not_digits_of_ids
     a_search_stops_at_its_window_or_its_limit_and_says_where
     statuses_report_due_expired_and_blocking_messages
-    a_listed_message_tells_its_cause_and_a_whole_one_has_its_large_payload
-    a_redrive_is_taken_back_except_where_a_key_would_be_blocked
-    interventions_are_kept_as_they_were_written_newest_first
-    tallies_of_relays_that_write_at_once_add_up
+    a_listed_message_has_its_failure_cause_and_a_full_read_has_its_large_payload
+    a_redrive_can_be_undone_except_where_a_key_would_be_blocked
+    audit_entries_are_listed_unchanged_and_newest_first
+    rollups_of_relays_that_write_at_once_add_up
 }
 
 mod aged {
     use super::*;
 
-    on_every_database! { tallies_that_have_left_their_period_are_deleted }
+    on_every_database! { rollups_older_than_their_period_are_deleted }
 }
 
 async fn each_term_of_a_search_finds_its_messages(store: TestStore) {
@@ -137,7 +139,7 @@ async fn a_search_stops_at_its_window_or_its_limit_and_says_where(store: TestSto
     }
 }
 
-async fn a_listed_message_tells_its_cause_and_a_whole_one_has_its_large_payload(store: TestStore) {
+async fn a_listed_message_has_its_failure_cause_and_a_full_read_has_its_large_payload(store: TestStore) {
     let payload = format!("\"{}\"", "é".repeat(50_000));
     let id = store.publish_one(draft(TOPIC).payload(payload.clone())).await;
     store.settle_one(&store.claim_one().await, retry(Duration::ZERO)).await;
@@ -162,7 +164,7 @@ async fn a_listed_message_tells_its_cause_and_a_whole_one_has_its_large_payload(
     assert_eq!(store.admin.checkpoint(id).await.unwrap(), None);
 }
 
-async fn a_redrive_is_taken_back_except_where_a_key_would_be_blocked(store: TestStore) {
+async fn a_redrive_can_be_undone_except_where_a_key_would_be_blocked(store: TestStore) {
     let mut ids = store.publish(vec![draft(TOPIC), draft(TOPIC).key("free")]).await;
     for claim in store.claim(2).await {
         store.settle_one(&claim, dead()).await;
@@ -181,7 +183,7 @@ async fn a_redrive_is_taken_back_except_where_a_key_would_be_blocked(store: Test
     assert!(back.dead_at_ms.is_some() && back.reason.as_deref() == dead().cause().map(|(reason, _)| reason.as_str()));
 }
 
-async fn interventions_are_kept_as_they_were_written_newest_first(store: TestStore) {
+async fn audit_entries_are_listed_unchanged_and_newest_first(store: TestStore) {
     let entry = |id: &str, changed| {
         let [id, who, via, action, what] = [id, "Zoë 🦀", "page", "redrive", "topic \"a'\\\""].map(String::from);
         Intervention { id, at_ms: 0, who, via, action, what, changed }
@@ -200,7 +202,7 @@ fn tally(cause: &str, waited_ms: i64) -> Tally {
     Tally { topic: TOPIC.into(), cause: cause.into(), delivered: 2, failed: 3, waited_ms }
 }
 
-async fn tallies_of_relays_that_write_at_once_add_up(store: TestStore) {
+async fn rollups_of_relays_that_write_at_once_add_up(store: TestStore) {
     let (one, other) = ([tally("é", 9), tally("", 1)], [tally("", 1), tally("é", 4)]);
     for _ in 0..5 {
         tokio::try_join!(store.admin.add_tallies(&one), store.admin.add_tallies(&other)).unwrap();
@@ -214,7 +216,7 @@ async fn tallies_of_relays_that_write_at_once_add_up(store: TestStore) {
     }
 }
 
-async fn tallies_that_have_left_their_period_are_deleted(store: TestStore) {
+async fn rollups_older_than_their_period_are_deleted(store: TestStore) {
     store.admin.add_tallies(&[tally("old", 0)]).await.unwrap();
     store.execute("update outbox_tallies set slot = slot - 50").await.unwrap();
     assert_eq!(store.admin.tallies(Period::Day).await.unwrap().rows, []);

@@ -12,15 +12,15 @@ use crate::backend::{LAPSES_MAX, LEASE, TOPIC, TestStore, dead, draft, lane, on_
 on_every_database! {
     a_delivered_message_that_another_table_refers_to_is_kept_and_the_others_are_deleted
     a_purge_leaves_messages_that_another_table_refers_to_and_takes_the_rest
-    odd_times_of_an_end_stop_no_list
+    odd_values_of_dead_at_and_delivered_at_break_no_listing
 }
 
 mod servers {
     use super::*;
 
     crate::backend::on_every_server! {
-        a_message_that_a_rule_of_the_application_keeps_from_being_claimed_stops_no_other
-        a_rule_that_refuses_every_claim_kills_no_message
+        a_constraint_that_rejects_one_messages_claim_blocks_no_other_message
+        a_constraint_that_rejects_every_claim_dead_letters_no_message
     }
 }
 
@@ -37,7 +37,7 @@ async fn in_latin1() -> TestStore {
 
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
-async fn an_error_that_the_encoding_lacks_is_written_in_plain_letters_beside_all_others() {
+async fn an_error_with_characters_outside_the_encoding_is_escaped_and_its_batch_is_written() {
     let store = in_latin1().await;
     store.publish(vec![draft(TOPIC); 3]).await;
     let claims = store.claim(3).await;
@@ -86,7 +86,7 @@ async fn an_error_is_cut_to_the_length_of_its_column() {
     assert_eq!(store.show(id).await.summary.last_error, Some("x".repeat(40)));
 }
 
-async fn a_message_that_a_rule_of_the_application_keeps_from_being_claimed_stops_no_other(store: TestStore) {
+async fn a_constraint_that_rejects_one_messages_claim_blocks_no_other_message(store: TestStore) {
     store.execute("alter table outbox add constraint seldom check (attempts < 5)").await.unwrap();
     let odd = store.publish_one(draft(TOPIC)).await;
     store.execute("update outbox set attempts = 4").await.unwrap();
@@ -106,7 +106,7 @@ async fn a_message_that_a_rule_of_the_application_keeps_from_being_claimed_stops
     assert!(odd.last_error.is_some_and(|error| error.contains("refuses") && error.contains("seldom")));
 }
 
-async fn a_rule_that_refuses_every_claim_kills_no_message(store: TestStore) {
+async fn a_constraint_that_rejects_every_claim_dead_letters_no_message(store: TestStore) {
     store.publish(vec![draft(TOPIC); 3]).await;
     store.execute("alter table outbox add constraint closed check (state <> 'processing')").await.unwrap();
     assert_eq!(store.claim(5).await.len(), 0);
@@ -150,7 +150,7 @@ async fn a_purge_leaves_messages_that_another_table_refers_to_and_takes_the_rest
     assert_eq!(left, [ids[0].to_string(), ids[7].to_string()]);
 }
 
-async fn odd_times_of_an_end_stop_no_list(store: TestStore) {
+async fn odd_values_of_dead_at_and_delivered_at_break_no_listing(store: TestStore) {
     let ids = store.publish(vec![draft(TOPIC); 2]).await;
     for claim in store.claim(2).await {
         store.settle_one(&claim, if claim.message.id == ids[0] { dead() } else { Transition::Delivered }).await;

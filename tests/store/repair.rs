@@ -1,4 +1,5 @@
-//! After what people do to their databases, the outbox works, or doctor names the damage and a repair ends it.
+//! Outboxes that were damaged, renamed or copied. Either the outbox still works, or doctor names
+//! the damage and a repair fixes it.
 
 use std::time::Duration;
 
@@ -13,13 +14,13 @@ use crate::backend::{TOPIC, TestStore, draft, on_every_database};
 on_every_database! {
     each_missing_object_is_named_and_recreated_without_losing_a_message
     duplicates_that_prevent_a_repair_are_explained
-    a_relay_creates_only_a_wholly_absent_outbox
+    a_relay_creates_an_outbox_only_if_all_its_core_tables_are_missing
     an_outbox_whose_tables_were_emptied_keeps_every_feature
     a_newer_versions_damage_is_left_to_the_newer_binary
 }
 
 /// What doctor says about the schema and its indexes.
-async fn complaints(options: &StoreOptions) -> String {
+async fn doctor_problems(options: &StoreOptions) -> String {
     let findings = examine(options, Duration::MAX).await.unwrap().into_iter();
     let about_schema = findings
         .filter(|one| ["schema", "schema details", "indexes"].contains(&one.check) && one.verdict != Verdict::Ok);
@@ -30,7 +31,7 @@ async fn complaints(options: &StoreOptions) -> String {
 async fn repaired(options: &StoreOptions) -> String {
     let damage = repair(options).await.unwrap().unwrap_or_default();
     migrate_explicitly(options).await.unwrap();
-    assert_eq!((complaints(options).await, repair(options).await.unwrap()), (String::new(), None), "after {damage}");
+    assert_eq!((doctor_problems(options).await, repair(options).await.unwrap()), (String::new(), None), "after {damage}");
     damage
 }
 
@@ -99,7 +100,7 @@ async fn each_missing_object_is_named_and_recreated_without_losing_a_message(sto
         ids.push(store.publish_one(draft(TOPIC).key("a")).await);
         store.execute(damage).await.unwrap();
 
-        assert!(complaints(&store.options).await.contains(named), "{damage}: {}", complaints(&store.options).await);
+        assert!(doctor_problems(&store.options).await.contains(named), "{damage}: {}", doctor_problems(&store.options).await);
         assert!(repaired(&store.options).await.contains(named), "{damage}");
     }
 
@@ -124,7 +125,7 @@ async fn duplicates_that_prevent_a_repair_are_explained(store: TestStore) {
     assert!(repaired(&store.options).await.contains("dedup"));
 }
 
-async fn a_relay_creates_only_a_wholly_absent_outbox(store: TestStore) {
+async fn a_relay_creates_an_outbox_only_if_all_its_core_tables_are_missing(store: TestStore) {
     for table in ["outbox", "outbox_versions", "outbox_control"] {
         store.execute(&format!("drop table {table}")).await.unwrap();
 
@@ -137,7 +138,7 @@ async fn a_relay_creates_only_a_wholly_absent_outbox(store: TestStore) {
 
     store.execute("drop table outbox_endpoints").await.unwrap();
     migrate(&store.options).await.unwrap();
-    assert_eq!(complaints(&store.options).await, "table outbox_endpoints is missing");
+    assert_eq!(doctor_problems(&store.options).await, "table outbox_endpoints is missing");
 }
 
 async fn an_outbox_whose_tables_were_emptied_keeps_every_feature(store: TestStore) {
@@ -216,7 +217,7 @@ async fn the_routines_of_a_renamed_schema_fail_until_they_are_repaired_even_if_i
             );
         }
         assert_eq!(errors(&store, new, &format!("{old}.")).await, [""; 0]);
-        assert!(complaints(&renamed).await.contains("use the outbox of another schema"));
+        assert!(doctor_problems(&renamed).await.contains("use the outbox of another schema"));
 
         repaired(&renamed).await;
         assert_eq!(errors(&store, "public", &qualified).await, [""; 0]);
@@ -265,7 +266,7 @@ async fn a_schema_that_is_cloned_by_replacing_its_name_works_at_once() {
 
     store.execute(&printed.replace("acme.", "globex.")).await.unwrap();
 
-    assert_eq!((errors(&store, "public", "globex.").await, complaints(&copy).await), (vec![], String::new()));
+    assert_eq!((errors(&store, "public", "globex.").await, doctor_problems(&copy).await), (vec![], String::new()));
 }
 
 #[tokio::test]

@@ -1,19 +1,21 @@
+//! Replace keys: a new message supersedes the earlier ones with the same key.
+
 use std::time::Duration;
 
 use outboxd_core::{Lane, MessageId, Transition};
 
 use crate::backend::{LAPSES_MAX, LEASE, TOPIC, TestStore, dead, draft, ids, on_every_store, retry};
-use crate::cancel::{COPIES, MINUTE, claim_copies, fan_out, left};
+use crate::cancel::{COPIES, MINUTE, claim_copies, fan_out, undelivered_ids};
 use crate::keys::BLOCK;
 
 on_every_store! {
     a_replacement_is_a_new_message_and_supersedes_only_its_replace_key
     a_delay_starts_again_with_each_replacement
-    the_maximum_wait_ends_a_debounce_and_its_message_is_spared
+    a_message_that_reaches_its_maximum_wait_is_not_replaced_before_its_first_attempt
     a_replacement_without_a_delay_keeps_its_place_in_the_queue
     a_message_in_flight_finishes_first_and_is_not_retried
     a_replacement_unblocks_a_key_whose_head_waits_or_is_dead
-    a_spared_message_that_fails_does_not_block_the_latest
+    a_message_past_its_maximum_wait_that_fails_does_not_block_the_latest
     a_replacement_unblocks_a_subscriber_whose_copy_is_dead
     a_replacement_supersedes_waiting_copies
     a_replace_key_is_purged_only_after_its_message_is_finished
@@ -33,7 +35,7 @@ async fn a_replacement_is_a_new_message_and_supersedes_only_its_replace_key(stor
     let latest = draft(TOPIC).payload("[2,  \"é\"]").key("tenant").headers(&[("a", "ß")]).expires(MINUTE);
     let latest = store.replace("r", latest, None).await.unwrap();
 
-    let left = left(&store).await;
+    let left = undelivered_ids(&store).await;
     assert!(left.len() == 4 && !left.contains(&first), "{left:?}");
     assert!(store.show(latest).await.summary.expires_at_ms.is_some());
     let message = store.claim(9).await.into_iter().find(|claim| claim.message.id == latest).unwrap().message;
@@ -54,7 +56,7 @@ async fn a_delay_starts_again_with_each_replacement(store: TestStore) {
     assert_eq!(ids(&store.claim(9).await), latest);
 }
 
-async fn the_maximum_wait_ends_a_debounce_and_its_message_is_spared(store: TestStore) {
+async fn a_message_that_reaches_its_maximum_wait_is_not_replaced_before_its_first_attempt(store: TestStore) {
     let mut overdue = Vec::new();
     for _ in 0..3 {
         assert_eq!(store.claim(9).await, []);
@@ -70,9 +72,9 @@ async fn the_maximum_wait_ends_a_debounce_and_its_message_is_spared(store: TestS
     assert_eq!(ids(&claims), overdue);
     // Once it has failed, it is superseded like any other.
     store.settle_one(&claims[0], retry(MINUTE)).await;
-    assert!(left(&store).await.contains(&latest));
+    assert!(undelivered_ids(&store).await.contains(&latest));
     let latest = replace(&store, 3, Some(5)).await;
-    assert_eq!(left(&store).await, [latest]);
+    assert_eq!(undelivered_ids(&store).await, [latest]);
 }
 
 async fn a_replacement_without_a_delay_keeps_its_place_in_the_queue(store: TestStore) {
@@ -101,7 +103,7 @@ async fn a_message_in_flight_finishes_first_and_is_not_retried(store: TestStore)
         let claims = store.claim_by_key(9, BLOCK).await;
         assert_eq!(ids(&claims), [latest]);
         store.settle_one(&claims[0], Transition::Delivered).await;
-        assert_eq!(left(&store).await, []);
+        assert_eq!(undelivered_ids(&store).await, []);
     }
 }
 
@@ -113,14 +115,14 @@ async fn a_replacement_unblocks_a_key_whose_head_waits_or_is_dead(store: TestSto
 
         let latest = replace(&store, 0, None).await;
 
-        assert_eq!(left(&store).await, [latest]);
+        assert_eq!(undelivered_ids(&store).await, [latest]);
         store.complete_cancellations().await;
         claims = store.claim_by_key(9, BLOCK).await;
         assert_eq!(ids(&claims), [latest]);
     }
 }
 
-async fn a_spared_message_that_fails_does_not_block_the_latest(store: TestStore) {
+async fn a_message_past_its_maximum_wait_that_fails_does_not_block_the_latest(store: TestStore) {
     for end in [retry(MINUTE), dead()] {
         let spared = replace(&store, 3, Some(0)).await;
         let latest = replace(&store, 0, None).await;
@@ -161,7 +163,7 @@ async fn a_replacement_supersedes_waiting_copies(store: TestStore) {
 
     assert_eq!(copies.iter().map(|copy| copy.message.payload.as_bytes()).collect::<Vec<_>>(), [b"3", b"3"]);
     store.complete_cancellations().await;
-    assert_eq!(left(&store).await, ids(&copies));
+    assert_eq!(undelivered_ids(&store).await, ids(&copies));
 }
 
 async fn a_replace_key_is_purged_only_after_its_message_is_finished(store: TestStore) {

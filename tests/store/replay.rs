@@ -1,3 +1,5 @@
+//! Replays, which send delivered messages again.
+
 use std::time::Duration;
 
 use outboxd_core::{Checkpoint, MessageId, State, Transition};
@@ -20,7 +22,7 @@ on_every_store! {
     a_message_is_either_purged_or_requeued
 }
 
-fn again(id: MessageId) -> Requeue {
+fn requeue_of(id: MessageId) -> Requeue {
     Requeue { id, state: State::Delivered, frees_dedup_key: false, after: Duration::ZERO }
 }
 
@@ -47,7 +49,7 @@ async fn a_requeued_message_keeps_its_id_bytes_and_dedup_key_and_starts_over(sto
     let delivered_at_ms = store.show(id).await.summary.delivered_at_ms.unwrap();
     assert!(replays.oldest_delivery().await.unwrap().unwrap().abs_diff(delivered_at_ms) <= 1);
 
-    assert_eq!(requeue(&store, &[Requeue { after: MINUTE, ..again(id) }]).await, 1);
+    assert_eq!(requeue(&store, &[Requeue { after: MINUTE, ..requeue_of(id) }]).await, 1);
 
     assert_eq!(store.claim(1).await, []);
     let waiting = store.show(id).await;
@@ -66,11 +68,11 @@ async fn a_requeued_message_keeps_its_id_bytes_and_dedup_key_and_starts_over(sto
 async fn only_a_message_in_the_expected_state_is_requeued(store: TestStore) {
     let id = store.publish_one(draft(TOPIC).dedup_key("d")).await;
     let claim = store.claim_one().await;
-    assert_eq!(requeue(&store, &[again(id), again(MessageId(Uuid::max()))]).await, 0);
+    assert_eq!(requeue(&store, &[requeue_of(id), requeue_of(MessageId(Uuid::max()))]).await, 0);
     store.settle_one(&claim, dead()).await;
-    assert_eq!(requeue(&store, &[again(id)]).await, 0);
+    assert_eq!(requeue(&store, &[requeue_of(id)]).await, 0);
 
-    assert_eq!(requeue(&store, &[Requeue { state: State::Dead, frees_dedup_key: true, ..again(id) }]).await, 1);
+    assert_eq!(requeue(&store, &[Requeue { state: State::Dead, frees_dedup_key: true, ..requeue_of(id) }]).await, 1);
 
     let message = store.show(id).await;
     assert_eq!((&*message.summary.state, message.summary.dead_at_ms, message.dedup_key), ("pending", None, None));
@@ -88,7 +90,7 @@ async fn requeued_messages_of_an_ordered_key_go_ahead_in_their_order(store: Test
         order
     };
     assert_eq!(deliver(3).await, published);
-    let replayed: Vec<Requeue> = published.iter().rev().copied().map(again).collect();
+    let replayed: Vec<Requeue> = published.iter().rev().copied().map(requeue_of).collect();
     published.push(store.publish_one(draft(TOPIC).key("k")).await);
 
     requeue(&store, &replayed).await;
@@ -131,7 +133,7 @@ async fn a_message_is_either_purged_or_requeued(store: TestStore) {
     let published = store.publish(vec![draft(TOPIC); 200]).await;
     deliver_all(&store).await;
     store.age(MINUTE).await;
-    let other = store.another().await;
+    let other = store.another_relay().await;
     let purge = async {
         let mut purged = 0;
         for _ in 0..20 {
@@ -142,7 +144,7 @@ async fn a_message_is_either_purged_or_requeued(store: TestStore) {
     let replay = async {
         let mut requeued = 0;
         for batch in published.chunks(10) {
-            requeued += requeue(&store, &Vec::from_iter(batch.iter().copied().map(again))).await;
+            requeued += requeue(&store, &Vec::from_iter(batch.iter().copied().map(requeue_of))).await;
         }
         requeued
     };
@@ -157,8 +159,8 @@ async fn a_discard_undoes_a_replay_that_has_had_no_attempt(store: TestStore) {
     let published = store.publish_keyed(&["failed", "waiting"]).await;
     deliver_all(&store).await;
     let delivered = store.show(published[1]).await.summary;
-    let again = |id, after| Requeue { id, state: State::Delivered, frees_dedup_key: false, after };
-    requeue(&store, &[again(published[0], Duration::ZERO), again(published[1], LEASE)]).await;
+    let requeue_of = |id, after| Requeue { id, state: State::Delivered, frees_dedup_key: false, after };
+    requeue(&store, &[requeue_of(published[0], Duration::ZERO), requeue_of(published[1], LEASE)]).await;
     store.settle_one(&store.claim_one().await, retry(LEASE)).await;
 
     assert_eq!(store.admin.discard(&outboxd_store::Selection::Ids(published.clone()), 9).await.unwrap(), 2);

@@ -1,22 +1,23 @@
-//! What the failure policy needs from a store: first attempts, the past of a message, waking, and dead-letter events.
+//! What the failure policy needs from a store: claiming only first attempts, reading a message's
+//! earlier attempts, making delayed retries due early, and publishing dead-letter events.
 
 use std::time::Duration;
 
-use outboxd_core::failure::{Carryover, Dependency, Past, Pick, Sleeper, Wait};
+use outboxd_core::failure::{Carryover, Dependency, Past, Pick, DelayedMessage, Wait};
 use outboxd_core::{
-    Claim, Draft, KEY_FAILURES_MAX, Lane, LeaseStatus, MessageId, Order, Reason, Rest, Settlement, State, Transition,
+    Claim, Draft, KEY_FAILURES_MAX, Lane, LeaseStatus, MessageId, Order, Reason, KeyPause, Settlement, State, Transition,
 };
 use outboxd_store::delivery::{self, Waiting};
 use outboxd_store::{ClaimTerms, Note, Notes, OutboxRetries, Selection, SleeperPage};
 
 use crate::backend::{LAPSES_MAX, LEASE, TOPIC, TestStore, dead, draft, ids, on_every_store, retry, settlement};
 use crate::keys::BLOCK;
-use crate::limits::{MINUTE, TWO};
+use crate::limits::{MINUTE, TWO_PER_KEY};
 
 on_every_store! {
     a_claim_of_first_attempts_passes_any_number_of_due_retries
     a_claim_returns_what_the_last_result_noted
-    sleepers_are_read_in_pages_and_woken_once
+    delayed_retries_are_read_in_pages_and_woken_once
     repeated_holds_share_one_history_entry_and_are_found_behind_delayed_messages
     a_throttled_repeat_pauses_its_ordered_key
     a_delay_that_an_operator_set_is_not_a_wait
@@ -39,7 +40,7 @@ impl TestStore {
     }
 
     /// Retries or releases a message, with a note of its wait.
-    async fn put_to_sleep(&self, claim: &Claim, transition: Transition) -> Wait {
+    async fn delay_with_wait(&self, claim: &Claim, transition: Transition) -> Wait {
         let (Transition::Pending { after, .. } | Transition::Released { after, .. }) = transition else { panic!() };
         let wait = Wait {
             cause: Dependency::broker("mail"),
@@ -59,7 +60,7 @@ impl TestStore {
         wait
     }
 
-    async fn sleepers(&self, after: Option<&Sleeper>, limit: u32) -> Vec<Sleeper> {
+    async fn delayed_page(&self, after: Option<&DelayedMessage>, limit: u32) -> Vec<DelayedMessage> {
         let page = SleeperPage { topic: TOPIC, after: after.map(|last| last.position), within: 60 * MINUTE, limit };
         self.retries().sleepers(page).await.unwrap()
     }
@@ -79,7 +80,7 @@ impl TestStore {
     }
 }
 
-fn sleeping(sleepers: &[Sleeper]) -> Vec<MessageId> {
+fn delayed_ids(sleepers: &[DelayedMessage]) -> Vec<MessageId> {
     sleepers.iter().map(|sleeper| sleeper.position.id).collect()
 }
 
@@ -88,9 +89,9 @@ fn released(after: Duration) -> Transition {
 }
 
 async fn a_claim_of_first_attempts_passes_any_number_of_due_retries(store: TestStore) {
-    for order in [Order::None, TWO, BLOCK] {
+    for order in [Order::None, TWO_PER_KEY, BLOCK] {
         store.clear().await;
-        // More than a claim by key looks at.
+        // These are more messages than a claim by key reads at once.
         let keys: Vec<String> = (0..220).map(|number| number.to_string()).collect();
         store.publish_keyed(&Vec::from_iter(keys.iter().map(String::as_str))).await;
         store.fail_all(keys.len(), order).await;
@@ -100,7 +101,7 @@ async fn a_claim_of_first_attempts_passes_any_number_of_due_retries(store: TestS
         assert_eq!((ids(&claims), pasts), (new.clone(), vec![Past::default(); 2]), "{order:?}");
 
         store.release_one(&claims[0], Duration::ZERO).await;
-        store.put_to_sleep(&claims[1], released(Duration::ZERO)).await;
+        store.delay_with_wait(&claims[1], released(Duration::ZERO)).await;
         assert_eq!(ids(&store.claim_picking(Pick::FirstAttempts, 4, order).await.0), new[..1], "{order:?}");
         assert!(store.claim_picking(Pick::OLDEST, 1, order).await.1[0].is_retry, "{order:?}");
     }
@@ -109,7 +110,7 @@ async fn a_claim_of_first_attempts_passes_any_number_of_due_retries(store: TestS
 async fn a_claim_returns_what_the_last_result_noted(store: TestStore) {
     store.publish_one(draft(TOPIC).expires(60 * MINUTE)).await;
     for (transition, was_fault) in [(retry(Duration::ZERO), false), (released(Duration::ZERO), true)] {
-        let wait = store.put_to_sleep(&store.claim_one().await, transition).await;
+        let wait = store.delay_with_wait(&store.claim_one().await, transition).await;
 
         let (claims, mut pasts) = store.claim_picking(Pick::OLDEST, 1, Order::None).await;
 
@@ -120,24 +121,24 @@ async fn a_claim_returns_what_the_last_result_noted(store: TestStore) {
     }
 }
 
-async fn sleepers_are_read_in_pages_and_woken_once(store: TestStore) {
+async fn delayed_retries_are_read_in_pages_and_woken_once(store: TestStore) {
     let published = store.publish(vec![draft(TOPIC); 5]).await;
     store.publish_one(draft(TOPIC).delay(MINUTE)).await;
     let claims = store.claim(5).await;
     for (claim, minutes) in claims.iter().zip([30, 20, 10, 90]) {
-        store.put_to_sleep(claim, retry(minutes * MINUTE)).await;
+        store.delay_with_wait(claim, retry(minutes * MINUTE)).await;
     }
 
-    let first = store.sleepers(None, 2).await;
-    let second = store.sleepers(first.last(), 2).await;
-    assert_eq!((sleeping(&first), sleeping(&second)), (vec![published[2], published[1]], vec![published[0]]));
+    let first = store.delayed_page(None, 2).await;
+    let second = store.delayed_page(first.last(), 2).await;
+    assert_eq!((delayed_ids(&first), delayed_ids(&second)), (vec![published[2], published[1]], vec![published[0]]));
     assert_eq!(first[0].last.as_ref().unwrap().wait.unwrap().delay_ms, 600_000);
 
     let woken = [first[0].position, first[1].position];
     assert_eq!(store.retries().wake(TOPIC, &woken).await.unwrap(), 2);
     let claims = store.claim(9).await;
     assert_eq!(ids(&claims), published[1..3]);
-    store.put_to_sleep(&claims[0], retry(5 * MINUTE)).await;
+    store.delay_with_wait(&claims[0], retry(5 * MINUTE)).await;
     assert_eq!(store.retries().wake(TOPIC, &woken).await.unwrap(), 0, "one has moved, and one is in flight");
 }
 
@@ -165,8 +166,8 @@ async fn repeated_holds_share_one_history_entry_and_are_found_behind_delayed_mes
         page = relay.waiting(Waiting::HeldBack, SleeperPage { after: page.next, ..bounds }).await.unwrap();
     }
 
-    assert_eq!((sleeping(&page.messages), page.next), (vec![id], None));
-    assert_eq!(sleeping(&store.sleepers(None, 10).await), [id]);
+    assert_eq!((delayed_ids(&page.messages), page.next), (vec![id], None));
+    assert_eq!(delayed_ids(&store.delayed_page(None, 10).await), [id]);
     assert_eq!(store.admin.show(id).await.unwrap().unwrap().history.len(), 2);
     relay.wake(TOPIC, &[page.messages[0].position]).await.unwrap();
     let terms = ClaimTerms { lease: LEASE, lapses_max: LAPSES_MAX, pick: Pick::FirstAttempts };
@@ -177,7 +178,7 @@ async fn a_throttled_repeat_pauses_its_ordered_key(store: TestStore) {
     let published = store.publish_keyed(&["a", "a"]).await;
     let claim = store.claim_picking(Pick::OLDEST, 4, BLOCK).await.0.remove(0);
     let rest =
-        Rest { time: 10 * MINUTE, cause: Some(outboxd_core::RestCause::RetryAfter), failures: Some(KEY_FAILURES_MAX) };
+        KeyPause { time: 10 * MINUTE, cause: Some(outboxd_core::KeyPauseCause::RetryAfter), failures: Some(KEY_FAILURES_MAX) };
 
     let repeat = Settlement { rest, ..settlement(&claim, released(10 * MINUTE)) };
     release_carrying(&store, repeat, Carryover { throttled: 1, ..Carryover::default() }).await;
@@ -190,63 +191,63 @@ async fn a_throttled_repeat_pauses_its_ordered_key(store: TestStore) {
 
 async fn a_delay_that_an_operator_set_is_not_a_wait(store: TestStore) {
     let id = store.publish_one(draft(TOPIC)).await;
-    store.put_to_sleep(&store.claim_one().await, retry(MINUTE)).await;
+    store.delay_with_wait(&store.claim_one().await, retry(MINUTE)).await;
 
     let selection = Selection::Ids(vec![id]);
     store.admin.discard(&selection, 1).await.unwrap();
     store.admin.redrive(&selection, 1, 30 * MINUTE, Duration::ZERO).await.unwrap();
 
-    let [Sleeper { last: None, .. }] = &store.sleepers(None, 9).await[..] else { panic!("it could be woken") };
+    let [DelayedMessage { last: None, .. }] = &store.delayed_page(None, 9).await[..] else { panic!("it could be woken") };
 }
 
 async fn a_failed_message_that_is_released_frees_its_limited_key(store: TestStore) {
     let published = store.publish_keyed(&["a"; 4]).await;
-    for claim in store.claim_by_key(9, TWO).await {
-        store.put_to_sleep(&claim, released(MINUTE)).await;
+    for claim in store.claim_by_key(9, TWO_PER_KEY).await {
+        store.delay_with_wait(&claim, released(MINUTE)).await;
     }
 
-    assert_eq!(ids(&store.claim_by_key(9, TWO).await), published[2..]);
+    assert_eq!(ids(&store.claim_by_key(9, TWO_PER_KEY).await), published[2..]);
     assert_eq!(store.show(published[0]).await.summary.attempts, 0);
 }
 
 async fn held_retries_leave_half_of_a_keys_slots_to_first_attempts(store: TestStore) {
     let old = store.publish_keyed(&["a"; 8]).await;
-    store.fail_all(old.len(), TWO).await;
-    let mut running = store.claim_by_key(9, TWO).await;
+    store.fail_all(old.len(), TWO_PER_KEY).await;
+    let mut running = store.claim_by_key(9, TWO_PER_KEY).await;
     assert_eq!(ids(&running), [old[0]], "retries leave one slot free");
     let new = store.publish_keyed(&["a"; 3]).await;
-    running.extend(store.claim_by_key(9, TWO).await);
+    running.extend(store.claim_by_key(9, TWO_PER_KEY).await);
     assert_eq!(ids(&running), [old[0], new[0]]);
 
     store.outbox.settle(&Vec::from_iter(running.iter().map(|claim| settlement(claim, retry(MINUTE))))).await.unwrap();
 
-    assert_eq!(ids(&store.claim_by_key(9, TWO).await), [old[1], new[1]]);
+    assert_eq!(ids(&store.claim_by_key(9, TWO_PER_KEY).await), [old[1], new[1]]);
 }
 
 async fn an_unclaimed_retry_leaves_its_keys_slot_to_a_first_attempt(store: TestStore) {
-    const ONE: Order = Order::Limited { per_key: 1 };
+    const ONE_PER_KEY: Order = Order::Limited { per_key: 1 };
     store.publish_keyed(&["a", "b"]).await;
-    store.fail_all(2, ONE).await;
+    store.fail_all(2, ONE_PER_KEY).await;
     // Both retries get their key's slot, and only one starts.
-    assert_eq!(store.claim_picking(Pick::OLDEST, 1, ONE).await.0.len(), 1);
+    assert_eq!(store.claim_picking(Pick::OLDEST, 1, ONE_PER_KEY).await.0.len(), 1);
     store.publish_keyed(&["a", "b"]).await;
 
-    let (first, pasts) = store.claim_picking(Pick::FirstAttempts, 9, ONE).await;
+    let (first, pasts) = store.claim_picking(Pick::FirstAttempts, 9, ONE_PER_KEY).await;
 
     assert_eq!((first.len(), pasts[0].is_retry), (1, false));
-    assert_eq!(store.claim_by_key(9, ONE).await, [], "each key has one call");
+    assert_eq!(store.claim_by_key(9, ONE_PER_KEY).await, [], "each key has one call");
     store.settle_one(&first[0], Transition::Delivered).await;
-    assert_eq!(store.claim_by_key(9, ONE).await[0].message.key, first[0].message.key);
+    assert_eq!(store.claim_by_key(9, ONE_PER_KEY).await[0].message.key, first[0].message.key);
 }
 
 async fn a_keys_probe_is_its_newest_first_attempt(store: TestStore) {
     let published = store.publish_keyed(&["a"; 9]).await;
-    let rest = Rest { failures: Some(KEY_FAILURES_MAX), ..Rest::default() };
-    for claim in store.claim_by_key(9, TWO).await {
+    let rest = KeyPause { failures: Some(KEY_FAILURES_MAX), ..KeyPause::default() };
+    for claim in store.claim_by_key(9, TWO_PER_KEY).await {
         store.settle_with(&claim, retry(MINUTE), rest.clone()).await;
     }
 
-    assert_eq!(ids(&store.claim_by_key(9, TWO).await), published[8..]);
+    assert_eq!(ids(&store.claim_by_key(9, TWO_PER_KEY).await), published[8..]);
 }
 
 async fn a_dead_letter_and_its_event_are_written_together_or_not_at_all(store: TestStore) {

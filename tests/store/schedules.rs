@@ -1,3 +1,5 @@
+//! Registering schedules, and publishing each tick only once.
+
 use std::time::Duration;
 
 use futures::future::join_all;
@@ -11,7 +13,7 @@ const NAME: &str = "report/größe '?1\\";
 on_every_store! {
     registering_keeps_the_last_tick_and_restarts_only_a_changed_timetable
     a_tick_is_an_ordinary_message
-    of_relays_that_race_for_a_tick_one_publishes_it
+    only_one_of_several_racing_relays_publishes_a_tick
 }
 
 mod deleting {
@@ -69,7 +71,7 @@ async fn a_tick_is_an_ordinary_message(store: TestStore) {
     assert_eq!(shown.summary.expires_at_ms, tick.expires_at_ms);
 }
 
-async fn of_relays_that_race_for_a_tick_one_publishes_it(store: TestStore) {
+async fn only_one_of_several_racing_relays_publishes_a_tick(store: TestStore) {
     let registered = join_all((0..4).map(|_| store.admin.register_schedule(NAME, "@daily (UTC)"))).await;
     registered.into_iter().for_each(Result::unwrap);
 
@@ -88,6 +90,6 @@ async fn a_tick_is_not_published_again_after_its_message_was_deleted(store: Test
     store.admin.publish_tick(&tick(1000)).await.unwrap();
     store.settle_one(&store.claim_one().await, Transition::Delivered).await;
 
-    assert!(!store.another().await.admin.publish_tick(&tick(1000)).await.unwrap());
+    assert!(!store.another_relay().await.admin.publish_tick(&tick(1000)).await.unwrap());
     assert_eq!(count(&store).await, 0);
 }

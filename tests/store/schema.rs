@@ -1,3 +1,5 @@
+//! Migrations, and the rows that the table's constraints reject.
+
 use outboxd_store::{Migrated, Printed, Store, StoreError, StoreOptions, check_version, migrate, print_migrations};
 use sqlx::Connection as _;
 
@@ -9,7 +11,7 @@ on_every_database! {
     ten_relays_may_migrate_an_empty_database_at_once
     a_schema_newer_than_the_binary_is_refused_with_both_versions
     a_newer_schema_that_works_with_this_binary_is_accepted
-    wrong_rows_fail_at_their_producer
+    invalid_rows_are_rejected_on_insert
     a_plain_insert_needs_only_topic_and_payload
     a_table_that_is_missing_says_what_to_do
 }
@@ -56,7 +58,7 @@ async fn a_newer_schema_that_works_with_this_binary_is_accepted(store: TestStore
     assert_eq!(check_version(&store.options).await.unwrap().from, 9);
 }
 
-async fn wrong_rows_fail_at_their_producer(store: TestStore) {
+async fn invalid_rows_are_rejected_on_insert(store: TestStore) {
     for row in [
         "(topic, payload) values ('', '{}')",
         "(topic, payload) values (null, '{}')",
@@ -135,12 +137,12 @@ async fn back_to_version_2(store: &TestStore) {
 
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
-async fn a_table_of_version_2_goes_on_and_its_keys_may_be_limited() {
-    goes_on_from_version_2(TestStore::sqlite().await).await;
-    goes_on_from_version_2(TestStore::postgres().await).await;
+async fn a_table_of_version_2_works_after_the_upgrade_and_its_keys_may_be_limited() {
+    assert_works_after_upgrade_from_2(TestStore::sqlite().await).await;
+    assert_works_after_upgrade_from_2(TestStore::postgres().await).await;
 }
 
-async fn goes_on_from_version_2(store: TestStore) {
+async fn assert_works_after_upgrade_from_2(store: TestStore) {
     let published = store.publish_keyed(&["a", "a", "a"]).await;
     let before = store.claim_by_key(9, crate::keys::BLOCK).await;
     back_to_version_2(&store).await;
@@ -155,7 +157,7 @@ async fn goes_on_from_version_2(store: TestStore) {
 /// A claim may lock the keys before the messages, a settle the messages before the keys.
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
-async fn a_migration_lets_relays_go_on_that_hold_its_locks() {
+async fn a_migration_does_not_deadlock_with_relays_that_hold_locks() {
     let store = TestStore::postgres().await;
     store.publish_keyed(&["a"]).await;
     store.claim_by_key(9, crate::keys::BLOCK).await;
@@ -181,7 +183,7 @@ async fn a_migration_lets_relays_go_on_that_hold_its_locks() {
     }
 }
 
-/// A backup holds a table like this, and so does a person who forgot a transaction.
+/// A backup locks a table like this, and so does a transaction that someone forgot to close.
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
 async fn a_migration_that_waits_for_a_reader_lets_producers_pass() {
@@ -204,10 +206,10 @@ async fn a_migration_that_waits_for_a_reader_lets_producers_pass() {
     assert_eq!(migrating.await.unwrap().expect("it goes on"), Migrated { from: 0, to: 8 });
 }
 
-/// An index on the head would be written at each change of turns.
+/// An index on `head` would be written every time that a key moves to its next message.
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
-async fn no_index_of_the_keys_speaks_of_their_heads() {
+async fn no_index_of_the_keys_table_uses_the_head_column() {
     let store = TestStore::postgres().await;
     back_to_version_2(&store).await;
     let count = "select count(*) from pg_indexes where tablename = 'outbox_keys' and indexdef like '%head%'";
@@ -221,7 +223,7 @@ async fn no_index_of_the_keys_speaks_of_their_heads() {
 
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
-async fn a_migration_takes_the_index_that_was_made_beforehand() {
+async fn a_migration_reuses_an_index_that_was_created_beforehand() {
     let store = TestStore::postgres().await;
     back_to_version_2(&store).await;
     let index = "create index concurrently outbox_held on outbox (topic, key, seq, id) where state = 'held'";
@@ -238,7 +240,7 @@ async fn a_migration_takes_the_index_that_was_made_beforehand() {
 
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
-async fn the_printed_migrations_make_the_table() {
+async fn the_printed_migrations_create_the_table() {
     let store = TestStore::postgres().await;
     let table = outboxd_store::TableName::parse("\"Odd \"\" one\"").unwrap();
     let options = StoreOptions { table, ..store.options.clone() };

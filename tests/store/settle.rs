@@ -1,3 +1,5 @@
+//! What a settle writes, and how the lease fences it.
+
 use std::time::Duration;
 
 use outboxd_core::{Attempt, AttemptRecord, LeaseStatus, Reason, Settlement, State, Transition};
@@ -8,16 +10,16 @@ use crate::backend::{LEASE, TOPIC, TestStore, dead, draft, on_every_store, retry
 const MINUTE: Duration = Duration::from_secs(60);
 
 on_every_store! {
-    each_message_of_a_batch_gets_its_own_entry
+    each_message_of_a_batch_gets_its_own_history_entry
     a_delivered_message_is_final
     a_retry_is_due_after_its_delay_and_keeps_its_attempt
     a_dead_letter_keeps_reason_and_error
-    one_settle_writes_many_results_and_answers_in_their_order
+    one_settle_writes_many_results_and_returns_their_statuses_in_order
     thousands_of_results_are_settled_before_their_statement_times_out
     a_lease_settles_once
     a_lost_lease_changes_nothing
-    a_late_result_lands_while_nobody_has_taken_the_message
-    a_settle_forgets_the_lapses
+    a_late_result_is_written_if_nobody_has_claimed_the_message_since
+    a_settle_resets_the_count_of_lease_expiries
     delivered_rows_are_deleted_if_asked
     a_row_to_delete_whose_lease_was_lost_is_kept
     history_keeps_the_last_twenty_attempts_and_stays_small
@@ -70,7 +72,7 @@ async fn a_dead_letter_keeps_reason_and_error(store: TestStore) {
     assert!(store.claim(10).await.is_empty());
 }
 
-async fn one_settle_writes_many_results_and_answers_in_their_order(store: TestStore) {
+async fn one_settle_writes_many_results_and_returns_their_statuses_in_order(store: TestStore) {
     store.publish(vec![draft(TOPIC); 4]).await;
     let claims = store.claim(4).await;
     store.settle_one(&claims[2], dead()).await;
@@ -136,7 +138,7 @@ async fn a_lost_lease_changes_nothing(store: TestStore) {
     assert_eq!(store.settle_one(&fresh, Transition::Delivered).await, LeaseStatus::Held);
 }
 
-pub async fn a_late_result_lands_while_nobody_has_taken_the_message(store: TestStore) {
+pub async fn a_late_result_is_written_if_nobody_has_claimed_the_message_since(store: TestStore) {
     let id = store.publish_one(draft(TOPIC)).await;
     let claim = store.claim_one().await;
     store.age(LEASE * 3).await;
@@ -147,7 +149,7 @@ pub async fn a_late_result_lands_while_nobody_has_taken_the_message(store: TestS
     assert_eq!(store.state_of(id).await, State::Delivered);
 }
 
-async fn a_settle_forgets_the_lapses(store: TestStore) {
+async fn a_settle_resets_the_count_of_lease_expiries(store: TestStore) {
     store.publish_one(draft(TOPIC)).await;
     store.claim_one().await;
     store.age(LEASE).await;
@@ -268,7 +270,7 @@ async fn releases_and_settles_are_not_mixed_up(store: TestStore) {
     assert!(matches!(given_back, Err(StoreError::Broken(_))));
 }
 
-async fn each_message_of_a_batch_gets_its_own_entry(store: TestStore) {
+async fn each_message_of_a_batch_gets_its_own_history_entry(store: TestStore) {
     store.publish(vec![draft(TOPIC); 150]).await;
     let mut results: Vec<_> =
         store.claim(150).await.iter().map(|claim| settlement(claim, Transition::Delivered)).collect();

@@ -6,9 +6,9 @@ use outboxd_store::migrate;
 use crate::backend::{TestStore, on_every_database, on_every_store};
 use crate::features::back_to_version_7;
 
-on_every_store! { of_relays_that_race_for_a_revision_one_writes }
+on_every_store! { only_one_of_several_racing_relays_writes_a_revision }
 
-async fn of_relays_that_race_for_a_revision_one_writes(store: TestStore) {
+async fn only_one_of_several_racing_relays_writes_a_revision(store: TestStore) {
     let limits = store.admin.limits().unwrap();
     let states = ["ü '?1\\", "", "{}", &"x".repeat(70_000)];
     assert!(!limits.write_limit("mail", 1, "").await.unwrap(), "it has no row yet");

@@ -1,4 +1,6 @@
-//! What an open snapshot changes: where claims start to read, and who is named for holding vacuum back.
+//! What changes while a long transaction holds a snapshot open, so that dead rows pile up. Claims
+//! then start reading at a *bound* behind those rows, and a *sweep* finds the messages before it.
+//! The store also names who holds the snapshot.
 
 use std::time::{Duration, Instant};
 
@@ -40,7 +42,7 @@ fn fill(count: u64) -> String {
 
 /// Makes a sweep slow enough for bounds to be used, and returns the session that holds the snapshot.
 async fn pile_up_dead_entries(store: &TestStore) -> TestStore {
-    let report = TestStore::beside(store).await;
+    let report = TestStore::another_connection(store).await;
     let begin = match store.is_mysql() {
         true => "start transaction with consistent snapshot",
         false => "begin isolation level repeatable read; select 1",

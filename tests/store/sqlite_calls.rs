@@ -1,4 +1,4 @@
-//! System calls of SQLite that fail when a test says so, by the hook that SQLite has for its own tests.
+//! Makes SQLite's system calls fail on demand, through the hook that SQLite has for its own tests.
 
 #![allow(unsafe_code, reason = "SQLite is C")]
 
@@ -27,7 +27,8 @@ struct Fault {
 }
 
 static FAULT: Mutex<Option<Fault>> = Mutex::new(None);
-/// Whether a fault is set. Other tests of this process go on meanwhile, and must pay no more than this check.
+/// Whether a fault is set. Other tests of this process run meanwhile, and must pay no more than
+/// this check.
 static IS_ARMED: AtomicBool = AtomicBool::new(false);
 
 /// The system calls on the files of one database. A process can watch only one database at a time.
@@ -43,8 +44,8 @@ impl SqliteCalls {
         SqliteCalls { database: database.into() }
     }
 
-    /// Makes one call of this kind fail with an input/output error, after `calls_before` that succeed; `None` clears
-    /// the fault. Answers whether the previous fault has happened.
+    /// Makes one call of this kind fail with an I/O error, after `calls_before` successful ones.
+    /// With `None`, it clears the fault and returns whether the fault has happened.
     pub fn fail(&self, call: Call, calls_before: Option<u64>) -> bool {
         let fault = calls_before.map(|calls_before| Fault { call, database: self.database.clone(), calls_before });
         IS_ARMED.store(fault.is_some(), Ordering::SeqCst);

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use outboxd_core::{Attempt, Claim, LeaseStatus, MessageId, Rest, Settlement, State, Transition};
+use outboxd_core::{Attempt, Claim, LeaseStatus, MessageId, KeyPause, Settlement, State, Transition};
 use outboxd_store::delivery::{Notes, Successors};
 use outboxd_store::{OnDelivered, StoreError, adapt};
 use sqlx::Connection as _;
@@ -31,7 +31,7 @@ mod databases {
 }
 
 fn successes(claims: &[Claim]) -> Vec<Settlement> {
-    let rest = Rest { failures: Some(0), ..Rest::default() };
+    let rest = KeyPause { failures: Some(0), ..KeyPause::default() };
     claims.iter().map(|claim| Settlement { rest: rest.clone(), ..settlement(claim, Transition::Delivered) }).collect()
 }
 

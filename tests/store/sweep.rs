@@ -1,8 +1,9 @@
-//! Disturbs every operation of the store at its first step, its second, its third, until it completes. Afterwards the
-//! message is either unchanged or completely changed, and a second try finishes the operation.
+//! Makes every operation of the store fail at its first step, then at its second, and so on, until
+//! it completes. After each failure the message must be either unchanged or completely changed, and
+//! a retry must complete the operation.
 //!
-//! On a server a step is a number of bytes that are sent or received, after which the connection is cut. On SQLite a
-//! step is a system call, which fails.
+//! On a server, a step is a number of bytes that are sent or received before the connection is cut.
+//! On SQLite, a step is a system call that fails.
 
 use std::time::Duration;
 
@@ -10,7 +11,7 @@ use outboxd_core::{Claim, MessageId, Reason, Transition};
 use outboxd_store::{Finished, Notify, Selection, Store, StoreError, StoreOptions};
 use outboxd_test_support::mysql::TestMySql;
 use outboxd_test_support::postgres::TestPostgres;
-use outboxd_test_support::proxy::{Fashion, Proxy};
+use outboxd_test_support::proxy::{Behavior, Proxy};
 use outboxd_test_support::setting;
 
 use crate::backend::{LAPSES_MAX, LEASE, TOPIC, TestStore, dead, draft, held, lane, retry, settlement};
@@ -29,7 +30,7 @@ enum Operation {
     Renew,
     Deliver,
     Retry,
-    Bury,
+    DeadLetter,
     Release,
     Discard,
     RetryNow,
@@ -38,7 +39,7 @@ enum Operation {
     Pause,
     Resume,
     /// An operation that only reads.
-    Look,
+    Read,
 }
 
 const OPERATIONS: [Operation; 13] = [
@@ -46,7 +47,7 @@ const OPERATIONS: [Operation; 13] = [
     Operation::Renew,
     Operation::Deliver,
     Operation::Retry,
-    Operation::Bury,
+    Operation::DeadLetter,
     Operation::Release,
     Operation::Discard,
     Operation::RetryNow,
@@ -54,7 +55,7 @@ const OPERATIONS: [Operation; 13] = [
     Operation::Purge,
     Operation::Pause,
     Operation::Resume,
-    Operation::Look,
+    Operation::Read,
 ];
 
 /// One message that is ready for an operation, with its lease.
@@ -71,7 +72,7 @@ impl<'s> Case<'s> {
         store.clear().await;
         let delay = if operation == RetryNow { Duration::from_secs(60) } else { Duration::ZERO };
         let id = store.publish_one(draft(TOPIC).delay(delay)).await;
-        let is_claimed = !matches!(operation, Claim | Discard | RetryNow | Pause | Resume | Look);
+        let is_claimed = !matches!(operation, Claim | Discard | RetryNow | Pause | Resume | Read);
         let claim = if is_claimed { Some(store.claim_one().await) } else { None };
         match (operation, &claim) {
             (Redrive, Some(claim)) => drop(store.settle_one(claim, dead()).await),
@@ -95,7 +96,7 @@ impl<'s> Case<'s> {
             Renew => outbox.renew(&self.claim.iter().map(held).collect::<Vec<_>>(), LEASE).await.map(drop),
             Deliver => outbox.settle(&to(Transition::Delivered)).await.map(drop),
             Retry => outbox.settle(&to(retry(LEASE))).await.map(drop),
-            Bury => outbox.settle(&to(dead())).await.map(drop),
+            DeadLetter => outbox.settle(&to(dead())).await.map(drop),
             Release => {
                 let error = "the relay stops".into();
                 let released = Transition::Released { after: Duration::ZERO, reason: Reason::Interrupted, error };
@@ -107,7 +108,7 @@ impl<'s> Case<'s> {
             Purge => admin.purge(Finished::Delivered, Duration::ZERO, 1).await.map(drop),
             Pause => admin.pause(TOPIC).await.map(drop),
             Resume => admin.resume(TOPIC).await.map(drop),
-            Look => {
+            Read => {
                 outbox.due_topics().await?;
                 admin.stats().await?;
                 admin.show(self.id).await.map(drop)
@@ -116,7 +117,7 @@ impl<'s> Case<'s> {
     }
 
     /// Describes the visible state of the message in words that are the same in every run.
-    async fn seen(&self) -> String {
+    async fn describe(&self) -> String {
         let topics = self.store.admin.stats().await.expect("stats");
         let is_paused = topics.iter().any(|topic| topic.paused);
         let Some(shown) = self.store.admin.show(self.id).await.expect("show") else { return "gone".into() };
@@ -130,7 +131,7 @@ impl<'s> Case<'s> {
 }
 
 #[derive(Debug, Default)]
-struct Told {
+struct Counts {
     /// Operations that succeeded in spite of the fault.
     unharmed: u32,
     /// Operations that failed and changed nothing.
@@ -139,20 +140,21 @@ struct Told {
     done: u32,
 }
 
-/// Performs `operation` by a new store each time. `disturb` makes it fail at step 0, 1, 2, … until it completes without
-/// a fault. Called with nothing, `disturb` ends the disturbance and answers whether one surely happened.
+/// Performs `operation` repeatedly, each time with a new store. `disturb(Some(step))` makes it fail
+/// at step 0, 1, 2 and so on, until it completes without a fault. `disturb(None)` removes the
+/// fault, and returns true if it is known to have happened.
 async fn sweep(
     store: &TestStore,
     by: &StoreOptions,
     operation: Operation,
     disturb: impl Fn(Option<u64>) -> bool,
-    told: &mut Told,
+    counts: &mut Counts,
 ) {
     let case = Case::prepare(store, operation).await;
-    let before = case.seen().await;
-    case.perform(&store.another().await).await.expect("undisturbed it works");
-    let after = case.seen().await;
-    assert_eq!(before == after, operation == Operation::Look, "{operation:?} changes something: {before}");
+    let before = case.describe().await;
+    case.perform(&store.another_relay().await).await.expect("undisturbed it works");
+    let after = case.describe().await;
+    assert_eq!(before == after, operation == Operation::Read, "{operation:?} changes something: {before}");
 
     for step in 0..STEPS_MAX {
         let case = Case::prepare(store, operation).await;
@@ -163,17 +165,17 @@ async fn sweep(
         let is_disturbed = disturb(None);
 
         let at = format!("{operation:?}, step {step}, {result:?}");
-        let seen = case.seen().await;
+        let seen = case.describe().await;
         if result.is_ok() {
             assert_eq!(seen, after, "{at}");
             if !is_disturbed {
                 return;
             }
-            told.unharmed += 1;
+            counts.unharmed += 1;
             continue;
         }
         assert!(seen == before || seen == after, "{at}: {seen}, neither {before} nor {after}");
-        *(if seen == before { &mut told.undone } else { &mut told.done }) += 1;
+        *(if seen == before { &mut counts.undone } else { &mut counts.done }) += 1;
         let is_leased_to_nobody = operation == Operation::Claim && seen == after;
         if is_leased_to_nobody {
             store.age(LEASE).await;
@@ -181,7 +183,7 @@ async fn sweep(
         let mut ended = before.clone();
         for _ in 0..if store.options.url.starts_with("sqlite") { 1 } else { 50 } {
             case.perform(&relay).await.unwrap_or_else(|error| panic!("{at}: the second try: {error}"));
-            ended = case.seen().await;
+            ended = case.describe().await;
             // The server may not have noticed yet that the first connection is gone, so the second try skips the row
             // that it has locked.
             if ended != before || before == after {
@@ -197,18 +199,18 @@ async fn sweep(
 
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
-async fn on_postgres_an_operation_cut_off_anywhere_is_done_or_not_and_a_second_try_ends_it() {
+async fn on_postgres_an_operation_cut_off_anywhere_is_atomic_and_a_retry_completes_it() {
     let store = TestStore::postgres().await;
-    let proxy = Proxy::before_postgres(TestPostgres::shared().socket_folder());
+    let proxy = Proxy::for_postgres(TestPostgres::shared().socket_folder());
     let database = store.options.url.trim_start_matches("postgres:///").split('?').next().expect("a name");
     cut_everywhere(&store, &proxy, proxy.postgres_url(database)).await;
 }
 
 #[tokio::test]
 #[ignore = "needs MariaDB"]
-async fn on_mysql_an_operation_cut_off_anywhere_is_done_or_not_and_a_second_try_ends_it() {
+async fn on_mysql_an_operation_cut_off_anywhere_is_atomic_and_a_retry_completes_it() {
     let store = TestStore::mysql().await;
-    let proxy = Proxy::before(TestMySql::shared().socket());
+    let proxy = Proxy::for_socket(TestMySql::shared().socket());
     cut_everywhere(&store, &proxy, TestMySql::url_through(&proxy, &store.options.url)).await;
 }
 
@@ -216,36 +218,36 @@ async fn cut_everywhere(store: &TestStore, proxy: &Proxy, url: String) {
     let by = StoreOptions { url, notify: Notify::PollOnly, ..store.options.clone() };
     let (of_requests, of_replies) = setting("OUTBOXD_SWEEP_BYTES").map_or(BYTES_A_STEP, |bytes| (bytes, bytes));
 
-    let mut told = Told::default();
+    let mut counts = Counts::default();
     for operation in OPERATIONS {
-        let requests: fn(u64) -> Fashion = |after_bytes| Fashion::SwallowRequests { after_bytes };
-        let replies: fn(u64) -> Fashion = |after_bytes| Fashion::SwallowReplies { after_bytes };
+        let requests: fn(u64) -> Behavior = |after_bytes| Behavior::SwallowRequests { after_bytes };
+        let replies: fn(u64) -> Behavior = |after_bytes| Behavior::SwallowReplies { after_bytes };
         for (fashion, bytes) in [(requests, of_requests), (replies, of_replies)] {
             let disturb = |step: Option<u64>| {
-                proxy.behave(step.map_or(Fashion::Forward, |step| fashion(bytes / 2 + step * bytes)));
+                proxy.behave(step.map_or(Behavior::Forward, |step| fashion(bytes / 2 + step * bytes)));
                 false
             };
-            sweep(store, &by, operation, disturb, &mut told).await;
+            sweep(store, &by, operation, disturb, &mut counts).await;
         }
     }
-    println!("{told:?}");
-    assert!(told.undone > 0 && told.done > 0, "{told:?}");
+    println!("{counts:?}");
+    assert!(counts.undone > 0 && counts.done > 0, "{counts:?}");
 }
 
 #[cfg(target_os = "linux")]
 #[tokio::test]
-async fn on_sqlite_an_operation_whose_system_calls_fail_is_done_or_not_and_a_second_try_ends_it() {
+async fn on_sqlite_an_operation_whose_system_calls_fail_is_atomic_and_a_retry_completes_it() {
     use crate::sqlite_calls::{CALLS, SqliteCalls};
 
     let store = TestStore::sqlite().await;
     let calls = SqliteCalls::replace(store.options.url.trim_start_matches("sqlite:"));
 
     for call in CALLS {
-        let mut told = Told::default();
+        let mut counts = Counts::default();
         for operation in OPERATIONS {
-            sweep(&store, &store.options, operation, |step| calls.fail(call, step), &mut told).await;
+            sweep(&store, &store.options, operation, |step| calls.fail(call, step), &mut counts).await;
         }
-        println!("{call:?}: {told:?}");
-        assert!(told.undone + told.unharmed > 0, "{call:?} never failed");
+        println!("{call:?}: {counts:?}");
+        assert!(counts.undone + counts.unharmed > 0, "{call:?} never failed");
     }
 }

@@ -9,14 +9,14 @@ use sqlx::{Connection, PgConnection};
 use crate::backend::{TOPIC, TestStore, draft};
 
 /// The dead rows that are worth a vacuum of a small table.
-const ENOUGH: u32 = 10_000;
+const THRESHOLD: u32 = 10_000;
 
-const LOOKS: &str = "pg_relation_size";
-const VACUUMS: &str = "skip_locked";
+const SIZE_QUERY: &str = "pg_relation_size";
+const VACUUM_STATEMENT: &str = "skip_locked";
 
-/// Waits until the vacuum's connection has run a statement with `words` in it, later than the last one that was waited
-/// for.
-async fn until(connection: &mut PgConnection, before: &mut f64, words: &str) {
+/// Waits until the vacuum's connection has run a statement that contains `words` and started after
+/// `before`. Then updates `before` to that start time.
+async fn wait_for_statement(connection: &mut PgConnection, before: &mut f64, words: &str) {
     let deadline = Instant::now() + Duration::from_secs(60);
     let sql =
         "select max(extract(epoch from query_start))::float8 from pg_stat_activity where datname = current_database()
@@ -48,7 +48,7 @@ async fn purge(store: &TestStore, admin: &dyn OutboxAdmin, rows: u32) {
 }
 
 /// Makes a store on a server without autovacuum, and a connection for queries.
-async fn stage() -> (TestStore, PgConnection) {
+async fn set_up() -> (TestStore, PgConnection) {
     let store = TestStore::postgres().await;
     let connection = without_autovacuum(&store).await;
     (store, connection)
@@ -61,13 +61,13 @@ async fn without_autovacuum(store: &TestStore) -> PgConnection {
 
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
-async fn dead_rows_are_vacuumed_when_they_are_enough_and_again_after_a_failure() {
-    let (store, mut connection) = stage().await;
+async fn dead_rows_are_vacuumed_at_the_threshold_and_again_after_a_failed_vacuum() {
+    let (store, mut connection) = set_up().await;
     let mut last = 0.0;
 
-    purge(&store, &*store.admin, ENOUGH - 1).await;
+    purge(&store, &*store.admin, THRESHOLD - 1).await;
     purge(&store, &*store.admin, 1).await;
-    until(&mut connection, &mut last, VACUUMS).await;
+    wait_for_statement(&mut connection, &mut last, VACUUM_STATEMENT).await;
     assert_eq!(vacuums(&mut connection).await, 1);
 
     let end = "select count(pg_terminate_backend(pid, 60000)) from pg_stat_activity
@@ -78,7 +78,7 @@ async fn dead_rows_are_vacuumed_when_they_are_enough_and_again_after_a_failure()
     let (mut purges, begun) = (0, Instant::now());
     while vacuums(&mut connection).await == 1 {
         assert!(begun.elapsed() < Duration::from_secs(60), "{purges} purges, and no vacuum");
-        purge(&store, &*store.admin, ENOUGH).await;
+        purge(&store, &*store.admin, THRESHOLD).await;
         purges += 1;
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
@@ -87,8 +87,8 @@ async fn dead_rows_are_vacuumed_when_they_are_enough_and_again_after_a_failure()
 
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
-async fn a_snapshot_that_keeps_the_dead_does_not_bring_vacuum_after_vacuum() {
-    let (store, mut connection) = stage().await;
+async fn a_snapshot_that_keeps_dead_rows_does_not_cause_constant_vacuums() {
+    let (store, mut connection) = set_up().await;
     // The fill factor leaves room for one row per page.
     let fill = "alter table outbox set (fillfactor = 10);
         insert into outbox (topic, payload, available_at)
@@ -100,13 +100,13 @@ async fn a_snapshot_that_keeps_the_dead_does_not_bring_vacuum_after_vacuum() {
     sqlx::query("select 1").execute(&mut *snapshot).await.expect("a snapshot");
 
     let mut last = 0.0;
-    purge(&store, &*store.admin, ENOUGH).await;
-    until(&mut connection, &mut last, LOOKS).await;
+    purge(&store, &*store.admin, THRESHOLD).await;
+    wait_for_statement(&mut connection, &mut last, SIZE_QUERY).await;
     for _ in 0..2 {
-        purge(&store, &*store.admin, ENOUGH).await;
+        purge(&store, &*store.admin, THRESHOLD).await;
         // The table has 6,000 pages, so every second purge makes enough rows dead.
-        until(&mut connection, &mut last, VACUUMS).await;
-        purge(&store, &*store.admin, ENOUGH).await;
+        wait_for_statement(&mut connection, &mut last, VACUUM_STATEMENT).await;
+        purge(&store, &*store.admin, THRESHOLD).await;
     }
 
     assert_eq!(vacuums(&mut connection).await, 2);
@@ -114,28 +114,28 @@ async fn a_snapshot_that_keeps_the_dead_does_not_bring_vacuum_after_vacuum() {
 
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
-async fn nobody_waits_for_another_vacuum() {
-    let (store, mut connection) = stage().await;
+async fn the_store_does_not_wait_for_another_vacuum() {
+    let (store, mut connection) = set_up().await;
     let mut other = store.postgres_connection().await;
     let mut transaction = other.begin().await.expect("begun");
     let lock = "lock table shop.outbox in share update exclusive mode";
     sqlx::query(lock).execute(&mut *transaction).await.expect("what a vacuum holds");
     let mut last = 0.0;
 
-    purge(&store, &*store.admin, ENOUGH).await;
-    until(&mut connection, &mut last, VACUUMS).await;
+    purge(&store, &*store.admin, THRESHOLD).await;
+    wait_for_statement(&mut connection, &mut last, VACUUM_STATEMENT).await;
     assert_eq!(vacuums(&mut connection).await, 0);
     transaction.rollback().await.expect("rolled back");
-    purge(&store, &*store.admin, ENOUGH).await;
+    purge(&store, &*store.admin, THRESHOLD).await;
 
-    until(&mut connection, &mut last, VACUUMS).await;
+    wait_for_statement(&mut connection, &mut last, VACUUM_STATEMENT).await;
     assert_eq!(vacuums(&mut connection).await, 1);
 }
 
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
 async fn a_vacuuming_session_is_not_named_as_the_holder_of_a_snapshot() {
-    let (store, mut connection) = stage().await;
+    let (store, mut connection) = set_up().await;
     let fill = "insert into outbox (topic, payload, available_at)
         select 'waiting', '{}', now() + interval '1 day' from generate_series(1, 20000)";
     store.execute(fill).await.expect("filled");
@@ -161,8 +161,8 @@ async fn a_vacuuming_session_is_not_named_as_the_holder_of_a_snapshot() {
 
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
-async fn a_role_that_does_not_own_the_table_works_on_and_asks_for_no_vacuum() {
-    let (store, mut connection) = stage().await;
+async fn a_role_that_does_not_own_the_table_keeps_working_and_runs_no_vacuum() {
+    let (store, mut connection) = set_up().await;
     store
         .execute(
             "create role vacuum_guest login; grant usage on schema shop to vacuum_guest;
@@ -173,10 +173,10 @@ async fn a_role_that_does_not_own_the_table_works_on_and_asks_for_no_vacuum() {
     let url = store.options.url.replace("user=postgres", "user=vacuum_guest");
     let guest = Store::connect(&StoreOptions { url, ..store.options.clone() }).await.expect("connected");
 
-    purge(&store, &*guest.admin, ENOUGH).await;
-    until(&mut connection, &mut 0.0, LOOKS).await;
+    purge(&store, &*guest.admin, THRESHOLD).await;
+    wait_for_statement(&mut connection, &mut 0.0, SIZE_QUERY).await;
     for _ in 0..2 {
-        purge(&store, &*guest.admin, ENOUGH).await;
+        purge(&store, &*guest.admin, THRESHOLD).await;
     }
 
     assert_eq!(vacuums(&mut connection).await, 0);
@@ -187,16 +187,16 @@ async fn a_role_that_does_not_own_the_table_works_on_and_asks_for_no_vacuum() {
     assert!(!log.contains("permission denied to vacuum"));
 
     store.execute("grant postgres to vacuum_guest").await.expect("granted");
-    purge(&store, &*guest.admin, ENOUGH).await;
-    until(&mut connection, &mut 0.0, VACUUMS).await;
+    purge(&store, &*guest.admin, THRESHOLD).await;
+    wait_for_statement(&mut connection, &mut 0.0, VACUUM_STATEMENT).await;
     assert_eq!(vacuums(&mut connection).await, 1);
     store.execute("drop owned by vacuum_guest; drop role vacuum_guest").await.expect("dropped");
 }
 
-/// Makes enough rows dead, and answers whether the relay vacuumed them.
+/// Makes enough rows dead, and returns whether the relay vacuumed them.
 pub async fn is_vacuumed_by(store: &TestStore, relay: &Store) -> bool {
     let mut connection = without_autovacuum(store).await;
-    purge(store, &*relay.admin, ENOUGH).await;
-    until(&mut connection, &mut 0.0, VACUUMS).await;
+    purge(store, &*relay.admin, THRESHOLD).await;
+    wait_for_statement(&mut connection, &mut 0.0, VACUUM_STATEMENT).await;
     vacuums(&mut connection).await == 1
 }

@@ -1,4 +1,5 @@
-//! What only a newer PostgreSQL than Debian's can show. `tests/long postgresql` runs the whole suite on the newest one.
+//! Tests that need a newer PostgreSQL than Debian's. `tests/long postgresql` runs the whole suite
+//! on the newest one.
 
 use std::time::Duration;
 
@@ -16,7 +17,7 @@ async fn a_full_notify_queue_is_found_and_fails_no_producer() {
     let server = tokio::task::spawn_blocking(start).await.unwrap();
     let store = TestStore::postgres_on(&server).await;
     store.outbox.wait_for_work(Duration::from_millis(30)).await;
-    crate::wake::until_a_relay_sleeps(&store).await;
+    crate::wake::until_a_relay_is_idle(&store).await;
     let mut idler = PgConnection::connect(&store.options.url).await.unwrap();
     sqlx::raw_sql("listen elsewhere").execute(&mut idler).await.unwrap();
     sqlx::raw_sql("begin; select 1").execute(&mut idler).await.unwrap();

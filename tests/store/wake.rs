@@ -1,3 +1,9 @@
+//! Waking an idle relay when a message is published.
+//!
+//! On PostgreSQL, producers only send a notification while a relay is registered as idle in the
+//! table `outbox_sleepers`. A busy relay unregisters, so that producers don't pay for
+//! notifications.
+
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -15,8 +21,8 @@ on_every_store! {
 
 const LONG: Duration = Duration::from_secs(20);
 
-/// Waits until the listener is up and its first signal is spent.
-async fn quiet(store: &TestStore) {
+/// Waits until the listener is up, and consumes the notifications that are pending.
+async fn drain_notifications(store: &TestStore) {
     store.outbox.wait_for_work(Duration::from_secs(5)).await;
     while store.outbox.wait_for_work(Duration::from_millis(200)).await == Wake::Notify {}
 }
@@ -29,7 +35,7 @@ async fn notified(outbox: &dyn OutboxStore) -> Wake {
 
 async fn a_publish_wakes_a_relay_that_waits(store: TestStore) {
     store.publish_one(draft(TOPIC)).await;
-    quiet(&store).await;
+    drain_notifications(&store).await;
     let outbox = store.outbox.clone();
     let waiting = tokio::spawn(async move { notified(&*outbox).await });
     tokio::task::yield_now().await;
@@ -40,7 +46,7 @@ async fn a_publish_wakes_a_relay_that_waits(store: TestStore) {
 }
 
 async fn a_publish_while_nobody_waits_is_kept_for_the_next_wait(store: TestStore) {
-    quiet(&store).await;
+    drain_notifications(&store).await;
     store.publish_one(draft(TOPIC)).await;
 
     assert_eq!(notified(&*store.outbox).await, Wake::Notify);
@@ -52,10 +58,10 @@ async fn a_wait_ends_when_its_time_is_up(store: TestStore) {
     assert_eq!(store.outbox.wait_for_work(Duration::from_millis(30)).await, Wake::Poll);
 }
 
-/// Waits until a relay has said in the table that it sleeps.
-pub async fn until_a_relay_sleeps(store: &TestStore) {
+/// Waits until a relay has registered as idle.
+pub async fn until_a_relay_is_idle(store: &TestStore) {
     for _ in 0..500 {
-        if sleepers(store).await > 0 {
+        if idle_relays(store).await > 0 {
             return;
         }
         tokio::time::sleep(Duration::from_millis(10)).await;
@@ -63,17 +69,17 @@ pub async fn until_a_relay_sleeps(store: &TestStore) {
     panic!("no relay says that it sleeps");
 }
 
-/// The number of relays that producers believe to be asleep.
-async fn sleepers(store: &TestStore) -> i64 {
+/// The number of relays that producers see as idle.
+async fn idle_relays(store: &TestStore) -> i64 {
     let sql = "select count(*) from shop.outbox_sleepers, shop.outbox_asleep
         where until > now() and last_value > extract(epoch from now()) * 1000";
     sqlx::query_scalar(sql).fetch_one(&mut store.postgres_connection().await).await.unwrap()
 }
 
-/// Claims as a busy relay does, until only `left` relays say that they sleep.
-async fn claim_until_sleepers(store: &TestStore, relay: &dyn OutboxStore, left: i64) {
+/// Claims as a busy relay does, until only `left` relays are registered as idle.
+async fn claim_until_idle_count_is(store: &TestStore, relay: &dyn OutboxStore, left: i64) {
     let deadline = Instant::now() + LONG;
-    while sleepers(store).await != left {
+    while idle_relays(store).await != left {
         assert!(Instant::now() < deadline, "{left} relays should sleep");
         store.publish(vec![draft(TOPIC); 200]).await;
         let claims = async || {
@@ -87,40 +93,40 @@ async fn claim_until_sleepers(store: &TestStore, relay: &dyn OutboxStore, left: 
 
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
-async fn a_relay_that_claims_now_and_then_stays_a_sleeper() {
+async fn a_relay_that_claims_now_and_then_stays_registered_as_idle() {
     let store = TestStore::postgres().await;
-    quiet(&store).await;
-    until_a_relay_sleeps(&store).await;
+    drain_notifications(&store).await;
+    until_a_relay_is_idle(&store).await;
 
     for _ in 0..10 {
-        rest(&store).await;
+        idle_briefly(&store).await;
         store.publish_one(draft(TOPIC)).await;
         store.claim_one().await;
-        assert_eq!(sleepers(&store).await, 1);
+        assert_eq!(idle_relays(&store).await, 1);
     }
 }
 
 /// Waits as an idle relay does for a while.
-async fn rest(store: &TestStore) {
+async fn idle_briefly(store: &TestStore) {
     let until = Instant::now() + Duration::from_millis(30);
     while Instant::now() < until {
         store.outbox.wait_for_work(Duration::from_millis(30)).await;
     }
 }
 
-/// The test lasts longer than producers believe one statement of a sleeper.
+/// The test lasts longer than a single registration is valid.
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
-async fn a_sleeper_that_is_notified_all_the_time_is_still_believed() {
+async fn an_idle_relay_that_is_notified_constantly_still_renews_its_registration() {
     let store = TestStore::postgres().await;
-    quiet(&store).await;
-    until_a_relay_sleeps(&store).await;
+    drain_notifications(&store).await;
+    until_a_relay_is_idle(&store).await;
     let notify = format!("notify {}", outboxd_core::quoted(&store.options.table.channel()));
     let until = Instant::now() + Duration::from_secs(17);
 
     while Instant::now() < until {
         store.execute(&notify).await.unwrap();
-        assert_eq!(sleepers(&store).await, 1);
+        assert_eq!(idle_relays(&store).await, 1);
         store.outbox.wait_for_work(Duration::from_secs(1)).await;
         tokio::time::sleep(Duration::from_millis(200)).await;
     }
@@ -128,16 +134,16 @@ async fn a_sleeper_that_is_notified_all_the_time_is_still_believed() {
 
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
-async fn a_busy_relay_says_that_it_is_awake_and_is_not_notified() {
+async fn a_busy_relay_unregisters_and_is_not_notified() {
     let store = TestStore::postgres().await;
     store.outbox.wait_for_work(Duration::from_millis(30)).await;
-    until_a_relay_sleeps(&store).await;
+    until_a_relay_is_idle(&store).await;
     let mut other = sqlx::postgres::PgListener::connect(&store.options.url).await.unwrap();
     other.listen(&store.options.table.channel()).await.unwrap();
 
     store.publish(vec![draft(TOPIC); 3]).await;
     tokio::time::timeout(LONG, other.recv()).await.expect("a sleeping relay is notified").unwrap();
-    claim_until_sleepers(&store, &*store.outbox, 0).await;
+    claim_until_idle_count_is(&store, &*store.outbox, 0).await;
     while tokio::time::timeout(Duration::from_millis(300), other.recv()).await.is_ok() {}
 
     store.publish(vec![draft(TOPIC); 3]).await;
@@ -146,24 +152,24 @@ async fn a_busy_relay_says_that_it_is_awake_and_is_not_notified() {
 
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
-async fn one_relay_that_wakes_does_not_speak_for_another_that_sleeps() {
+async fn a_relay_that_becomes_busy_does_not_unregister_another_idle_relay() {
     let store = TestStore::postgres().await;
-    let other = store.another().await;
+    let other = store.another_relay().await;
     let wait = Duration::from_millis(30);
     store.outbox.wait_for_work(wait).await;
     other.outbox.wait_for_work(wait).await;
     let until = async |count: i64| {
         let deadline = Instant::now() + LONG;
-        while sleepers(&store).await != count {
+        while idle_relays(&store).await != count {
             assert!(Instant::now() < deadline, "{count} relays should sleep");
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     };
     until(2).await;
 
-    // Each relay gets its turn, whichever said last that it sleeps.
+    // Each relay becomes busy once, so it doesn't matter which one registered last.
     for relay in [&store.outbox, &other.outbox] {
-        claim_until_sleepers(&store, &**relay, 1).await;
+        claim_until_idle_count_is(&store, &**relay, 1).await;
         relay.wait_for_work(wait).await;
         until(2).await;
     }
@@ -171,10 +177,10 @@ async fn one_relay_that_wakes_does_not_speak_for_another_that_sleeps() {
 
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
-async fn one_transaction_notifies_once_and_a_delayed_message_nobody() {
+async fn a_transaction_notifies_once_and_a_delayed_message_does_not_notify() {
     let store = TestStore::postgres().await;
     store.outbox.wait_for_work(Duration::from_millis(30)).await;
-    until_a_relay_sleeps(&store).await;
+    until_a_relay_is_idle(&store).await;
     let mut other = sqlx::postgres::PgListener::connect(&store.options.url).await.unwrap();
     other.listen(&store.options.table.channel()).await.unwrap();
 
@@ -188,34 +194,36 @@ async fn one_transaction_notifies_once_and_a_delayed_message_nobody() {
 
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
-async fn a_message_that_commits_just_as_a_relay_falls_asleep_is_looked_for() {
+async fn a_relay_that_becomes_idle_polls_again_for_messages_that_committed_meanwhile() {
     let store = TestStore::postgres().await;
-    quiet(&store).await;
+    drain_notifications(&store).await;
     let mut most = 0;
     for _ in 0..60 {
-        claim_until_sleepers(&store, &*store.outbox, 0).await;
+        claim_until_idle_count_is(&store, &*store.outbox, 0).await;
 
-        // The relay is awake, so the publish notifies nobody; then the relay falls asleep, and looks again a few times.
+        // The relay is busy, so the publish sends no notification. The relay then becomes idle, and
+        // polls a few more times.
         store.publish_one(draft(TOPIC)).await;
-        let mut looks = 0;
+        let mut polls = 0;
         let started = Instant::now();
         while started.elapsed() < Duration::from_secs(1) {
             store.outbox.wait_for_work(Duration::from_secs(1)).await;
-            looks += 1;
+            polls += 1;
         }
 
-        // The limit covers the eight looks, and as many again for signals that the listener itself raises.
-        assert!(looks <= 16, "{looks}");
-        most = most.max(looks);
+        // The limit allows for the eight polls, and as many again for signals that the listener
+        // itself raises.
+        assert!(polls <= 16, "{polls}");
+        most = most.max(polls);
         if most >= 8 {
             return;
         }
     }
-    // On a busy machine two looks may become one, but not every time.
+    // On a busy machine two polls may merge into one, but not every time.
     panic!("{most} looks at most");
 }
 
-/// The producer publishes by a function that has more rights than the role.
+/// The producer publishes through a function that has more privileges than its role.
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
 async fn a_producer_that_may_not_even_see_the_schema_wakes_a_relay() {
@@ -230,8 +238,8 @@ async fn a_producer_that_may_not_even_see_the_schema_wakes_a_relay() {
         .unwrap();
     let mut connection =
         sqlx::PgConnection::connect(&store.options.url.replace("user=postgres", "user=stranger")).await.unwrap();
-    quiet(&store).await;
-    until_a_relay_sleeps(&store).await;
+    drain_notifications(&store).await;
+    until_a_relay_is_idle(&store).await;
 
     sqlx::raw_sql("begin; create temp table sold (); select public.sell(); commit")
         .execute(&mut connection)
@@ -250,8 +258,8 @@ async fn a_producer_that_may_only_insert_wakes_a_relay() {
     store.execute("grant usage on schema shop to producer; grant insert on outbox to producer").await.unwrap();
     let mut connection =
         sqlx::PgConnection::connect(&store.options.url.replace("user=postgres", "user=producer")).await.unwrap();
-    quiet(&store).await;
-    until_a_relay_sleeps(&store).await;
+    drain_notifications(&store).await;
+    until_a_relay_is_idle(&store).await;
 
     let sql = "insert into shop.outbox (topic, payload) values ('order.created', '{}')";
     sqlx::query(sql).execute(&mut connection).await.unwrap();
@@ -262,7 +270,7 @@ async fn a_producer_that_may_only_insert_wakes_a_relay() {
 
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
-async fn a_role_with_the_rights_that_the_page_names_publishes_in_every_way() {
+async fn a_role_with_the_documented_privileges_publishes_by_client_and_by_sql() {
     const PAGE: &str = include_str!("../../docs/reference/sql.md");
     let (_, grant) = PAGE.split_once("A producer needs `").expect("the producer's grant");
     let (grant, _) = grant.split_once('`').expect("its end");
@@ -288,9 +296,11 @@ async fn a_role_with_the_rights_that_the_page_names_publishes_in_every_way() {
     store.execute("drop owned by seller; drop role seller").await.unwrap();
 }
 
-/// The cost of the wake for producers while a relay is busy, as a share of the rate without any; prints the ratio.
-/// Slices of both kinds alternate on open connections, so that a busy machine slows both. A NOTIFY in every commit
-/// would leave a third at best, and fails the test. `OUTBOXD_BENCH_SLICES=15` measures more carefully.
+/// Measures what the wake trigger costs producers while a relay is busy, and prints their commit
+/// rate relative to the rate without the trigger. Measurements with and without it alternate on
+/// open connections, so that a busy machine slows both. A NOTIFY in every commit would leave a
+/// third of the rate at best, which fails the test. `OUTBOXD_BENCH_SLICES=15` measures more
+/// carefully.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "compares times, which needs a quiet machine; tests/long runs it"]
 async fn publishing_beside_a_busy_relay_does_not_notify_in_every_commit() {
@@ -299,7 +309,7 @@ async fn publishing_beside_a_busy_relay_does_not_notify_in_every_commit() {
         // Neighbours on the machine may slow one slice; a NOTIFY in every commit slows all of them.
         let mut ratio = 0.0f64;
         for _ in 0..3 {
-            ratio = ratio.max(rate_with_wake_over_without(count, slices).await);
+            ratio = ratio.max(relative_commit_rate(count, slices).await);
             if ratio > 0.45 {
                 break;
             }
@@ -310,8 +320,9 @@ async fn publishing_beside_a_busy_relay_does_not_notify_in_every_commit() {
 
 const SLICE: Duration = Duration::from_millis(500);
 
-/// Measures on tables of its own.
-async fn rate_with_wake_over_without(count: usize, slices: usize) -> f64 {
+/// Returns the commit rate of `count` producers with the wake trigger, relative to the rate without
+/// it.
+async fn relative_commit_rate(count: usize, slices: usize) -> f64 {
     let stores = [TestStore::postgres().await, TestStore::postgres().await];
     stores[1].execute("drop trigger outboxd_wake on outbox").await.unwrap();
     let end = CancellationToken::new();
@@ -344,7 +355,8 @@ async fn rate_with_wake_over_without(count: usize, slices: usize) -> f64 {
     with / without
 }
 
-/// Claims as a relay does that has work for all its slots, and never falls asleep. Answers how many messages it took.
+/// Claims like a relay that always has work and never becomes idle. Returns how many messages it
+/// claimed.
 async fn claim_until(outbox: Arc<dyn OutboxStore>, end: CancellationToken) -> usize {
     let mut claimed = 0;
     // The pause stands for the time in which calls end and slots come free.
@@ -394,17 +406,17 @@ impl Producers {
 #[ignore = "needs PostgreSQL"]
 async fn a_relay_that_is_woken_for_other_relays_messages_asks_for_no_notifications_for_a_while() {
     let store = TestStore::postgres().await;
-    quiet(&store).await;
-    until_a_relay_sleeps(&store).await;
+    drain_notifications(&store).await;
+    until_a_relay_is_idle(&store).await;
     let notify =
         format!("select pg_notify('{}', n::text) from generate_series(1, 50) as n", store.options.table.channel());
     let deadline = Instant::now() + Duration::from_secs(60);
 
-    while sleepers(&store).await > 0 {
+    while idle_relays(&store).await > 0 {
         assert!(Instant::now() < deadline, "producers still notify");
         store.execute(&notify).await.unwrap();
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
 
-    until_a_relay_sleeps(&store).await;
+    until_a_relay_is_idle(&store).await;
 }

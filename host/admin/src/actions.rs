@@ -1,4 +1,9 @@
-//! Actions on messages, topics and keys, as the API and the admin UI request them.
+//! Actions on messages, topics, plugins and keys, shared by the API and the admin UI.
+//!
+//! An action on messages has two steps: `prepare` selects the message IDs, and `carry_out` changes
+//! them. A dry run or a confirmation page stops after the first step, and gives the client the IDs
+//! as a `selection` token. A request that sends the token back changes only messages that were in
+//! that preview.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -15,7 +20,7 @@ use utoipa::{PartialSchema as _, ToSchema};
 
 use super::Admin;
 use super::query::{check_name, parse_id};
-use crate::error::Problem;
+use crate::error::RequestError;
 use crate::operations::act::{Action, Plan, RATE_DEFAULT, spacing};
 use crate::operations::actor::{Person, Switch};
 use crate::operations::bulk::Done;
@@ -57,7 +62,7 @@ pub struct ActionRequest {
     /// Selects the messages of every topic. It is required without a filter, so that an empty request changes nothing.
     #[serde(default)]
     pub all: bool,
-    #[serde(default, rename = "where", deserialize_with = "entries")]
+    #[serde(default, rename = "where", deserialize_with = "deserialize_filters")]
     #[schema(schema_with = filters_schema)]
     pub filters: Vec<(String, FilterValue)>,
     /// The rate of a redrive, such as `20/s`. The default is `100/s`.
@@ -87,10 +92,10 @@ pub enum FilterValue {
 }
 
 /// Reads an object as a list, because a map would drop a filter whose name is repeated.
-pub fn entries<'de, D: Deserializer<'de>>(object: D) -> Result<Vec<(String, FilterValue)>, D::Error> {
-    struct Entries;
+pub fn deserialize_filters<'de, D: Deserializer<'de>>(object: D) -> Result<Vec<(String, FilterValue)>, D::Error> {
+    struct FiltersVisitor;
 
-    impl<'de> Visitor<'de> for Entries {
+    impl<'de> Visitor<'de> for FiltersVisitor {
         type Value = Vec<(String, FilterValue)>;
 
         fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -101,7 +106,7 @@ pub fn entries<'de, D: Deserializer<'de>>(object: D) -> Result<Vec<(String, Filt
             std::iter::from_fn(|| map.next_entry().transpose()).collect()
         }
     }
-    object.deserialize_map(Entries)
+    object.deserialize_map(FiltersVisitor)
 }
 
 pub fn filters_schema() -> Object {
@@ -135,36 +140,38 @@ pub struct ActionResult {
 }
 
 /// A valid request, with the messages that it applies to now.
-pub struct Prepared {
+pub struct PreparedAction {
     pub plan: Plan,
     pub selected: Selected,
+    /// The recipients whose copies a discard would only include with `include_recipients`.
     pub left_out: LeftOut,
     pub in_doubt_skipped: u64,
-    /// The number of messages that the operator was shown.
-    counted: usize,
+    /// The number of messages in the preview, or the number selected now if there was no preview.
+    previewed_count: usize,
 }
 
 impl ActionRequest {
     /// Validates the request and selects its messages. It changes nothing.
-    pub async fn prepare(&self, admin: &Admin, action: Action) -> Result<Prepared, Problem> {
-        let shown: Option<Selected> =
-            self.selection.as_deref().map(str::parse).transpose().map_err(Problem::BadRequest)?;
-        let mut plan = self.plan(admin, action, shown.as_ref().map_or_else(now_ms, |shown| shown.at_ms)).await?;
+    pub async fn prepare(&self, admin: &Admin, action: Action) -> Result<PreparedAction, RequestError> {
+        let previewed: Option<Selected> =
+            self.selection.as_deref().map(str::parse).transpose().map_err(RequestError::BadRequest)?;
+        let mut plan = self.plan(admin, action, previewed.as_ref().map_or_else(now_ms, |previewed| previewed.at_ms)).await?;
         let includes_recipients = action != Action::Discard || self.include_recipients;
         if includes_recipients {
             plan = plan.with_recipients(&*admin.store).await?;
         }
-        let selected = match &shown {
-            Some(shown) => plan.reselect(&*admin.store, shown).await?,
+        let selected = match &previewed {
+            Some(previewed) => plan.reselect(&*admin.store, previewed).await?,
             None => plan.select(&*admin.store, MESSAGES_MAX).await?,
         };
-        let left_out = match includes_recipients || shown.is_some() {
-            true => LeftOut::default(),
-            false => plan.left_out(&*admin.store, &selected).await?,
+        let left_out = if includes_recipients || previewed.is_some() {
+            LeftOut::default()
+        } else {
+            plan.left_out(&*admin.store, &selected).await?
         };
         let in_doubt_skipped = plan.in_doubt_skipped(&*admin.store).await?;
-        Ok(Prepared {
-            counted: shown.as_ref().unwrap_or(&selected).ids.len(),
+        Ok(PreparedAction {
+            previewed_count: previewed.as_ref().unwrap_or(&selected).ids.len(),
             plan,
             selected,
             left_out,
@@ -172,15 +179,16 @@ impl ActionRequest {
         })
     }
 
-    async fn plan(&self, admin: &Admin, action: Action, at_ms: i64) -> Result<Plan, Problem> {
-        let (terms, invalid) = (self.terms()?, |why: &str| Err(Problem::BadRequest(why.into())));
+    /// Validates the request. Relative filters such as `since=2h` count back from `at_ms`.
+    async fn plan(&self, admin: &Admin, action: Action, at_ms: i64) -> Result<Plan, RequestError> {
+        let (terms, invalid) = (self.terms()?, |why: &str| Err(RequestError::BadRequest(why.into())));
         if self.with_selection && !self.dry_run {
             return invalid("with_selection requires dry_run");
         }
         let mut plan = match (&self.ids[..], self.all || !terms.is_empty()) {
             ([], false) => return invalid("no messages are selected; pass ids, a filter or all"),
             ([], true) => {
-                Plan::matching(action, &terms, at_ms, &admin.handlers.routing()).map_err(Problem::BadRequest)?
+                Plan::matching(action, &terms, at_ms, &admin.handlers.routing()).map_err(RequestError::BadRequest)?
             }
             (ids, false) => {
                 let ids: Vec<_> = ids.iter().map(|id| parse_id(id)).collect::<Result<_, _>>()?;
@@ -189,20 +197,23 @@ impl ActionRequest {
             (_, true) => return invalid("pass either ids or a filter, not both"),
         };
         let rate = self.rate.as_deref().unwrap_or(RATE_DEFAULT);
-        plan.spacing = spacing(rate).map_err(|why| Problem::BadRequest(format!("rate {rate:?}: {why}")))?;
+        plan.spacing = spacing(rate).map_err(|why| RequestError::BadRequest(format!("rate {rate:?}: {why}")))?;
         plan.include_expired |= self.include_expired;
         Ok(plan)
     }
 
-    pub fn terms(&self) -> Result<Terms, Problem> {
-        // An empty value is usually an unset variable of a script, which did not mean "any".
-        let empty = |name: &str| Err(Problem::BadRequest(format!("{name} is empty; give it a value")));
+    /// Returns all filters of the request as pairs of a name and a value.
+    pub fn terms(&self) -> Result<Terms, RequestError> {
+        // An empty value usually comes from an unset variable in a script. Treating it as "any"
+        // would change too many messages.
+        let empty_error = |name: &str| Err(RequestError::BadRequest(format!("{name} is empty; give it a value")));
         let mut pairs: Vec<(&str, String)> = Vec::new();
         for (name, value) in [("topic", &self.topic), ("reason", &self.reason)] {
             match value.as_deref() {
-                // Beside IDs it cannot widen the action. Clients that always send every field rely on this.
+                // With IDs, ignoring an empty value cannot select more messages. Clients that
+                // always send every field rely on this.
                 Some("") if !self.ids.is_empty() => {}
-                Some("") => return empty(name),
+                Some("") => return empty_error(name),
                 value => pairs.extend(value.map(|value| (name, value.to_owned()))),
             }
         }
@@ -213,8 +224,8 @@ impl ActionRequest {
                 FilterValue::Flag(flag) if name == "failed" || name == "in_doubt" => {
                     pairs.push((name, flag.to_string()))
                 }
-                FilterValue::Flag(_) => return Err(Problem::BadRequest(format!("where.{name} must be a string"))),
-                FilterValue::Several(values) if values.is_empty() => return empty(&format!("where.{name}")),
+                FilterValue::Flag(_) => return Err(RequestError::BadRequest(format!("where.{name} must be a string"))),
+                FilterValue::Several(values) if values.is_empty() => return empty_error(&format!("where.{name}")),
                 FilterValue::Several(values) => pairs.extend(values.iter().map(|value| (name.as_str(), value.clone()))),
             }
         }
@@ -222,10 +233,10 @@ impl ActionRequest {
     }
 }
 
-impl Prepared {
-    pub async fn carry_out(&self, admin: &Admin, person: &Person) -> Result<ActionResult, Problem> {
-        let done = self.plan.carry_out(&*admin.store, &self.selected, person, &|_| {}).await?;
-        let skipped = (self.counted as u64).saturating_sub(done.changed);
+impl PreparedAction {
+    pub async fn carry_out(&self, admin: &Admin, operator: &Person) -> Result<ActionResult, RequestError> {
+        let done = self.plan.carry_out(&*admin.store, &self.selected, operator, &|_| {}).await?;
+        let skipped = (self.previewed_count as u64).saturating_sub(done.changed);
         Ok(ActionResult {
             done,
             skipped,
@@ -238,27 +249,28 @@ impl Prepared {
 
 pub async fn act_on_key(
     admin: &Admin,
-    person: &Person,
+    operator: &Person,
     action: KeyAction,
     topic: &str,
     key: &str,
-) -> Result<Done, Problem> {
+) -> Result<Done, RequestError> {
     check_names(topic, key)?;
     let switch = match action {
         KeyAction::Skip => Switch::Skip(key),
         KeyAction::ResumeKey => Switch::ResumeKey(key),
     };
-    Ok(person.switches(&*admin.store, topic, switch).await?.into())
+    Ok(operator.switches(&*admin.store, topic, switch).await?.into())
 }
 
-/// Pauses or resumes a topic. The snapshot in memory is changed too, since the page shows it next.
-pub async fn act_on_topic(admin: &Admin, person: &Person, action: TopicAction, topic: &str) -> Result<Done, Problem> {
+/// Pauses or resumes a topic. It also updates the cached snapshot, so that the next page shows the
+/// change at once.
+pub async fn act_on_topic(admin: &Admin, operator: &Person, action: TopicAction, topic: &str) -> Result<Done, RequestError> {
     let paused = action == TopicAction::Pause;
     check_names(topic, "")?;
     let plugins = admin.handlers.routing();
     let changed = match action {
-        TopicAction::Pause => pauses::pause_topic(&*admin.store, person, topic, &plugins).await?,
-        TopicAction::Resume => pauses::resume_topic(&*admin.store, person, topic, &plugins).await?,
+        TopicAction::Pause => pauses::pause_topic(&*admin.store, operator, topic, &plugins).await?,
+        TopicAction::Resume => pauses::resume_topic(&*admin.store, operator, topic, &plugins).await?,
     };
     admin.snapshot.rcu(|last| {
         let mut snapshot = Snapshot { changed_at: Some(Instant::now()), ..Snapshot::clone(last) };
@@ -272,21 +284,22 @@ pub async fn act_on_topic(admin: &Admin, person: &Person, action: TopicAction, t
     Ok(changed.into())
 }
 
-/// Pauses or resumes a plugin. Its topics are counted again, since the page shows them next.
-pub async fn act_on_plugin(admin: &Admin, person: &Person, action: TopicAction, name: &str) -> Result<Done, Problem> {
+/// Pauses or resumes a plugin. It also reads which topics are now paused into the cached snapshot,
+/// so that the next page shows the change at once.
+pub async fn act_on_plugin(admin: &Admin, operator: &Person, action: TopicAction, name: &str) -> Result<Done, RequestError> {
     let plugins = admin.handlers.routing();
     let changed = match action {
         TopicAction::Pause => {
-            pauses::pause_plugin(&*admin.store, person, find_plugin(name, &plugins).map_err(Problem::BadRequest)?)
+            pauses::pause_plugin(&*admin.store, operator, find_plugin(name, &plugins).map_err(RequestError::BadRequest)?)
                 .await?
         }
-        TopicAction::Resume => pauses::resume_plugin(&*admin.store, person, name, &plugins).await?,
+        TopicAction::Resume => pauses::resume_plugin(&*admin.store, operator, name, &plugins).await?,
     };
-    if let Ok(counted) = admin.store.bounded_stats().await {
+    if let Ok(current) = admin.store.bounded_stats().await {
         admin.snapshot.rcu(|last| {
             let mut snapshot = Snapshot { changed_at: Some(Instant::now()), ..Snapshot::clone(last) };
             for stats in &mut snapshot.topics {
-                stats.paused = counted.iter().any(|now| now.paused && now.topic == stats.topic);
+                stats.paused = current.iter().any(|fresh| fresh.paused && fresh.topic == stats.topic);
             }
             Arc::new(snapshot)
         });
@@ -294,9 +307,9 @@ pub async fn act_on_plugin(admin: &Admin, person: &Person, action: TopicAction, 
     Ok(changed.into())
 }
 
-fn check_names(topic: &str, key: &str) -> Result<(), Problem> {
+fn check_names(topic: &str, key: &str) -> Result<(), RequestError> {
     if topic.is_empty() || topic.contains('\0') || key.contains('\0') {
-        return Err(Problem::BadRequest(
+        return Err(RequestError::BadRequest(
             "the topic must not be empty, and neither it nor the key may contain a NUL".into(),
         ));
     }

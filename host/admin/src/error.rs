@@ -1,29 +1,30 @@
-//! Errors of requests, with their HTTP status.
+//! The error of a request to the API or the admin UI, and its HTTP status.
 
 use axum::extract::rejection::{FormRejection, JsonRejection, PathRejection, QueryRejection};
 use axum::http::StatusCode;
 use outboxd_store::StoreError;
 
 use crate::operations::OperationError;
-use crate::operations::bulk::Broken;
+use crate::operations::bulk::ChangeError;
 
 #[derive(Debug)]
-pub enum Problem {
-    /// The request has a mistake. The text says what would be right.
+pub enum RequestError {
+    /// The request is invalid. The text says how to correct it.
     BadRequest(String),
     NotFound(String),
-    Store(Broken),
+    /// The database failed, possibly after some messages were changed.
+    Store(ChangeError),
 }
 
-impl Problem {
+impl RequestError {
     pub fn status(&self) -> StatusCode {
         match self {
-            Problem::BadRequest(_) => StatusCode::BAD_REQUEST,
-            Problem::NotFound(_) => StatusCode::NOT_FOUND,
-            Problem::Store(Broken { error: StoreError::Unavailable(_) | StoreError::Locked(_), .. }) => {
+            RequestError::BadRequest(_) => StatusCode::BAD_REQUEST,
+            RequestError::NotFound(_) => StatusCode::NOT_FOUND,
+            RequestError::Store(ChangeError { error: StoreError::Unavailable(_) | StoreError::Locked(_), .. }) => {
                 StatusCode::SERVICE_UNAVAILABLE
             }
-            Problem::Store(Broken { error: StoreError::Broken(_) | StoreError::Refused(_), .. }) => {
+            RequestError::Store(ChangeError { error: StoreError::Broken(_) | StoreError::Refused(_), .. }) => {
                 StatusCode::INTERNAL_SERVER_ERROR
             }
         }
@@ -31,62 +32,62 @@ impl Problem {
 
     pub fn text(&self) -> String {
         match self {
-            Problem::BadRequest(text) | Problem::NotFound(text) => text.clone(),
-            Problem::Store(broken) => broken.to_string(),
+            RequestError::BadRequest(text) | RequestError::NotFound(text) => text.clone(),
+            RequestError::Store(failure) => failure.to_string(),
         }
     }
 
     /// Number of messages that were changed before the error.
     pub fn changed(&self) -> u64 {
         match self {
-            Problem::BadRequest(_) | Problem::NotFound(_) => 0,
-            Problem::Store(broken) => broken.changed,
+            RequestError::BadRequest(_) | RequestError::NotFound(_) => 0,
+            RequestError::Store(failure) => failure.changed,
         }
     }
 }
 
-impl From<OperationError> for Problem {
+impl From<OperationError> for RequestError {
     fn from(error: OperationError) -> Self {
         match error {
-            OperationError::Invalid(text) => Problem::BadRequest(text),
-            OperationError::NotFound(text) => Problem::NotFound(text),
-            OperationError::Store(broken) => Problem::Store(broken),
+            OperationError::Invalid(text) => RequestError::BadRequest(text),
+            OperationError::NotFound(text) => RequestError::NotFound(text),
+            OperationError::Store(failure) => RequestError::Store(failure),
         }
     }
 }
 
-impl From<Broken> for Problem {
-    fn from(broken: Broken) -> Self {
-        Problem::Store(broken)
+impl From<ChangeError> for RequestError {
+    fn from(failure: ChangeError) -> Self {
+        RequestError::Store(failure)
     }
 }
 
-impl From<StoreError> for Problem {
+impl From<StoreError> for RequestError {
     fn from(error: StoreError) -> Self {
-        Problem::Store(Broken { changed: 0, error })
+        RequestError::Store(ChangeError { changed: 0, error })
     }
 }
 
-impl From<PathRejection> for Problem {
+impl From<PathRejection> for RequestError {
     fn from(rejection: PathRejection) -> Self {
-        Problem::NotFound(rejection.body_text())
+        RequestError::NotFound(rejection.body_text())
     }
 }
 
-impl From<QueryRejection> for Problem {
+impl From<QueryRejection> for RequestError {
     fn from(rejection: QueryRejection) -> Self {
-        Problem::BadRequest(rejection.body_text())
+        RequestError::BadRequest(rejection.body_text())
     }
 }
 
-impl From<JsonRejection> for Problem {
+impl From<JsonRejection> for RequestError {
     fn from(rejection: JsonRejection) -> Self {
-        Problem::BadRequest(rejection.body_text())
+        RequestError::BadRequest(rejection.body_text())
     }
 }
 
-impl From<FormRejection> for Problem {
+impl From<FormRejection> for RequestError {
     fn from(rejection: FormRejection) -> Self {
-        Problem::BadRequest(rejection.body_text())
+        RequestError::BadRequest(rejection.body_text())
     }
 }

@@ -1,4 +1,4 @@
-//! The text of `/metrics`.
+//! Renders `/metrics` in the Prometheus text format.
 
 use metrics::gauge;
 use metrics_exporter_prometheus::PrometheusHandle;
@@ -8,20 +8,21 @@ use outboxd_relay::metrics::render_once;
 use crate::problems::RelayProblem;
 
 /// The most plugins without a live version that get series. A folder may have any number of broken files.
-const NOT_LIVE_MAX: usize = 1000;
+const NOT_LIVE_PLUGINS_MAX: usize = 1000;
 
-/// The series of plugins and problems are computed for each scrape, so that a replaced version leaves none behind.
+/// Renders the recorded metrics, followed by gauges for the plugins and the problems. Those gauges
+/// are computed for each scrape, so that a replaced plugin version leaves no stale series behind.
 pub fn render(metrics: &PrometheusHandle, plugins: &[PluginInfo], problems: &[RelayProblem]) -> String {
     metrics.run_upkeep();
     let (live, others): (Vec<_>, Vec<_>) = plugins.iter().partition(|plugin| plugin.is_live());
     let current = render_once(|| {
-        live.into_iter().chain(others.into_iter().take(NOT_LIVE_MAX)).for_each(record);
+        live.into_iter().chain(others.into_iter().take(NOT_LIVE_PLUGINS_MAX)).for_each(set_plugin_gauges);
         problems.iter().for_each(|problem| gauge!("outboxd_problems", "kind" => problem.kind).increment(1));
     });
     outboxd_base::escape::metrics(&(metrics.render() + &current)).into_owned()
 }
 
-fn record(plugin: &PluginInfo) {
+fn set_plugin_gauges(plugin: &PluginInfo) {
     for (state, applies) in
         [("loading", plugin.is_loading()), ("live", plugin.is_live()), ("rejected", plugin.error.is_some())]
     {

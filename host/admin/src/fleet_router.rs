@@ -1,7 +1,8 @@
-//! The routes of a relay with `[outboxes]`.
+//! The routes of a relay with several outboxes (`[outboxes]`).
 //!
-//! A request with `outbox=NAME` is served by the routes of a single outbox, which know nothing of the others. Any other
-//! request goes to the few routes that cover several.
+//! If `outbox=NAME` names one outbox, the request is served by the ordinary single-outbox routes,
+//! which know nothing about the others. Any other request goes to the few routes that cover several
+//! outboxes.
 
 use std::sync::Arc;
 
@@ -14,18 +15,18 @@ use axum::routing::get;
 use outboxd_store::StoreError;
 use tower_service::Service as _;
 
-use crate::error::Problem;
-use crate::fleet::{FleetAdmin, Scope};
-use crate::guard::{Guard, guarded};
+use crate::error::RequestError;
+use crate::fleet::{FleetAdmin, OutboxScope};
+use crate::guard::{Guard, check_request};
 use crate::query::Fields;
 use crate::{Admin, api, ui};
 
 struct Routes {
     fleet: FleetAdmin,
-    of_one: Router<Admin>,
-    of_several: Router,
-    /// Shows the [`Problem`] in a request's extensions as a page.
-    of_problem: Router,
+    single_outbox: Router<Admin>,
+    several_outboxes: Router,
+    /// Renders an error page from the status and text in a request's extensions.
+    error_page: Router,
 }
 
 /// All routes of a relay that delivers from `[outboxes]`.
@@ -36,14 +37,14 @@ pub fn fleet_router(fleet: FleetAdmin) -> Router {
         rate_limit: Arc::default(),
     };
     let routes = Routes {
-        of_one: ui::router(fleet.relay()).merge(api::router()),
-        of_several: ui::fleet::router(fleet.relay()).nest("/api", api::fleet::router()).with_state(fleet.clone()),
-        of_problem: ui::fleet::problem_router(fleet.relay()),
+        single_outbox: ui::router(fleet.relay()).merge(api::router()),
+        several_outboxes: ui::fleet::router(fleet.relay()).nest("/api", api::fleet::router()).with_state(fleet.clone()),
+        error_page: ui::fleet::error_router(fleet.relay()),
         fleet: fleet.clone(),
     };
     Router::new()
         .fallback(dispatch)
-        .layer(from_fn_with_state(guard, guarded))
+        .layer(from_fn_with_state(guard, check_request))
         .with_state::<FleetAdmin>(Arc::new(routes))
         .route("/healthz", get(crate::healthy))
         .route("/readyz", get(ready))
@@ -57,21 +58,22 @@ async fn metrics(State(fleet): State<FleetAdmin>) -> String {
 }
 
 async fn ready(State(fleet): State<FleetAdmin>) -> (StatusCode, String) {
-    let none_works = fleet.outboxes.select(None).outboxes.iter().all(|outbox| outbox.error().is_some());
+    let all_have_errors = fleet.outboxes.select(None).outboxes.iter().all(|outbox| outbox.error().is_some());
     crate::readiness(
-        none_works.then(|| "no outbox works; see the relay's log".into()),
+        all_have_errors.then(|| "no outbox works; see the relay's log".into()),
         &*fleet.handlers,
         &(fleet.plugins)(),
     )
 }
 
+/// Passes a request to the router that its `outbox=` parameter selects.
 async fn dispatch(State(routes): State<Arc<Routes>>, mut request: Request) -> Response {
     let mut router = match routes.choose(&mut request) {
         Ok(router) => router,
-        Err(problem) if request.uri().path().starts_with("/api/") => return problem.into_response(),
-        Err(problem) => {
-            request.extensions_mut().insert((problem.status(), problem.text()));
-            routes.of_problem.clone()
+        Err(error) if request.uri().path().starts_with("/api/") => return error.into_response(),
+        Err(error) => {
+            request.extensions_mut().insert((error.status(), error.text()));
+            routes.error_page.clone()
         }
     };
     router.call(request).await.into_response()
@@ -79,24 +81,25 @@ async fn dispatch(State(routes): State<Arc<Routes>>, mut request: Request) -> Re
 
 impl Routes {
     /// Moves `outbox=` from the URL of a request to its extensions, and returns the routes for it.
-    fn choose(&self, request: &mut Request) -> Result<Router, Problem> {
-        request.extensions_mut().insert(Scope::default());
-        let mut names = Query::<Fields>::try_from_uri(request.uri())?.all("outbox");
+    fn choose(&self, request: &mut Request) -> Result<Router, RequestError> {
+        request.extensions_mut().insert(OutboxScope::default());
+        let mut names = Query::<Fields>::try_from_uri(request.uri())?.get_all("outbox");
         let name = names.pop();
         if !names.is_empty() {
-            return Err(Problem::BadRequest("outbox is given twice; give it once".into()));
+            return Err(RequestError::BadRequest("outbox is given twice; give it once".into()));
         }
         *request.uri_mut() = without_outbox(request.uri());
-        let is_list = request.uri().path() == "/api/outboxes";
+        let lists_outboxes = request.uri().path() == "/api/outboxes";
         let outbox = name.as_deref().and_then(|name| self.fleet.outboxes.get(name));
         let router = match &outbox {
-            Some(outbox) if !is_list => {
+            Some(outbox) if !lists_outboxes => {
                 let unavailable = |why: &String| StoreError::Unavailable(format!("outbox {}: {why}", outbox.name));
                 let admin = outbox.admin.as_ref().map_err(unavailable)?;
-                admin.check_may(request.method())?;
-                // An idle outbox is not counted, but an operator may have changed it through the CLI.
+                admin.check_environment(request.method())?;
+                // The counts of an idle outbox are not refreshed, but an operator may have changed
+                // it through the CLI. Noting activity makes the relay count again.
                 admin.recent.activity.note();
-                self.of_one.clone().with_state(admin.clone())
+                self.single_outbox.clone().with_state(admin.clone())
             }
             _ => {
                 let mut selection = self.fleet.outboxes.select(name.as_deref());
@@ -104,15 +107,15 @@ impl Routes {
                     selection.outboxes = vec![outbox.clone()];
                 }
                 if let Some(name) =
-                    name.as_ref().filter(|_| selection.outboxes.is_empty() && selection.problems.is_empty())
+                    name.as_ref().filter(|_| selection.outboxes.is_empty() && selection.discovery_errors.is_empty())
                 {
-                    return Err(Problem::NotFound(format!("there is no outbox {name:?}")));
+                    return Err(RequestError::NotFound(format!("there is no outbox {name:?}")));
                 }
                 request.extensions_mut().insert(selection);
-                self.of_several.clone()
+                self.several_outboxes.clone()
             }
         };
-        request.extensions_mut().insert(Scope { name, outbox });
+        request.extensions_mut().insert(OutboxScope { name, outbox });
         Ok(router)
     }
 }

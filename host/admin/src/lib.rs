@@ -1,7 +1,8 @@
-//! The admin address of a relay: health, readiness, metrics, the admin UI and a JSON API.
+//! The HTTP server on a relay's admin address: health, readiness, metrics, the admin UI (`ui`) and
+//! the JSON API (`api`).
 //!
-//! The default address is on loopback. Elsewhere, everything except health, readiness and metrics requires a token.
-//! `guard` checks it, and rejects cross-site requests.
+//! The default address is on loopback. On any other address, everything except health, readiness
+//! and metrics requires a token. `guard` checks the token, and rejects cross-site requests.
 
 mod actions;
 mod api;
@@ -30,14 +31,16 @@ use axum::http::{Method, StatusCode};
 use axum::middleware::{Next, from_fn_with_state};
 use axum::response::Response;
 use axum::routing::get;
-pub use error::Problem;
+pub use error::RequestError;
+/// The former name of [`RequestError`].
+pub use error::RequestError as Problem;
 pub use fleet::{FleetAdmin, Outbox, Outboxes};
 pub use fleet_router::fleet_router;
-use guard::{Guard, guarded};
+use guard::{Guard, check_request};
 use metrics_exporter_prometheus::PrometheusHandle;
 use operations::attempts::FullStory;
 use operations::event_types::PluginTypes;
-use operations::story::Story;
+use operations::message_context::Story;
 use outboxd_base::handler::{Handlers, adapt};
 use outboxd_brokers::Brokers;
 use outboxd_core::MessageId;
@@ -61,21 +64,25 @@ pub struct RelayInfo {
     pub environment: Option<String>,
 }
 
-/// Sources of everything that the admin address shows.
+/// The state that the request handlers of one outbox share.
 #[derive(Clone)]
 pub struct Admin {
     /// Token that requests must carry, if there is one. A reload may replace it.
     pub token: Arc<ArcSwapOption<SecretString>>,
-    /// A second token, which permits no changes. It counts only beside `token`.
+    /// A second token, which permits no changes. It is ignored unless `token` is set.
     pub read_only_token: Arc<ArcSwapOption<SecretString>>,
     pub relay: RelayInfo,
     /// The name of the outbox, if the relay has several.
     pub outbox: Option<Arc<str>>,
     pub metrics: PrometheusHandle,
+    /// The cached message counts and status of the database.
     pub snapshot: Arc<ArcSwap<Snapshot>>,
+    /// What this relay keeps in memory about its own attempts and problems.
     pub recent: Arc<Recent>,
+    /// The plugin files that a dry run can load.
     pub candidates: Arc<Candidates>,
     pub store: Arc<dyn OutboxAdmin>,
+    /// Looks up which plugin handles a topic.
     pub handlers: Arc<dyn Handlers>,
     /// Lists the plugins as they are now.
     pub plugins: Arc<dyn Fn() -> Vec<PluginInfo> + Send + Sync>,
@@ -83,22 +90,25 @@ pub struct Admin {
 }
 
 impl Admin {
-    /// Refuses a change to another environment's outbox.
-    fn check_may(&self, method: &Method) -> Result<(), Problem> {
-        match self.recent.refusal.environment.borrow().clone() {
+    /// Rejects a request that could change the outbox, if the outbox belongs to another
+    /// environment.
+    fn check_environment(&self, method: &Method) -> Result<(), RequestError> {
+        match self.recent.stop_reasons.environment.borrow().clone() {
             Some(why) if !method.is_safe() => Err(StoreError::Unavailable(why).into()),
             _ => Ok(()),
         }
     }
 
-    fn types(&self) -> PluginTypes {
+    /// Returns the event type settings of the loaded plugins.
+    fn event_types(&self) -> PluginTypes {
         let plugins = adapt(self.handlers.clone());
         PluginTypes::new(self.handlers.routing(), |name| plugins.event_types(name))
     }
 
-    /// Loads a message's story, with the name of the plugin that handles its topic on this relay.
-    async fn story(&self, id: MessageId) -> Result<Option<FullStory>, StoreError> {
-        // The host itself makes the copies for subscribers, under a name that is no plugin's.
+    /// Loads a message with its attempts, its related messages and the name of the plugin that
+    /// handles its topic on this relay.
+    async fn load_message(&self, id: MessageId) -> Result<Option<FullStory>, StoreError> {
+        // Fan-out is a handler in the host. Its route has a name too, but no plugin has that name.
         let is_plugin = |name: &String| (self.plugins)().iter().any(|plugin| plugin.name == *name);
         let Some(story) = Story::load(&*self.store, id, |topic| {
             Some(self.handlers.route(topic)?.plugin.to_string()).filter(is_plugin)
@@ -107,36 +117,36 @@ impl Admin {
         else {
             return Ok(None);
         };
-        FullStory::load(&*self.store, id, story, &self.types()).await.map(Some)
+        FullStory::load(&*self.store, id, story, &self.event_types()).await.map(Some)
     }
 }
 
 /// Routes that are served until the database has responded and the first plugin is live.
 pub fn starting(metrics: PrometheusHandle) -> Router {
-    const NOT_YET: &str = "not ready: the relay is starting; it waits for the database or loads plugins\n";
+    const STARTING: &str = "not ready: the relay is starting; it waits for the database or loads plugins\n";
     Router::new()
         .route("/healthz", get(healthy))
         .route("/metrics", get(|| async move { exposition::render(&metrics, &[], &[]) }))
-        .fallback(|| async { (StatusCode::SERVICE_UNAVAILABLE, NOT_YET) })
+        .fallback(|| async { (StatusCode::SERVICE_UNAVAILABLE, STARTING) })
 }
 
-/// All routes of a relay that delivers.
+/// Returns all routes of a running relay with a single outbox.
 pub fn router(admin: Admin) -> Router {
     let guard = Guard {
         token: admin.token.clone(),
         read_only_token: admin.read_only_token.clone(),
         rate_limit: Arc::default(),
     };
-    let guarded = Router::new()
+    let protected = Router::new()
         .merge(ui::router(admin.relay.clone()))
         .merge(api::router())
-        .layer(from_fn_with_state(admin.clone(), only_in_own_environment))
-        .layer(from_fn_with_state(guard, guarded));
+        .layer(from_fn_with_state(admin.clone(), enforce_environment))
+        .layer(from_fn_with_state(guard, check_request));
     Router::new()
         .route("/healthz", get(healthy))
         .route("/readyz", get(ready))
         .route("/metrics", get(metrics))
-        .merge(guarded)
+        .merge(protected)
         .with_state(admin)
 }
 
@@ -150,22 +160,24 @@ async fn ready(State(admin): State<Admin>) -> (StatusCode, String) {
     readiness(unavailable.or_else(|| admin.recent.why_stopped()), &*admin.handlers, &(admin.plugins)())
 }
 
-/// `problem` is that of the relay's outboxes.
+/// Builds the response of `/readyz`. `problem` is the reason why the relay cannot deliver from its
+/// outboxes, if there is one.
 fn readiness(problem: Option<String>, handlers: &dyn Handlers, plugins: &[PluginInfo]) -> (StatusCode, String) {
-    // A plugin that is held back is loaded, but not live.
-    let has_none = handlers.plugins() == 0 || (!plugins.is_empty() && !plugins.iter().any(PluginInfo::is_live));
-    match problem.or_else(|| has_none.then(|| "no plugin is loaded, so nothing can be claimed".into())) {
+    // A plugin can be loaded without being live, for example while a leftover override in
+    // `outboxd.toml` blocks it.
+    let has_no_live_plugin = handlers.plugins() == 0 || (!plugins.is_empty() && !plugins.iter().any(PluginInfo::is_live));
+    match problem.or_else(|| has_no_live_plugin.then(|| "no plugin is loaded, so nothing can be claimed".into())) {
         Some(why) => (StatusCode::SERVICE_UNAVAILABLE, format!("not ready: {why}\n")),
         None => (StatusCode::OK, "ready\n".into()),
     }
 }
 
-async fn only_in_own_environment(
+async fn enforce_environment(
     State(admin): State<Admin>,
     request: Request,
     next: Next,
-) -> Result<Response, Problem> {
-    admin.check_may(request.method())?;
+) -> Result<Response, RequestError> {
+    admin.check_environment(request.method())?;
     Ok(next.run(request).await)
 }
 

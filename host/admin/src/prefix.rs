@@ -8,7 +8,8 @@ use axum::extract::Request;
 use axum::response::{IntoResponse, Redirect};
 use tower_service::Service as _;
 
-/// The first segments of the routes. A prefix that equals one would hide that route from direct requests.
+/// The first path segments of the routes. They are not allowed as a prefix, because the route could
+/// then no longer be requested without the prefix.
 const ROUTES: [&str; 12] = [
     "api", "assets", "changes", "confirm", "do", "failures", "healthz", "keys", "messages", "metrics", "readyz", "try",
 ];
@@ -46,7 +47,8 @@ impl fmt::Display for Prefix {
 }
 
 impl Prefix {
-    /// Serves `router` with and without the prefix, so that probes and the CLI need not know it.
+    /// Serves `router` both with and without the prefix, so that health probes and the CLI don't
+    /// need to know the prefix.
     pub fn mount(&self, router: Router) -> Router {
         let prefix = self.0.clone();
         Router::new().fallback(move |mut request: Request| async move {

@@ -1,6 +1,7 @@
-//! The one list of a relay's problems. The overview, the API, `doctor` and the metric `outboxd_problems` all show it.
+//! Lists a relay's problems. The overview, the API, `doctor` and the metric `outboxd_problems` all
+//! show this list.
 //!
-//! Listing runs no statement, so it works while the database hangs.
+//! It is built from cached state without any query, so it is available while the database hangs.
 
 use std::sync::Arc;
 
@@ -18,10 +19,10 @@ use crate::Admin;
 use crate::operations::format::{counted, sentence};
 use crate::ui::link;
 
-/// A topic is late if a due message has waited this long, as in the alerts. Milliseconds.
+/// A topic is late if a due message has waited this long. The alerts use the same threshold.
 pub(crate) const LATE_MS: u64 = 300_000;
-/// A transaction is old at this age, as in `outboxd doctor` by default. Seconds.
-const OLD_S: f64 = 60.0;
+/// An open transaction is reported from this age. `outboxd doctor` has the same default.
+const OLD_TRANSACTION_S: f64 = 60.0;
 
 /// Something that needs an operator's attention.
 #[derive(Clone, Debug, Serialize, utoipa::ToSchema)]
@@ -44,19 +45,19 @@ impl RelayProblem {
         RelayProblem { kind, outbox: None, topic: None, message: message.into(), page: None }
     }
 
-    fn see(self, page: impl Into<String>) -> Self {
+    fn with_page(self, page: impl Into<String>) -> Self {
         RelayProblem { page: Some(page.into()), ..self }
     }
 }
 
-/// What the counts don't say about a topic.
+/// What the relay knows about a topic in addition to its counts.
 #[derive(Clone, Copy, Default)]
 pub struct TopicFacts {
     pub is_parked: bool,
     pub is_unrouted: bool,
     /// One of its unfinished messages has failed.
     pub has_failed: bool,
-    /// It has the copies for the plugin that handles it.
+    /// It is a fan-out topic, which holds the copies for the plugin that handles it.
     pub has_copies: bool,
 }
 
@@ -79,6 +80,7 @@ pub(crate) fn of_relay(admin: &Admin) -> Vec<RelayProblem> {
     [of_outbox(admin), of_process(&admin.handlers, &(admin.plugins)(), &admin.brokers)].concat()
 }
 
+/// Lists the problems of one outbox: those of its database, its background tasks and its topics.
 pub(crate) fn of_outbox(admin: &Admin) -> Vec<RelayProblem> {
     let snapshot = admin.snapshot.load();
     let mut problems = Vec::new();
@@ -94,7 +96,8 @@ pub(crate) fn of_outbox(admin: &Admin) -> Vec<RelayProblem> {
             }
             Some(_) => {}
         }
-        // The snapshot of an idle outbox is not renewed when its listener returns.
+        // Ask the store too, because the snapshot of an idle outbox is not refreshed when its
+        // listener reconnects.
         if snapshot.listening == Listening::Lost && admin.store.listening() != Listening::Yes
             || admin.store.listening() == Listening::Lost
         {
@@ -103,25 +106,27 @@ pub(crate) fn of_outbox(admin: &Admin) -> Vec<RelayProblem> {
                 "Notifications do not reach this relay. It polls for new messages, which takes a little longer.",
             );
         }
-        if let Some(holder) = snapshot.current_holder().filter(|holder| holder.age_s > Some(OLD_S)) {
+        if let Some(holder) = snapshot.current_holder().filter(|holder| holder.age_s > Some(OLD_TRANSACTION_S)) {
             let slower = "The database cannot remove deleted rows and gets slower.";
             add("snapshot", &format!("{slower} A transaction has been kept open {}", holder.told()));
         }
-        problems.extend(reported(&admin.recent.reports));
+        problems.extend(from_reports(&admin.recent.reports));
     } else {
-        // Every other part of the outbox fails for this reason too.
+        // Everything else in the outbox fails for the same reason, so only the cause is listed.
         add("database", "The database is unavailable or read-only. The numbers are from the last count.");
     }
     problems.extend(of_topics(&snapshot.topics, |topic| TopicFacts::of(admin, topic)));
     problems
 }
 
+/// Lists the problems that belong to no outbox: those of brokers, plugins, shared limits and the
+/// process's own tasks.
 pub(crate) fn of_process(handlers: &Arc<dyn Handlers>, plugins: &[PluginInfo], brokers: &Brokers) -> Vec<RelayProblem> {
     let down = brokers.list().into_iter().filter(|broker| broker.error.is_some());
     let down = down
-        .map(|broker| RelayProblem::new("broker", format!("Broker {} is unavailable.", broker.name)).see("/#brokers"));
+        .map(|broker| RelayProblem::new("broker", format!("Broker {} is unavailable.", broker.name)).with_page("/#brokers"));
     let mut problems = Vec::from_iter(down);
-    let mut add = |kind, message: String| problems.push(RelayProblem::new(kind, message).see("/#plugins"));
+    let mut add = |kind, message: String| problems.push(RelayProblem::new(kind, message).with_page("/#plugins"));
     if plugins.is_empty() {
         add("plugin", "This relay has no plugins.".into());
     }
@@ -140,15 +145,16 @@ pub(crate) fn of_process(handlers: &Arc<dyn Handlers>, plugins: &[PluginInfo], b
             );
         }
     }
-    problems.extend(reported(Reports::of_process()));
+    problems.extend(from_reports(Reports::of_process()));
     problems
 }
 
-fn reported(reports: &Reports) -> impl Iterator<Item = RelayProblem> {
+/// Converts the failures that background tasks have reported.
+fn from_reports(reports: &Reports) -> impl Iterator<Item = RelayProblem> {
     reports.current().into_iter().map(|(kind, problem)| RelayProblem::new(kind, sentence(&problem) + "."))
 }
 
-/// Lists the problems that the counts show.
+/// Lists the problems that follow from the topics' counts.
 pub fn of_topics(all: &[TopicStats], facts: impl Fn(&str) -> TopicFacts) -> Vec<RelayProblem> {
     let mut problems = Vec::from_iter(all.iter().flat_map(|stats| of_topic(stats, facts(&stats.topic))));
     if TopicStats::are_dead_estimated(all) && all.iter().all(|stats| stats.dead_letters() == 0) {
@@ -159,7 +165,7 @@ pub fn of_topics(all: &[TopicStats], facts: impl Fn(&str) -> TopicFacts) -> Vec<
 }
 
 fn of_topic(stats: &TopicStats, facts: TopicFacts) -> Vec<RelayProblem> {
-    let page = |path: &str, state| link(path, &[("topic", Some(&stats.topic)), ("state", state)]);
+    let page_link = |path: &str, state| link(path, &[("topic", Some(&stats.topic)), ("state", state)]);
     let subject = match CopyTopic::parse(&stats.topic).filter(|_| facts.has_copies) {
         Some(CopyTopic::Endpoints { plugin }) => format!("Plugin {plugin}"),
         Some(CopyTopic::Subscriber { name, original }) => format!("Plugin {name} ({original})"),
@@ -167,7 +173,7 @@ fn of_topic(stats: &TopicStats, facts: TopicFacts) -> Vec<RelayProblem> {
     };
     let mut problems = Vec::new();
     let mut add = |kind, what: &str, page: String| {
-        let problem = RelayProblem::new(kind, format!("{subject} {what}.")).see(page);
+        let problem = RelayProblem::new(kind, format!("{subject} {what}.")).with_page(page);
         problems.push(RelayProblem { topic: Some(stats.topic.clone()), ..problem });
     };
     if stats.paused {
@@ -181,17 +187,18 @@ fn of_topic(stats: &TopicStats, facts: TopicFacts) -> Vec<RelayProblem> {
             "/#plugins".into(),
         );
     } else if let Some(ms @ LATE_MS..) = stats.oldest_due_ms {
-        add("late", &format!("is {} late", span(ms)), page("/messages", Some("pending")));
+        add("late", &format!("is {} late", span(ms)), page_link("/messages", Some("pending")));
     }
     if stats.blocked_keys > 0 {
         let what = format!("has {} blocked by a dead letter", counted(stats.blocked_keys, "key"));
-        add("blocked-keys", &what, page("/keys", Some("blocked")));
+        add("blocked-keys", &what, page_link("/keys", Some("blocked")));
     }
     if stats.dead_letters() > 0 {
-        add("dead-letters", &format!("has {}", counted(stats.dead_letters(), "dead letter")), page("/failures", None));
+        add("dead-letters", &format!("has {}", counted(stats.dead_letters(), "dead letter")), page_link("/failures", None));
     } else if stats.live() > 0 && stats.last_error.is_some() && (facts.has_failed || stats.dead == 0) {
-        // The last error of a topic without dead messages is that of a waiting one.
-        add("failing", "has failed messages that are waiting for a retry", page("/failures", None));
+        // `last_error` may come from a dead message. It is from a waiting one if the topic has no
+        // dead messages.
+        add("failing", "has failed messages that are waiting for a retry", page_link("/failures", None));
     }
     problems
 }

@@ -1,4 +1,7 @@
-//! Replays as the API and the admin UI request them.
+//! Replays of delivered messages, shared by the API and the admin UI.
+//!
+//! Like the actions in `actions.rs`, a replay first selects its messages. A preview gives the
+//! client their IDs as a `selection` token, which limits the real replay to them.
 
 use std::time::Duration;
 
@@ -7,8 +10,8 @@ use serde::Deserialize;
 use utoipa::ToSchema;
 
 use crate::Admin;
-use crate::actions::{ActionRequest, FilterValue, MESSAGES_MAX, entries, filters_schema};
-use crate::error::Problem;
+use crate::actions::{ActionRequest, FilterValue, MESSAGES_MAX, deserialize_filters, filters_schema};
+use crate::error::RequestError;
 use crate::operations::act::{RATE_DEFAULT, spacing};
 use crate::operations::actor::Person;
 use crate::operations::bulk::Done;
@@ -30,7 +33,7 @@ pub struct ReplayRequest {
     /// Selects every delivered message. It is required without a filter, so that an empty request sends nothing.
     #[serde(default)]
     pub all: bool,
-    #[serde(default, rename = "where", deserialize_with = "entries")]
+    #[serde(default, rename = "where", deserialize_with = "deserialize_filters")]
     #[schema(schema_with = filters_schema)]
     pub filters: Vec<(String, FilterValue)>,
     /// The name of the one subscriber that gets the messages.
@@ -64,41 +67,43 @@ pub struct ReplayRequest {
 pub struct PreparedReplay {
     pub replay: Replay,
     pub selection: Selection,
-    /// The number of messages that the operator was shown.
-    pub counted: u64,
-    /// Repeating a replay would send its first messages again, so one above the limit is refused instead of cut. Missed
-    /// messages are the exception.
+    /// The number of messages in the preview, or the number selected now if there was no preview.
+    pub previewed_count: u64,
+    /// More messages match than one request may send. Such a replay is rejected instead of
+    /// truncated, because repeating it would send the same first messages again. That doesn't apply
+    /// to a replay of missed messages.
     pub is_too_large: bool,
     at_ms: i64,
 }
 
 impl ReplayRequest {
     /// Validates the request and selects its messages. It changes nothing.
-    pub async fn prepare(self, admin: &Admin) -> Result<PreparedReplay, Problem> {
-        let shown: Option<Selected> =
-            self.selection.as_deref().map(str::parse).transpose().map_err(Problem::BadRequest)?;
-        let (at_ms, missed) = (shown.as_ref().map_or_else(now_ms, |shown| shown.at_ms), self.missed);
+    pub async fn prepare(self, admin: &Admin) -> Result<PreparedReplay, RequestError> {
+        let previewed: Option<Selected> =
+            self.selection.as_deref().map(str::parse).transpose().map_err(RequestError::BadRequest)?;
+        let (at_ms, missed) = (previewed.as_ref().map_or_else(now_ms, |previewed| previewed.at_ms), self.missed);
         let includes_recipients = self.include_recipients;
-        let mut request = self.request()?;
+        let mut request = self.into_request()?;
         request.ids = row_ids(&*admin.store, &request.ids).await?;
         let mut replay =
-            Replay::new(&*admin.store, request, admin.handlers.routing(), at_ms).await?.with_types(admin.types());
+            Replay::new(&*admin.store, request, admin.handlers.routing(), at_ms).await?.with_types(admin.event_types());
         if includes_recipients {
             replay = replay.with_recipients(&*admin.store).await?;
         }
-        // More messages may match than when they were counted.
-        let limit = if shown.is_some() { 2 * MESSAGES_MAX } else { MESSAGES_MAX };
+        // More messages may match now than at the preview. Select more, so that they don't crowd
+        // out the previewed ones.
+        let limit = if previewed.is_some() { 2 * MESSAGES_MAX } else { MESSAGES_MAX };
         let mut selection = replay.select(&*admin.store, limit).await?;
-        if let Some(shown) = &shown {
-            selection.narrow_to(&shown.ids);
-            selection.more = shown.more;
+        if let Some(previewed) = &previewed {
+            selection.narrow_to(&previewed.ids);
+            selection.more = previewed.more;
         }
-        let counted = shown.map_or(selection.count(), |shown| shown.ids.len() as u64);
-        Ok(PreparedReplay { replay, counted, is_too_large: selection.more && !missed, selection, at_ms })
+        let previewed_count = previewed.map_or(selection.count(), |previewed| previewed.ids.len() as u64);
+        Ok(PreparedReplay { replay, previewed_count, is_too_large: selection.more && !missed, selection, at_ms })
     }
 
-    fn request(self) -> Result<Request, Problem> {
-        let invalid = |why: &str| Err(Problem::BadRequest(why.into()));
+    fn into_request(self) -> Result<Request, RequestError> {
+        let invalid = |why: &str| Err(RequestError::BadRequest(why.into()));
         let terms = ActionRequest { topic: self.topic, filters: self.filters, ..ActionRequest::default() }.terms()?;
         match (self.ids.is_empty(), self.all || !terms.is_empty()) {
             (true, false) if !self.missed => return invalid("no messages are selected; pass ids, a filter or all"),
@@ -120,27 +125,27 @@ impl ReplayRequest {
 }
 
 impl PreparedReplay {
-    /// The selection as it travels through the client.
+    /// Encodes the selected IDs, for the client to send back as `selection`.
     pub fn token(&self) -> String {
         Selected { ids: self.selection.ids(), more: self.selection.more, at_ms: self.at_ms, ..Selected::default() }
             .token()
     }
 
-    pub async fn carry_out(&self, admin: &Admin, person: &Person) -> Result<Done, Problem> {
+    pub async fn carry_out(&self, admin: &Admin, operator: &Person) -> Result<Done, RequestError> {
         if self.is_too_large {
-            return Err(Problem::BadRequest(too_large()));
+            return Err(RequestError::BadRequest(too_large_error()));
         }
-        Ok(self.replay.carry_out(&*admin.store, &self.selection, person, &|_| {}).await?)
+        Ok(self.replay.carry_out(&*admin.store, &self.selection, operator, &|_| {}).await?)
     }
 }
 
-pub fn too_large() -> String {
+pub fn too_large_error() -> String {
     let limit = number(MESSAGES_MAX as u64);
     format!("more than {limit} messages match; split the replay with since and until, or run \"outboxd replay\"")
 }
 
-/// Reads a rate as the time between two messages.
-pub fn parse_rate(rate: Option<&str>) -> Result<Duration, Problem> {
+/// Parses a rate such as `20/s` into the interval between two messages.
+pub fn parse_rate(rate: Option<&str>) -> Result<Duration, RequestError> {
     let rate = rate.unwrap_or(RATE_DEFAULT);
-    spacing(rate).map_err(|why| Problem::BadRequest(format!("rate {rate:?}: {why}")))
+    spacing(rate).map_err(|why| RequestError::BadRequest(format!("rate {rate:?}: {why}")))
 }

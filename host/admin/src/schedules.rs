@@ -19,7 +19,8 @@ pub struct ScheduleStatus {
     pub next_run_ms: Option<i64>,
 }
 
-/// Asks the database only if there are schedules, since older schemas have no table for them.
+/// Lists the schedules of this outbox. It only queries the database if there are any, because older
+/// schemas have no table for them.
 pub async fn list(admin: &Admin) -> Result<Vec<ScheduleStatus>, StoreError> {
     let mut schedules = admin.handlers.schedules();
     schedules.retain(|schedule| admin.outbox.as_deref().is_none_or(|outbox| schedule.names(outbox)));

@@ -1,5 +1,5 @@
-//! Serves the connections of the admin address. Their number and duration are limited, so that slow clients block
-//! nobody.
+//! Accepts and serves the connections of the admin address. Their number and duration are limited,
+//! so that slow clients can't lock others out.
 
 use std::collections::HashMap;
 use std::convert::Infallible;
@@ -26,95 +26,102 @@ use tracing::warn;
 
 use super::token_rate_limit::network;
 
-/// Most connections at the same time. Further ones are closed.
+/// The most open connections. Further ones are closed at once.
 const CONNECTIONS_MAX: usize = 128;
-/// Most connections of one address at the same time. Further ones are closed.
-const CONNECTIONS_OF_ONE_MAX: usize = 32;
+/// The most open connections from one IP address or IPv6 network.
+const CONNECTIONS_PER_PEER_MAX: usize = 32;
 
-/// Longest wait for the head of a request, from the end of the previous one.
-const HEAD_WITHIN: Duration = Duration::from_secs(10);
+/// How long a client may take to send a request's headers, counted from the end of the previous
+/// request.
+const HEADER_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Age at which a connection accepts no more requests.
-const SERVES_FOR: Duration = Duration::from_secs(60);
-/// Time after [`SERVES_FOR`] at which a connection is closed, even if a request is under way.
-const ENDS_WITHIN: Duration = Duration::from_secs(240);
+const CONNECTION_AGE_MAX: Duration = Duration::from_secs(60);
+/// How long after [`CONNECTION_AGE_MAX`] a connection is closed, even if a request is in flight.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(240);
 
-/// Pause after a connection could not be accepted, for example because no file descriptor was left.
-const PAUSE: Duration = Duration::from_millis(500);
+/// The delay after accepting a connection has failed, for example because no file descriptor was
+/// left.
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(500);
 
 /// Address of the client that sent a request.
 #[derive(Clone, Copy)]
 pub struct Peer(pub IpAddr);
 
-/// Serves requests until `end`, each by the `router` of that moment. Requests under way are then dropped, but their
-/// statements run to their end in tasks of the store.
+/// Serves requests until `end` is cancelled. `router` can be replaced meanwhile, and each request
+/// uses the current one.
+///
+/// Requests in flight are dropped at the end. Their SQL statements still finish, because the store
+/// runs them in its own tasks.
 pub async fn serve(listener: TcpListener, router: Arc<ArcSwap<Router>>, end: CancellationToken) {
-    let seats = Arc::new(Seats::default());
+    let counts = Arc::new(ConnectionCounts::default());
     while let Some(accepted) = end.run_until_cancelled(listener.accept()).await {
         let (stream, address) = match accepted {
             Ok(accepted) => accepted,
             Err(error) => {
                 warn!("cannot accept a connection to the admin address: {error}");
-                let _ = end.run_until_cancelled(sleep(PAUSE)).await;
+                let _ = end.run_until_cancelled(sleep(ACCEPT_RETRY_DELAY)).await;
                 continue;
             }
         };
         let peer = address.ip().to_canonical();
-        let Some(seat) = Seat::take(&seats, peer) else { continue };
+        let Some(permit) = ConnectionPermit::acquire(&counts, peer) else { continue };
         let (router, end) = (router.clone(), end.clone());
         tokio::spawn(async move {
-            end.run_until_cancelled(converse(stream, Peer(peer), router)).await;
-            drop(seat);
+            end.run_until_cancelled(serve_connection(stream, Peer(peer), router)).await;
+            drop(permit);
         });
     }
 }
 
-async fn converse(stream: TcpStream, peer: Peer, router: Arc<ArcSwap<Router>>) {
-    let answer = |request| answer(router.load_full(), peer, request);
+async fn serve_connection(stream: TcpStream, peer: Peer, router: Arc<ArcSwap<Router>>) {
+    let handler = |request| handle_request(router.load_full(), peer, request);
     let mut http = http1::Builder::new();
-    http.timer(TokioTimer::new()).header_read_timeout(HEAD_WITHIN);
-    let mut connection = pin!(http.serve_connection(TokioIo::new(stream), service_fn(answer)));
-    // An error is ignored: the client knows it, or is gone.
-    if timeout(SERVES_FOR, connection.as_mut()).await.is_err() {
+    http.timer(TokioTimer::new()).header_read_timeout(HEADER_TIMEOUT);
+    let mut connection = pin!(http.serve_connection(TokioIo::new(stream), service_fn(handler)));
+    // Connection errors are ignored: the client has seen them, or has disconnected.
+    if timeout(CONNECTION_AGE_MAX, connection.as_mut()).await.is_err() {
         connection.as_mut().graceful_shutdown();
-        let _ = timeout(ENDS_WITHIN, connection).await;
+        let _ = timeout(CLOSE_TIMEOUT, connection).await;
     }
 }
 
-async fn answer(router: Arc<Router>, peer: Peer, request: Request<Incoming>) -> Result<Response, Infallible> {
+async fn handle_request(router: Arc<Router>, peer: Peer, request: Request<Incoming>) -> Result<Response, Infallible> {
     let mut request = request.map(Body::new);
     request.extensions_mut().insert(peer);
     Router::clone(&router).call(request).await
 }
 
-/// Number of connections by address.
+/// The number of open connections by peer.
 #[derive(Default)]
-struct Seats(Mutex<HashMap<IpAddr, usize>>);
+struct ConnectionCounts(Mutex<HashMap<IpAddr, usize>>);
 
-struct Seat {
-    seats: Arc<Seats>,
+/// Counts one open connection until it is dropped.
+struct ConnectionPermit {
+    counts: Arc<ConnectionCounts>,
     network: IpAddr,
 }
 
-impl Seat {
-    fn take(seats: &Arc<Seats>, peer: IpAddr) -> Option<Seat> {
-        let mut taken = seats.0.lock();
+impl ConnectionPermit {
+    /// Returns `None` if the peer or the server has reached its limit.
+    fn acquire(counts: &Arc<ConnectionCounts>, peer: IpAddr) -> Option<ConnectionPermit> {
+        let mut open = counts.0.lock();
         let network = network(peer);
-        let of_one = taken.get(&network).copied().unwrap_or(0);
-        if of_one >= CONNECTIONS_OF_ONE_MAX || taken.values().sum::<usize>() >= CONNECTIONS_MAX {
+        let from_network = open.get(&network).copied().unwrap_or(0);
+        if from_network >= CONNECTIONS_PER_PEER_MAX || open.values().sum::<usize>() >= CONNECTIONS_MAX {
             return None;
         }
-        taken.insert(network, of_one + 1);
-        Some(Seat { seats: seats.clone(), network })
+        open.insert(network, from_network + 1);
+        Some(ConnectionPermit { counts: counts.clone(), network })
     }
 }
 
-impl Drop for Seat {
+impl Drop for ConnectionPermit {
     fn drop(&mut self) {
-        let mut taken = self.seats.0.lock();
-        match taken.get_mut(&self.network) {
+        let mut open = self.counts.0.lock();
+        match open.get_mut(&self.network) {
             Some(count) if *count > 1 => *count -= 1,
-            _ => drop(taken.remove(&self.network)),
+            _ => drop(open.remove(&self.network)),
         }
     }
 }
@@ -124,27 +131,27 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_address_cannot_take_every_seat_and_gives_its_seats_back() {
-        let seats = Arc::new(Seats::default());
+    fn one_address_cannot_use_every_connection_and_its_permits_are_released() {
+        let counts = Arc::new(ConnectionCounts::default());
         let peer = |n: u8| IpAddr::from([192, 0, 2, n]);
-        let take = |n| std::iter::from_fn(|| Seat::take(&seats, peer(n))).collect::<Vec<_>>();
+        let take = |n| std::iter::from_fn(|| ConnectionPermit::acquire(&counts, peer(n))).collect::<Vec<_>>();
 
         let greedy = take(1);
-        let others: Vec<Seat> = (2..=9).flat_map(take).collect();
+        let others: Vec<ConnectionPermit> = (2..=9).flat_map(take).collect();
 
-        assert_eq!(greedy.len(), CONNECTIONS_OF_ONE_MAX);
+        assert_eq!(greedy.len(), CONNECTIONS_PER_PEER_MAX);
         assert_eq!(greedy.len() + others.len(), CONNECTIONS_MAX);
         drop((greedy, others));
-        assert!(seats.0.lock().is_empty());
+        assert!(counts.0.lock().is_empty());
     }
 
     #[test]
-    fn the_addresses_of_one_ipv6_network_share_their_seats() {
-        let seats = Arc::new(Seats::default());
+    fn the_addresses_of_one_ipv6_network_share_a_connection_limit() {
+        let counts = Arc::new(ConnectionCounts::default());
         let peers = (0..=u16::MAX).map(|n| IpAddr::from([0x2001, 0xdb8, 0, 1, 0, 0, 0, n]));
 
-        let taken: Vec<Seat> = peers.map_while(|peer| Seat::take(&seats, peer)).collect();
+        let permits: Vec<ConnectionPermit> = peers.map_while(|peer| ConnectionPermit::acquire(&counts, peer)).collect();
 
-        assert_eq!(taken.len(), CONNECTIONS_OF_ONE_MAX);
+        assert_eq!(permits.len(), CONNECTIONS_PER_PEER_MAX);
     }
 }

@@ -1,4 +1,5 @@
-//! Limits how often a peer may send a wrong token.
+//! Slows down guessing of the admin token. A peer that sends too many wrong tokens is locked out
+//! for the rest of a fixed time window.
 
 use std::collections::{HashMap, HashSet};
 use std::net::{IpAddr, Ipv6Addr};
@@ -8,54 +9,57 @@ use parking_lot::Mutex;
 use sha2::{Digest, Sha256};
 use tokio::time::Instant;
 
-/// Most different wrong tokens of one peer within [`WITHIN`]. Then even the right one is refused. A repeat is no guess, and
-/// a client with an outdated token must not lock out the others behind its proxy.
-const WRONG_MAX: usize = 10;
-pub const WITHIN: Duration = Duration::from_secs(60);
+/// After this many different wrong tokens within [`WINDOW`], even the right token is rejected.
+///
+/// Repeats of the same token count once. Otherwise a client with an outdated token would lock out
+/// all others behind the same proxy.
+const WRONG_TOKENS_MAX: usize = 10;
+pub const WINDOW: Duration = Duration::from_secs(60);
 
 /// Most peers that are remembered. Guesses from further ones are not counted, so that memory stays bounded.
 const PEERS_MAX: usize = 10_000;
 
 /// Wrong tokens by peer.
 #[derive(Default)]
-pub struct TokenRateLimit(Mutex<HashMap<IpAddr, Wrong>>);
+pub struct TokenRateLimit(Mutex<HashMap<IpAddr, WrongTokens>>);
 
-struct Wrong {
-    since: Instant,
+struct WrongTokens {
+    window_start: Instant,
     digests: HashSet<[u8; 32]>,
 }
 
 impl TokenRateLimit {
     /// Whether `peer` may send another token now.
-    pub fn may(&self, peer: IpAddr) -> bool {
-        let wrong = self.0.lock();
-        wrong.get(&network(peer)).is_none_or(|wrong| wrong.digests.len() < WRONG_MAX || is_over(wrong))
+    pub fn allows(&self, peer: IpAddr) -> bool {
+        let peers = self.0.lock();
+        peers.get(&network(peer)).is_none_or(|wrong| wrong.digests.len() < WRONG_TOKENS_MAX || has_expired(wrong))
     }
 
     /// Notes a wrong token of `peer`.
-    pub fn wrong(&self, peer: IpAddr, authorization: &[u8]) {
-        let mut wrong = self.0.lock();
-        if wrong.len() >= PEERS_MAX {
-            wrong.retain(|_, wrong| !is_over(wrong));
+    pub fn record_wrong_token(&self, peer: IpAddr, authorization: &[u8]) {
+        let mut peers = self.0.lock();
+        if peers.len() >= PEERS_MAX {
+            peers.retain(|_, wrong| !has_expired(wrong));
         }
         let peer = network(peer);
-        if wrong.len() >= PEERS_MAX && !wrong.contains_key(&peer) {
+        if peers.len() >= PEERS_MAX && !peers.contains_key(&peer) {
             return;
         }
         let now = Instant::now();
-        let entry = wrong.entry(peer).or_insert(Wrong { since: now, digests: HashSet::new() });
-        if is_over(entry) {
-            *entry = Wrong { since: now, digests: HashSet::new() };
+        let entry = peers.entry(peer).or_insert(WrongTokens { window_start: now, digests: HashSet::new() });
+        if has_expired(entry) {
+            *entry = WrongTokens { window_start: now, digests: HashSet::new() };
         }
         entry.digests.insert(Sha256::digest(authorization).into());
     }
 }
 
-fn is_over(wrong: &Wrong) -> bool {
-    wrong.since.elapsed() >= WITHIN
+fn has_expired(wrong: &WrongTokens) -> bool {
+    wrong.window_start.elapsed() >= WINDOW
 }
 
-/// Joins the addresses of an IPv6 /64, since one host may use them all.
+/// Returns the address under which a peer is counted. For IPv6 that is its /64 network, since one
+/// host can use all addresses in it.
 pub(crate) fn network(peer: IpAddr) -> IpAddr {
     match peer.to_canonical() {
         IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() & !u128::from(u64::MAX)).into(),
@@ -72,44 +76,44 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_peer_that_guesses_waits_and_the_others_do_not() {
-        let guesses = TokenRateLimit::default();
-        for n in 0..WRONG_MAX {
-            assert!(guesses.may(peer("192.0.2.1")));
-            guesses.wrong(peer("192.0.2.1"), &n.to_le_bytes());
+    async fn only_the_peer_that_guesses_is_locked_out() {
+        let limit = TokenRateLimit::default();
+        for n in 0..WRONG_TOKENS_MAX {
+            assert!(limit.allows(peer("192.0.2.1")));
+            limit.record_wrong_token(peer("192.0.2.1"), &n.to_le_bytes());
         }
 
-        assert!(!guesses.may(peer("192.0.2.1")));
-        assert!(guesses.may(peer("192.0.2.2")));
-        tokio::time::advance(WITHIN).await;
-        assert!(guesses.may(peer("192.0.2.1")));
-        guesses.wrong(peer("192.0.2.1"), b"a");
-        assert!(guesses.may(peer("192.0.2.1")), "the count starts again");
+        assert!(!limit.allows(peer("192.0.2.1")));
+        assert!(limit.allows(peer("192.0.2.2")));
+        tokio::time::advance(WINDOW).await;
+        assert!(limit.allows(peer("192.0.2.1")));
+        limit.record_wrong_token(peer("192.0.2.1"), b"a");
+        assert!(limit.allows(peer("192.0.2.1")), "the count starts again");
     }
 
     #[tokio::test]
     async fn the_addresses_of_one_network_count_as_one() {
-        let guesses = TokenRateLimit::default();
-        for n in 0..WRONG_MAX {
-            guesses.wrong(peer(&format!("2001:db8::{n:x}")), &n.to_le_bytes());
+        let limit = TokenRateLimit::default();
+        for n in 0..WRONG_TOKENS_MAX {
+            limit.record_wrong_token(peer(&format!("2001:db8::{n:x}")), &n.to_le_bytes());
         }
 
-        assert!(!guesses.may(peer("2001:db8::ffff")));
-        assert!(guesses.may(peer("2001:db8:0:1::1")));
-        assert!(guesses.may(peer("::ffff:192.0.2.1")));
+        assert!(!limit.allows(peer("2001:db8::ffff")));
+        assert!(limit.allows(peer("2001:db8:0:1::1")));
+        assert!(limit.allows(peer("::ffff:192.0.2.1")));
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_flood_of_addresses_takes_no_more_memory() {
-        let guesses = TokenRateLimit::default();
+    async fn the_number_of_remembered_peers_is_bounded() {
+        let limit = TokenRateLimit::default();
         for n in 0..u32::try_from(PEERS_MAX).unwrap() + 100 {
-            guesses.wrong(IpAddr::V4(n.into()), b"a");
+            limit.record_wrong_token(IpAddr::V4(n.into()), b"a");
         }
-        assert_eq!(guesses.0.lock().len(), PEERS_MAX);
+        assert_eq!(limit.0.lock().len(), PEERS_MAX);
 
-        tokio::time::advance(WITHIN).await;
-        guesses.wrong(peer("192.0.2.1"), b"a");
+        tokio::time::advance(WINDOW).await;
+        limit.record_wrong_token(peer("192.0.2.1"), b"a");
 
-        assert_eq!(guesses.0.lock().len(), 1);
+        assert_eq!(limit.0.lock().len(), 1);
     }
 }

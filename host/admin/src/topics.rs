@@ -1,4 +1,5 @@
-//! Topics as this relay sees them: the numbers from the database, and reasons why messages wait.
+//! Topics as this relay sees them: their cached counts, why their messages wait, and their attempts
+//! over time.
 
 use std::cmp::Reverse;
 use std::time::Duration;
@@ -14,8 +15,8 @@ use crate::operations::filter::Filter;
 use crate::operations::traffic::Traffic;
 use crate::problems::TopicFacts;
 
-/// The longest wait for what the overview reads: it must come while the database hangs.
-pub const READ_WITHIN: Duration = Duration::from_secs(2);
+/// The timeout of the overview's queries. The overview must load even while the database hangs.
+pub const READ_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A topic with its counts, as this relay sees it.
 #[derive(Clone, Debug, Serialize, utoipa::ToSchema)]
@@ -36,7 +37,7 @@ pub struct Topic {
 
 impl Topic {
     /// Returns a function that adds what this relay knows to a topic's counts.
-    fn seen_by(admin: &Admin) -> impl Fn(TopicStats) -> Topic {
+    fn builder(admin: &Admin) -> impl Fn(TopicStats) -> Topic {
         let snapshot = admin.snapshot.load_full();
         let are_estimated = TopicStats::are_estimated(&snapshot.topics);
         move |stats| {
@@ -52,8 +53,9 @@ impl Topic {
         }
     }
 
-    /// Is greater for a topic that needs an operator more. Short waits count as none, or rows would keep changing places.
-    pub fn need(&self) -> (bool, bool, bool, Option<u64>) {
+    /// Returns a sort key that is greater for a topic that needs attention sooner. Waits below a
+    /// second are ignored, or the rows would change places at every refresh.
+    pub fn urgency(&self) -> (bool, bool, bool, Option<u64>) {
         let is_failing = self.stats.live() > 0 && self.stats.last_error.is_some();
         (self.is_stuck(), self.stats.dead_letters() > 0, is_failing, self.stats.oldest_due_ms.filter(|ms| *ms >= 1000))
     }
@@ -66,44 +68,46 @@ impl Topic {
 
 /// Lists the topics by name.
 pub fn by_name(admin: &Admin) -> Vec<Topic> {
-    admin.snapshot.load().topics.iter().cloned().map(Topic::seen_by(admin)).collect()
+    admin.snapshot.load().topics.iter().cloned().map(Topic::builder(admin)).collect()
 }
 
-/// Lists the topics that need an operator most first: stuck ones, then those with dead letters, then those with the
-/// longest wait.
-pub fn by_need(admin: &Admin, activity: &Activity) -> Vec<Topic> {
+/// Lists the topics, most urgent first: stuck ones, then those with dead letters, then failing
+/// ones, and then by their longest wait.
+pub fn by_urgency(admin: &Admin, activity: &Activity) -> Vec<Topic> {
     let mut topics = by_name(admin);
-    let seen = Topic::seen_by(admin);
-    // A topic whose messages are deleted when they are delivered may have none in the outbox.
+    let build_topic = Topic::builder(admin);
+    // Add the topics that only have attempts. If delivered messages are deleted at once, a busy
+    // topic may have no row in the outbox.
     for name in activity.topics.keys().filter(|name| !name.is_empty()) {
         if !topics.iter().any(|topic| topic.stats.topic == *name) {
-            topics.push(seen(TopicStats { topic: name.clone(), ..TopicStats::default() }));
+            topics.push(build_topic(TopicStats { topic: name.clone(), ..TopicStats::default() }));
         }
     }
-    topics.sort_by_key(|topic| Reverse(topic.need()));
+    topics.sort_by_key(|topic| Reverse(topic.urgency()));
     topics
 }
 
-/// The attempts of all relays, or of this one if the database cannot tell them.
+/// Returns the attempts of all relays over time, or only this relay's if the database doesn't
+/// provide them.
 pub async fn traffic(admin: &Admin, period: Period, topics: &[String]) -> Traffic {
-    let (tallies, is_of_fleet) = rollups(admin, period).await;
-    Traffic::new(&tallies, period, topics, is_of_fleet)
+    let (rollups, covers_all_relays) = load_rollups(admin, period).await;
+    Traffic::new(&rollups, period, topics, covers_all_relays)
 }
 
-/// Also returns whether they are those of all relays.
-async fn rollups(admin: &Admin, period: Period) -> (Tallies, bool) {
+/// Returns the aggregated counts of attempts, and whether they cover all relays or only this one.
+async fn load_rollups(admin: &Admin, period: Period) -> (Tallies, bool) {
     let tallying = &admin.recent.tallying;
-    let answers = admin.snapshot.load().answers();
-    if answers && let Ok(Some(tallies)) = timeout(READ_WITHIN, tallying.of_fleet(&*admin.store, period)).await {
-        return (tallies, true);
+    let is_responding = admin.snapshot.load().answers();
+    if is_responding && let Ok(Some(rollups)) = timeout(READ_TIMEOUT, tallying.of_fleet(&*admin.store, period)).await {
+        return (rollups, true);
     }
     (tallying.of_this_relay(period), false)
 }
 
 /// Groups the failures of the topics, plugins and causes in `filter`.
 pub async fn causes(admin: &Admin, period: Period, filter: &Filter) -> Result<(Causes, Activity), StoreError> {
-    let (tallies, is_of_fleet) = rollups(admin, period).await;
-    let activity = causes::activity_of(filter, tallies, period, is_of_fleet);
+    let (rollups, covers_all_relays) = load_rollups(admin, period).await;
+    let activity = causes::activity_of(filter, rollups, period, covers_all_relays);
     let mut found = causes::causes_of(&*admin.store, &activity, filter).await?;
     found.groups.retain(|group| filter.query.causes.is_empty() || filter.query.causes.contains(&group.cause));
     Ok((found, activity))

@@ -1,4 +1,5 @@
-//! Customer endpoints, as the relay passes them to the plugin host.
+//! The interface through which the plugin host reads and updates customers' webhook endpoints. The
+//! relay provides it to each call.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -17,14 +18,15 @@ pub trait Endpoints: Send + Sync {
 
     async fn load(&self, id: &str) -> Result<Option<Recipient>, String>;
 
-    /// Starts the endpoint's period of failure. Like the other writes, it has no effect if the endpoint has changed since
-    /// it was loaded.
+    /// Records that the endpoint has started to fail. Like the other writes, this has no effect if
+    /// the endpoint has changed since it was loaded.
     async fn record_failure(&self, endpoint: &Recipient, error: &str) -> Result<(), String>;
 
-    /// Ends the endpoint's period of failure.
+    /// Records that the endpoint works again.
     async fn record_success(&self, endpoint: &Recipient) -> Result<(), String>;
 
-    /// Disables the endpoint and publishes `notification`, in one transaction. Returns whether this call did.
+    /// Disables the endpoint and publishes `notification`, in one transaction. Returns whether this
+    /// call disabled it.
     async fn disable(&self, endpoint: &Recipient, reason: &str, notification: Draft) -> Result<bool, String>;
 }
 
@@ -34,7 +36,8 @@ pub struct EndpointTopics {
     pub topics: Vec<String>,
 }
 
-/// The endpoint of one attempt. A customer wrote its URL and headers, so they are hostile input.
+/// The endpoint that one attempt delivers to. A customer wrote its URL and headers, so treat them
+/// as untrusted input.
 #[derive(Default)]
 pub struct Recipient {
     pub id: String,
@@ -48,6 +51,7 @@ pub struct Recipient {
     pub failing_for: Option<Duration>,
     /// Changes when the endpoint gets a new URL, or is enabled or disabled.
     pub revision: i64,
-    /// Set by the attempt's requests. The call's last response may be from another host.
+    /// The result of the attempt's last request to this endpoint. It is kept separately, because
+    /// the call's last response may be from another host.
     pub contact: Mutex<Contact>,
 }

@@ -5,22 +5,23 @@ use std::borrow::Cow;
 
 use outboxd_core::escape_controls;
 
-/// For text that may have several lines.
+/// Escapes text that may have several lines.
 pub fn lines(text: &str) -> Cow<'_, str> {
     escape_controls(text, |char| char.escape_unicode().to_string())
 }
 
-/// For text that must stay on one line.
+/// Escapes text that must stay on one line.
 pub fn line(text: &str) -> String {
     lines(text).replace('\n', "\\n")
 }
 
-/// For serialized JSON, whose meaning stays the same. `serde_json` escapes only the characters below U+0020.
+/// Escapes serialized JSON without changing its meaning. `serde_json` itself escapes only the
+/// control characters below U+0020.
 pub fn json(json: &str) -> Cow<'_, str> {
     escape_controls(json, |char| format!("\\u{:04x}", u32::from(char)))
 }
 
-/// For Prometheus's text format, where control characters can only be in label values.
+/// Escapes Prometheus's text format, where control characters can only be in label values.
 pub fn metrics(text: &str) -> Cow<'_, str> {
     escape_controls(text, |char| format!("\\{}", char.escape_unicode()))
 }

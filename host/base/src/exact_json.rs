@@ -8,7 +8,7 @@ use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::value::RawValue;
 
-/// The same limit as `serde_json`'s.
+/// The deepest nesting that is parsed. `serde_json` has the same limit.
 const DEPTH_MAX: usize = 128;
 
 #[derive(Clone, Debug, Default, Serialize)]
@@ -36,7 +36,7 @@ impl ExactJson {
         self
     }
 
-    /// Converts anything that has a JSON form.
+    /// Converts a serializable value. A value that has no JSON form becomes null.
     pub fn of(value: impl Serialize) -> ExactJson {
         serde_json::to_string(&value).and_then(|text| text.parse()).unwrap_or_default()
     }
@@ -50,17 +50,17 @@ impl ExactJson {
     }
 
     fn parse(raw: &RawValue, depth: usize) -> serde_json::Result<ExactJson> {
-        let (text, inner) = (raw.get(), |raw| ExactJson::parse(raw, depth + 1));
+        let (text, parse_child) = (raw.get(), |raw| ExactJson::parse(raw, depth + 1));
         Ok(match text.as_bytes().first() {
             _ if depth > DEPTH_MAX => return Err(serde_json::Error::custom("it is nested too deeply")),
             Some(b'{') => {
                 let fields: BTreeMap<String, &RawValue> = serde_json::from_str(text)?;
-                let fields = fields.into_iter().map(|(name, raw)| inner(raw).map(|value| (name, value)));
+                let fields = fields.into_iter().map(|(name, raw)| parse_child(raw).map(|value| (name, value)));
                 ExactJson::Object(fields.collect::<Result<_, _>>()?)
             }
             Some(b'[') => {
                 let items: Vec<&RawValue> = serde_json::from_str(text)?;
-                ExactJson::Array(items.into_iter().map(inner).collect::<Result<_, _>>()?)
+                ExactJson::Array(items.into_iter().map(parse_child).collect::<Result<_, _>>()?)
             }
             Some(b'"') => ExactJson::String(serde_json::from_str(text)?),
             Some(b't' | b'f') => ExactJson::Bool(text == "true"),
@@ -100,6 +100,7 @@ impl ExactJson {
     }
 }
 
+/// Returns a number's digits without its sign, point, exponent, and leading or trailing zeros.
 fn significant_digits(number: &str) -> String {
     let mantissa = number.split(['e', 'E']).next().unwrap_or_default();
     mantissa.replace(['-', '.'], "").trim_matches('0').into()

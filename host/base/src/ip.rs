@@ -17,33 +17,40 @@ pub fn usable(
     [v4, v6].into_iter().find(|family| !family.is_empty() && family.iter().all(is_granted)).ok_or(refusal)
 }
 
-/// The address itself, and each IPv4 address that a translator on the way would make of it: IPv4-mapped and
-/// -compatible, SIIT, NAT64, 6to4, Teredo, ISATAP. The guard must admit all of them.
+/// Returns the address itself, and each IPv4 address that a gateway could translate it to. SSRF
+/// protection must allow all of them.
+///
+/// This covers IPv4-mapped and IPv4-compatible addresses, SIIT, NAT64, 6to4, Teredo and ISATAP.
 pub fn embedded_ipv4(ip: IpAddr) -> Vec<IpAddr> {
     let IpAddr::V6(v6) = ip else { return vec![ip] };
-    let s = v6.segments();
-    let low = v4(s[6], s[7]);
-    match s {
-        // ::1 and :: are themselves, not "compatible" ones.
+    let segments = v6.segments();
+    let low = ipv4_from_segments(segments[6], segments[7]);
+    match segments {
+        // ::1 and :: are not IPv4-compatible addresses, although they have that prefix.
         [0, 0, 0, 0, 0, 0, 0, 0 | 1] => vec![ip],
-        // Mapped: the kernel sends these as IPv4, so this is the address.
+        // IPv4-mapped. The kernel sends these as IPv4, so only that address matters.
         [0, 0, 0, 0, 0, 0xffff, ..] => vec![low],
+        // IPv4-compatible, and SIIT.
         [0, 0, 0, 0, 0, 0, ..] | [0, 0, 0, 0, 0xffff, 0, ..] => vec![ip, low],
+        // NAT64.
         [0x64, 0xff9b, 0, 0, 0, 0, ..] | [0x64, 0xff9b, 1, ..] => vec![ip, low],
-        [0x2002, high, next, ..] => vec![ip, v4(high, next)],
-        // Teredo: the server in clear, the client inverted.
-        [0x2001, 0, server, next, ..] => vec![ip, v4(server, next), v4(!s[6], !s[7])],
+        // 6to4.
+        [0x2002, high, next, ..] => vec![ip, ipv4_from_segments(high, next)],
+        // Teredo has the server's address, and the client's with its bits inverted.
+        [0x2001, 0, server, next, ..] => vec![ip, ipv4_from_segments(server, next), ipv4_from_segments(!segments[6], !segments[7])],
+        // ISATAP.
         [_, _, _, _, 0 | 0x0200, 0x5efe, ..] => vec![ip, low],
         _ => vec![ip],
     }
 }
 
-fn v4(high: u16, low: u16) -> IpAddr {
+fn ipv4_from_segments(high: u16, low: u16) -> IpAddr {
     let ([a, b], [c, d]) = (high.to_be_bytes(), low.to_be_bytes());
     IpAddr::V4(Ipv4Addr::new(a, b, c, d))
 }
 
-/// Tells whether an address belongs to the internet, and not to this machine, its networks, or a range set aside.
+/// Whether an address belongs to the internet, and not to this machine, a private network or a
+/// reserved range.
 pub fn is_public(ip: IpAddr) -> bool {
     match ip {
         IpAddr::V4(ip) => is_public_v4(ip),
@@ -71,14 +78,15 @@ fn is_public_v4(ip: Ipv4Addr) -> bool {
 
 fn is_public_v6(ip: Ipv6Addr) -> bool {
     match ip.segments() {
-        // NAT64's well-known prefix: public if the IPv4 address in it is.
+        // NAT64's well-known prefix. The caller also checks the IPv4 address in it
+        // (`embedded_ipv4`).
         [0x64, 0xff9b, 0, 0, 0, 0, ..] => true,
         [0x2001, 0, ..] => true,           // Teredo, likewise
         [0x2001, 2..=0x01ff, ..] => false, // protocol assignments, benchmarks, ORCHID
         [0x2001, 1, ..] => false,
         [0x2001, 0xdb8, ..] => false,      // documentation
         [0x3fff, 0..=0x0fff, ..] => false, // documentation
-        // Global unicast. The rest is loopback, unique local, link-local, site-local, multicast or set aside.
+        // Global unicast. The rest is loopback, unique local, link-local, site-local, multicast or reserved.
         [first, ..] => (0x2000..=0x3fff).contains(&first),
     }
 }

@@ -4,6 +4,7 @@
 pub mod endpoints;
 pub mod escape;
 pub mod exact_json;
+// `handler` is the released name of the interface that `plugins` has replaced inside outboxd.
 #[path = "compat/mod.rs"]
 pub mod handler;
 pub mod input;

@@ -1,4 +1,5 @@
-//! Logs the start and the end of an outage, instead of a line for each failure, and lists it as a problem meanwhile.
+//! Tracks an activity that is retried until it works. It logs the start and the end of an outage
+//! instead of each failure, and can list the outage among the relay's problems while it lasts.
 
 use std::fmt::Display;
 use std::time::Duration;
@@ -10,22 +11,23 @@ use crate::problems::Report;
 
 #[derive(Debug)]
 pub struct Outage {
-    doing: String,
+    activity: String,
+    /// When the current outage began. `None` while the activity works.
     since: Option<Instant>,
     failures: u32,
     report: Option<Report>,
 }
 
 impl Outage {
-    /// `doing` is the start of the log lines, for example "reaching the database".
-    pub fn new(doing: impl Into<String>) -> Self {
-        Outage { doing: doing.into(), since: None, failures: 0, report: None }
+    /// `activity` is the start of the log lines, for example "reaching the database".
+    pub fn new(activity: impl Into<String>) -> Self {
+        Outage { activity: activity.into(), since: None, failures: 0, report: None }
     }
 
-    /// Like [`Outage::new`], but each failure is also reported.
+    /// Like [`Outage::new`], but also lists the latest failure as a problem, through `report`.
     #[doc(hidden)]
-    pub fn reported(report: Report, doing: impl Into<String>) -> Self {
-        Outage { report: Some(report), ..Outage::new(doing) }
+    pub fn reported(report: Report, activity: impl Into<String>) -> Self {
+        Outage { report: Some(report), ..Outage::new(activity) }
     }
 
     /// Records a success or a failure.
@@ -39,16 +41,16 @@ impl Outage {
 
     /// Records a failure and returns the backoff delay, which doubles from 50 ms up to 1 s.
     pub fn note(&mut self, error: &dyn Display) -> Duration {
-        let pause = Duration::from_millis(50).saturating_mul(1 << self.failures.min(8)).min(Duration::from_secs(1));
+        let delay = Duration::from_millis(50).saturating_mul(1 << self.failures.min(8)).min(Duration::from_secs(1));
         self.failures = self.failures.saturating_add(1);
         if let Some(report) = &self.report {
-            report.set(Some(format!("{} fails: {error}", self.doing)));
+            report.set(Some(format!("{} fails: {error}", self.activity)));
         }
         if self.since.is_none() {
             self.since = Some(Instant::now());
-            warn!("{} fails: {error}; retrying", self.doing);
+            warn!("{} fails: {error}; retrying", self.activity);
         }
-        pause
+        delay
     }
 
     /// Records a success, which ends the outage.
@@ -57,7 +59,7 @@ impl Outage {
             self.report.iter().for_each(|report| report.set(None));
             info!(
                 "{} works again after {:.1} s and {} failures",
-                self.doing,
+                self.activity,
                 since.elapsed().as_secs_f64(),
                 self.failures
             );

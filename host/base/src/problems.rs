@@ -1,4 +1,7 @@
-//! Lets each part of a relay report that it has stopped working. The admin crate adds these reports to its list of problems.
+//! Lets each part of a relay, such as a background task, report that it has stopped working.
+//!
+//! A part adds itself to a [`Reports`] list and gets a [`Report`], through which it sets and clears
+//! its problem. The admin crate reads the list, and adds it to the relay's list of problems.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, LazyLock, Mutex, MutexGuard, PoisonError, Weak};
@@ -8,21 +11,24 @@ use tokio::time::Instant;
 
 use crate::redact;
 
-/// How long the failure of work that runs on demand is listed. Nothing may try it again, and so show that it works.
-const ON_DEMAND_LASTS: Duration = Duration::from_secs(60);
+/// How long a problem is listed if its part runs only on demand. Such a part may never run again,
+/// so it might have no chance to clear the problem.
+const ON_DEMAND_EXPIRY: Duration = Duration::from_secs(60);
 
 /// The reports of one outbox, or of the process. Clones share them.
 #[derive(Clone, Debug, Default)]
-pub struct Reports(Arc<Mutex<Vec<Weak<Slot>>>>);
+pub struct Reports(Arc<Mutex<Vec<Weak<Entry>>>>);
 
-/// One part's place in [`Reports`]. Dropping it withdraws its problem.
+/// The handle through which one part reports its problem. Dropping it withdraws the problem.
 #[derive(Debug)]
-pub struct Report(Arc<Slot>);
+pub struct Report(Arc<Entry>);
 
+/// The state of one part. The list has only a weak reference to it.
 #[derive(Debug)]
-struct Slot {
+struct Entry {
     kind: &'static str,
-    lasts: Duration,
+    expires_after: Duration,
+    /// The description of the current problem, and when it was reported.
     problem: Mutex<Option<(String, Instant)>>,
 }
 
@@ -33,42 +39,44 @@ impl Reports {
         &REPORTS
     }
 
-    /// Adds a part whose problem lasts until it clears it.
+    /// Adds a part whose problem stays listed until the part clears it.
     pub fn add(&self, kind: &'static str) -> Report {
-        self.add_lasting(kind, Duration::MAX)
+        self.add_with_expiry(kind, Duration::MAX)
     }
 
-    /// Adds a part that runs only when it has work. Its problem ends by itself unless it fails again.
+    /// Adds a part that runs only when it has work. Its problem expires unless it is reported
+    /// again.
     pub fn add_on_demand(&self, kind: &'static str) -> Report {
-        self.add_lasting(kind, ON_DEMAND_LASTS)
+        self.add_with_expiry(kind, ON_DEMAND_EXPIRY)
     }
 
-    fn add_lasting(&self, kind: &'static str, lasts: Duration) -> Report {
-        let slot = Arc::new(Slot { kind, lasts, problem: Mutex::default() });
-        let mut slots = lock(&self.0);
-        slots.retain(|slot| slot.strong_count() > 0);
-        slots.push(Arc::downgrade(&slot));
-        Report(slot)
+    fn add_with_expiry(&self, kind: &'static str, expires_after: Duration) -> Report {
+        let entry = Arc::new(Entry { kind, expires_after, problem: Mutex::default() });
+        let mut entries = lock(&self.0);
+        entries.retain(|entry| entry.strong_count() > 0);
+        entries.push(Arc::downgrade(&entry));
+        Report(entry)
     }
 
     /// Returns the kind and the description of each current problem.
     pub fn current(&self) -> BTreeSet<(&'static str, String)> {
-        let current = |slot: Arc<Slot>| {
-            let (problem, reported_at) = lock(&slot.problem).clone()?;
-            (reported_at.elapsed() < slot.lasts).then_some((slot.kind, problem))
+        let current = |entry: Arc<Entry>| {
+            let (problem, reported_at) = lock(&entry.problem).clone()?;
+            (reported_at.elapsed() < entry.expires_after).then_some((entry.kind, problem))
         };
         lock(&self.0).iter().filter_map(Weak::upgrade).filter_map(current).collect()
     }
 }
 
 impl Report {
-    /// Replaces the part's problem. `None` means that it works.
+    /// Replaces the part's problem. `None` means that the part works.
     pub fn set(&self, problem: Option<String>) {
         *lock(&self.0.problem) = problem.map(|problem| (redact::text(&problem).into_owned(), Instant::now()));
     }
 }
 
-/// These are the standard library's mutexes, because released types that contain them are unwind safe.
+/// Locks a mutex and ignores poisoning. This file can't use `parking_lot`, because released types
+/// that contain these mutexes must stay unwind safe.
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

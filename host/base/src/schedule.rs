@@ -1,6 +1,7 @@
 //! Schedules: a cron expression in a time zone, and the message that each tick publishes.
 //!
-//! Nothing here reads a clock. Times are milliseconds since the epoch, and callers pass the database's.
+//! Nothing here reads a clock. Times are milliseconds since the epoch, and callers take them from
+//! the database's clock.
 
 use std::time::Duration;
 
@@ -26,19 +27,21 @@ pub struct Schedule {
     pub name: String,
     pub timetable: Timetable,
     pub topic: String,
-    /// JSON. Without it, the payload contains the schedule's name and the time of the tick.
+    /// The payload as JSON. By default, it contains the schedule's name and the time of the tick.
     pub payload: Option<String>,
     /// How long after its tick a message expires.
     pub expires: Option<Duration>,
-    /// The outbox that gets the ticks if the relay has several, or an entry whose discovered outboxes all get them.
+    /// The outbox that gets the ticks, if the relay has several. It can also name an entry of
+    /// `[outboxes]` that discovers outboxes, which then all get the ticks.
     pub outbox: Option<String>,
 }
 
 impl Schedule {
-    /// Returns whether this is a schedule of the named outbox.
+    /// Returns whether this schedule publishes to `outbox`. A discovered outbox is named
+    /// `ENTRY/NAME`.
     pub fn names(&self, outbox: &str) -> bool {
         let entry = outbox.split_once('/').map(|(entry, _)| entry);
-        self.outbox.as_deref().is_some_and(|named| named == outbox || Some(named) == entry)
+        self.outbox.as_deref().is_some_and(|configured| configured == outbox || Some(configured) == entry)
     }
 
     /// Returns the message of one tick. Its key is the schedule's name, so that runs of an ordered plugin never overlap.
@@ -92,7 +95,8 @@ impl Timetable {
     /// this binary.
     pub fn in_zone(self, name: &str) -> Result<Timetable, String> {
         let bundled = TimeZoneDatabase::bundled();
-        // Only the bundled names count, or `localtime` would give each relay another zone.
+        // Accept only the bundled names. The system's `localtime` could be a different zone on each
+        // relay.
         let Some(fallback) = bundled.get(name).ok().filter(|zone| !zone.is_unknown()) else {
             let names: Vec<String> = bundled.available().map(|name| name.as_str().to_owned()).collect();
             let lowercase: Vec<String> = names.iter().map(|name| name.to_lowercase()).collect();
@@ -106,7 +110,8 @@ impl Timetable {
         Ok(Timetable { zone: TimeZone::get(name).unwrap_or(fallback), ..self })
     }
 
-    /// Explains a step that is longer than its field, as in `*/90 * * * *`. Such an expression runs, as it does in a crontab.
+    /// Returns a warning if a step is longer than its field's range, as in `*/90 * * * *`. Such an
+    /// expression is still accepted, as it is in a crontab.
     pub fn warning(&self) -> Option<String> {
         let units = [
             ("weekday", 7, "week"),
@@ -116,6 +121,7 @@ impl Timetable {
             ("minute", 60, "hour"),
             ("second", 60, "minute"),
         ];
+        // Pair the fields with their units from the end, because the seconds are optional.
         self.expression.split(' ').rev().zip(units).find_map(|(field, (unit, count, period))| {
             let step = field.split(',').filter_map(|part| part.split_once('/')?.1.parse::<u32>().ok()).find(|step| *step > count)?;
             let expression = &self.expression;
@@ -140,13 +146,15 @@ impl Timetable {
     /// Returns the latest tick that is after `after_ms` and not after `now_ms`.
     pub fn latest(&self, after_ms: i64, now_ms: i64) -> Option<i64> {
         let due_after = |ms| self.next_after(ms).filter(|tick| *tick <= now_ms);
-        // Bisecting with forward searches always agrees with `next_after`, also around a change of the clocks.
-        let (mut latest, mut none_after) = (due_after(after_ms)?, now_ms);
+        // This is a binary search between `latest`, which is a due tick, and `upper_bound`, after
+        // which none is due. It only searches forward, so it agrees with `next_after` even when the
+        // clocks change.
+        let (mut latest, mut upper_bound) = (due_after(after_ms)?, now_ms);
         while let Some(later) = due_after(latest) {
-            let middle = later + (none_after - later) / 2;
+            let middle = later + (upper_bound - later) / 2;
             match due_after(middle) {
                 Some(tick) => latest = tick,
-                None => (latest, none_after) = (later, middle),
+                None => (latest, upper_bound) = (later, middle),
             }
         }
         Some(latest)

@@ -1,87 +1,98 @@
-//! Parses and formats times and durations for operators.
+//! Parses and formats times and durations for operators. A *moment* is a point in time, in
+//! milliseconds since the Unix epoch.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 const HOUR_MS: i64 = 3_600_000;
 const DAY_MS: i64 = 24 * HOUR_MS;
+/// The start of the year 10000, which RFC 3339 cannot represent.
+const YEAR_10000_MS: u64 = 253_402_300_800_000;
 
-/// The clock of this machine. Milliseconds since the epoch.
+/// Returns the current moment by this machine's clock.
 pub fn now_ms() -> i64 {
     SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |now| now.as_millis() as i64)
 }
 
-/// Reads `2h` (before now), `02:14` (its latest occurrence), `2026-11-30` or `2026-11-30T02:14:05Z`. All are UTC.
+/// Parses `2h` (that long before now), `02:14` (the latest occurrence of that time of day),
+/// `2026-11-30` or `2026-11-30T02:14:05Z`. All are in UTC.
 pub fn parse_moment(text: &str, now_ms: i64) -> Option<i64> {
-    let text = bare(text);
+    let text = without_suffixes(text);
     if let Ok(ago) = humantime::parse_duration(text) {
         return Some(now_ms.saturating_sub(i64::try_from(ago.as_millis()).unwrap_or(i64::MAX)));
     }
     parse_date(text).or_else(|| Some(now_ms - (now_ms - parse_time_of_day(text)?).rem_euclid(DAY_MS)))
 }
 
-/// Reads the end of a range like [`parse_moment`], except that a time of day can lie ahead: when it is due within an hour,
-/// or when its latest occurrence would end the range before `since`.
+/// Parses the end of a range that starts at `since`.
+///
+/// This is like [`parse_moment`], except that a time of day can mean its next occurrence instead of
+/// its latest one. For example, at 10:10 the range from `10:00` to `10:20` ends today, not
+/// yesterday.
 pub fn parse_range_end(text: &str, since: Option<&str>, now_ms: i64) -> Option<i64> {
     let latest = parse_moment(text, now_ms)?;
     let next = latest.saturating_add(DAY_MS);
     let start = since.and_then(|since| parse_moment(since, now_ms));
-    let lies_ahead = parse_time_of_day(text).is_some()
+    let use_next = parse_time_of_day(text).is_some()
         && match start {
-            // Swapped times must stay an error instead of becoming almost a whole day.
+            // The latest occurrence would end the range before it starts. Use the next one if that
+            // is today, or within 12 hours of the start. Otherwise the times are probably swapped,
+            // which must stay an error instead of becoming almost a whole day.
             Some(start) if start >= latest => next / DAY_MS == now_ms / DAY_MS || next - start <= DAY_MS / 2,
-            // Two times of day that form a range are on the same day.
+            // Use the next occurrence if it is within an hour. But if the start is a time of day
+            // too, the two already form a valid range.
             _ => since.and_then(parse_time_of_day).is_none() && next - now_ms <= HOUR_MS,
         };
-    Some(if lies_ahead { next } else { latest })
+    Some(if use_next { next } else { latest })
 }
 
-fn bare(text: &str) -> &str {
+fn without_suffixes(text: &str) -> &str {
     text.trim().trim_end_matches(" UTC").trim_end_matches(" ago").trim_end_matches('Z')
 }
 
+/// Parses a date and a time, in which the seconds or the whole time may be missing.
 fn parse_date(text: &str) -> Option<i64> {
-    let parse = |rest: &&str| humantime::parse_rfc3339_weak(&format!("{text}{rest}")).ok();
+    let parse = |padding: &&str| humantime::parse_rfc3339_weak(&format!("{text}{padding}")).ok();
     let time = ["", ":00", "T00:00:00"].iter().find_map(parse)?;
     Some(time.duration_since(UNIX_EPOCH).ok()?.as_millis() as i64)
 }
 
 /// Returns the milliseconds since midnight.
 fn parse_time_of_day(text: &str) -> Option<i64> {
-    parse_date(&format!("1970-01-01T{}", bare(text)))
+    parse_date(&format!("1970-01-01T{}", without_suffixes(text)))
 }
 
-/// Writes a moment in UTC as `02:14:05`, with its date unless that is today's.
+/// Formats a moment in UTC as `02:14:05`, with its date unless that is today's.
 pub fn clock(ms_since_epoch: i64) -> String {
-    let whole = moment(ms_since_epoch);
-    match whole.trim_end_matches('Z').split_once('T') {
+    let timestamp = moment(ms_since_epoch);
+    match timestamp.trim_end_matches('Z').split_once('T') {
         Some((_, time)) if ms_since_epoch / DAY_MS == now_ms() / DAY_MS => time.into(),
         Some((date, time)) => format!("{date} {time}"),
-        None => whole,
+        None => timestamp,
     }
 }
 
-/// Writes [`clock`] without its seconds.
+/// Formats a moment like [`clock`], without the seconds.
 pub fn minute(ms_since_epoch: i64) -> String {
     let clock = clock(ms_since_epoch);
     clock.rsplit_once(':').map_or(clock.as_str(), |(minute, _)| minute).into()
 }
 
-/// Writes a moment as `2026-11-30T01:02:03Z`.
+/// Formats a moment as `2026-11-30T01:02:03Z`.
 pub fn moment(ms_since_epoch: i64) -> String {
     let Ok(ms) = u64::try_from(ms_since_epoch) else { return "before 1970".into() };
     match UNIX_EPOCH.checked_add(Duration::from_millis(ms)) {
-        Some(time) if ms < 253_402_300_800_000 => humantime::format_rfc3339_seconds(time).to_string(),
+        Some(time) if ms < YEAR_10000_MS => humantime::format_rfc3339_seconds(time).to_string(),
         _ => "after 9999".into(),
     }
 }
 
-/// Writes a span of time in its two largest units, for example `2h 5m`.
+/// Formats a span of time in its two largest units, for example `2h 5m`.
 pub fn span(ms: u64) -> String {
-    let whole = if ms < 1000 { Duration::from_millis(ms) } else { Duration::from_secs(ms / 1000) };
-    humantime::format_duration(whole).to_string().split(' ').take(2).collect::<Vec<_>>().join(" ")
+    let rounded = if ms < 1000 { Duration::from_millis(ms) } else { Duration::from_secs(ms / 1000) };
+    humantime::format_duration(rounded).to_string().split(' ').take(2).collect::<Vec<_>>().join(" ")
 }
 
-/// Writes a moment as `5m ago` or `in 5m`, by the clock of this machine.
+/// Formats a moment as `5m ago` or `in 5m`, by the clock of this machine.
 pub fn relative(ms_since_epoch: i64) -> String {
     match ms_since_epoch.saturating_sub(now_ms()) {
         ahead if ahead > 0 => format!("in {}", span(ahead.unsigned_abs())),

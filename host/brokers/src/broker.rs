@@ -11,25 +11,28 @@ use serde::Serialize;
 use tokio::runtime::Handle;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::keeper::keep;
 use super::link::{Link, State};
 use super::mail::Mail;
 use super::message::{Outgoing, SendError};
 use super::options::{BrokerOptions, Protocol};
 use super::route::Route;
+use super::supervisor::supervise;
 
 /// One broker of a relay.
 pub struct Broker {
     name: String,
     link: Arc<Link>,
-    /// The connection lives here, and not on the guests' threads: a guest that computes must not delay a heartbeat.
+    /// The runtime that the connection runs on. It is not the plugins' runtime, where a plugin that
+    /// computes could delay a heartbeat.
     runtime: Handle,
-    keeper: OnceLock<AbortOnDropHandle<()>>,
+    /// The task that keeps the link connected. It starts on first use.
+    supervisor: OnceLock<AbortOnDropHandle<()>>,
     confirmed: AtomicU64,
     failed: AtomicU64,
     pub(crate) last_error: Mutex<Option<String>>,
-    /// The metrics of every confirmed send, looked up once.
-    meters: (Counter, Histogram),
+    /// The counter and the latency histogram of confirmed sends. They are kept here to save a
+    /// lookup for each send.
+    success_metrics: (Counter, Histogram),
 }
 
 /// A broker as the admin UI and the API show it.
@@ -37,13 +40,13 @@ pub struct Broker {
 pub struct BrokerInfo {
     pub name: String,
     pub protocol: Protocol,
-    /// Without credentials.
+    /// The URL without its credentials.
     pub url: String,
     /// `connecting`, `up` or `down`.
     pub state: &'static str,
     /// The reason why it is down.
     pub error: Option<String>,
-    /// Sends since the relay started.
+    /// The number of confirmed sends since the relay started.
     pub confirmed: u64,
     pub failed: u64,
     /// The error of the last send that failed.
@@ -56,7 +59,7 @@ impl Outgoing {
         if protocol == Protocol::Smtp {
             Mail::of(self)?;
         }
-        self.check_head(protocol)
+        self.check_envelope(protocol)
     }
 }
 
@@ -64,11 +67,11 @@ impl Broker {
     pub(crate) fn new(name: String, route: Route) -> Broker {
         let seconds = metrics::histogram!("outboxd_broker_send_seconds", "broker" => name.clone());
         Broker {
-            meters: (sends(&name, "confirmed"), seconds),
+            success_metrics: (sends_counter(&name, "confirmed"), seconds),
             name,
             link: Arc::new(Link::new(route)),
             runtime: Handle::current(),
-            keeper: OnceLock::new(),
+            supervisor: OnceLock::new(),
             confirmed: AtomicU64::new(0),
             failed: AtomicU64::new(0),
             last_error: Mutex::default(),
@@ -79,39 +82,41 @@ impl Broker {
         &self.link.route.options
     }
 
+    /// Starts the supervisor, unless it is already running.
     pub(crate) fn connect(&self) {
-        let spawn = || self.runtime.spawn(keep(self.link.clone(), self.name.clone()));
-        self.keeper.get_or_init(|| AbortOnDropHandle::new(spawn()));
+        let spawn = || self.runtime.spawn(supervise(self.link.clone(), self.name.clone()));
+        self.supervisor.get_or_init(|| AbortOnDropHandle::new(spawn()));
     }
 
     /// Sends one message, and returns when the broker has confirmed it.
     pub async fn send(&self, message: &Outgoing) -> Result<(), SendError> {
         let started = Instant::now();
         let sent = self.try_send(message).await;
-        self.count(sent, started.elapsed())
+        self.record_result(sent, started.elapsed())
     }
 
     /// Sends many messages without waiting in between. Returns a result for each, in their order.
     pub async fn send_all(&self, messages: &[&Outgoing]) -> Vec<Result<(), SendError>> {
         let started = Instant::now();
-        let mut results: Vec<_> = messages.iter().map(|message| self.admit(message)).collect();
-        let (slots, admitted): (Vec<_>, Vec<_>) =
+        let mut results: Vec<_> = messages.iter().map(|message| self.check_message(message)).collect();
+        let (admitted_results, admitted): (Vec<_>, Vec<_>) =
             results.iter_mut().zip(messages.iter().copied()).filter(|(result, _)| result.is_ok()).unzip();
         self.connect();
         let sent = self.link.send_all(&admitted).await;
-        slots.into_iter().zip(sent).for_each(|(slot, sent)| *slot = sent);
+        admitted_results.into_iter().zip(sent).for_each(|(result, sent)| *result = sent);
         let took = started.elapsed();
-        results.into_iter().map(|sent| self.count(sent, took)).collect()
+        results.into_iter().map(|sent| self.record_result(sent, took)).collect()
     }
 
-    fn count(&self, sent: Result<(), SendError>, took: Duration) -> Result<(), SendError> {
+    /// Counts the result of a send and returns it. An error gets the broker's name as a prefix.
+    fn record_result(&self, sent: Result<(), SendError>, took: Duration) -> Result<(), SendError> {
         if let Err(error) = sent {
-            sends(&self.name, error.kind()).increment(1);
+            sends_counter(&self.name, error.kind()).increment(1);
             self.failed.fetch_add(1, Ordering::Relaxed);
             *self.last_error.lock() = Some(redact::text(&error.to_string()).into_owned());
             return Err(error.at(format_args!("broker {:?}", self.name)));
         }
-        let (count, seconds) = &self.meters;
+        let (count, seconds) = &self.success_metrics;
         count.increment(1);
         seconds.record(took);
         self.confirmed.fetch_add(1, Ordering::Relaxed);
@@ -119,12 +124,14 @@ impl Broker {
     }
 
     async fn try_send(&self, message: &Outgoing) -> Result<(), SendError> {
-        self.admit(message)?;
+        self.check_message(message)?;
         self.connect();
         self.link.send(message).await
     }
 
-    fn admit(&self, message: &Outgoing) -> Result<(), SendError> {
+    /// Checks a message against the protocol's rules, and the broker's allowed destinations and
+    /// size limit.
+    fn check_message(&self, message: &Outgoing) -> Result<(), SendError> {
         let BrokerOptions { protocol, destinations, message_bytes_max, .. } = self.options();
         let (name, destination, bytes) = (&self.name, &message.destination, message.body().len());
         message.check(*protocol)?;
@@ -160,6 +167,6 @@ impl Broker {
     }
 }
 
-fn sends(broker: &str, result: &'static str) -> Counter {
+fn sends_counter(broker: &str, result: &'static str) -> Counter {
     metrics::counter!("outboxd_broker_sends_total", "broker" => broker.to_owned(), "result" => result)
 }

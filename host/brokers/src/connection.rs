@@ -1,4 +1,4 @@
-//! The interface between the link and each protocol's client.
+//! The trait that each protocol's client implements.
 
 use std::time::Duration;
 
@@ -10,8 +10,8 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::message::{Outgoing, SendError};
 
-/// How long an unconfirmed write is assumed to be on its way. By then the operating system has stopped retransmitting
-/// it.
+/// How long an unconfirmed write may still arrive at the broker, as a *late write*. By then the
+/// operating system has stopped retransmitting it.
 pub(crate) const LATE_WRITE_MAX: Duration = Duration::from_secs(300);
 
 /// One of many messages that are sent together.
@@ -33,28 +33,33 @@ pub trait Connection: Send + Sync {
         send_each(self, batch.iter_mut().collect()).await;
     }
 
-    /// Asks the broker for a sign of life. After an error the connection is resumed or replaced.
+    /// Checks that the broker still responds. After an error, the connection is resumed or
+    /// replaced.
     async fn check(&self) -> Result<(), SendError>;
 
-    /// Tells whether the connection is known to be of no use. Messages then wait for the next one.
+    /// Whether the connection is known to be unusable. Messages then wait for the next connection.
     fn is_lost(&self) -> bool;
 
-    /// Whether the client has given up a silent socket since `instant`, and opens another by itself.
+    /// Whether the client has closed an unresponsive socket since `instant`. Such a client opens
+    /// another socket by itself.
     fn fell_silent_after(&self, _instant: Instant) -> bool {
         false
     }
 
-    /// The reason why the broker takes no messages although the connection works.
+    /// Returns why the broker accepts no messages although the connection works, such as a memory
+    /// alarm of RabbitMQ.
     fn obstacle(&self) -> Option<SendError> {
         None
     }
 
-    /// Looks for an obstacle that the broker reveals only to a publisher. No consumer receives anything.
+    /// Tests for an [obstacle](Self::obstacle) that the broker reveals only when something is
+    /// published. No consumer receives the test message.
     async fn probe(&self) -> Result<(), SendError> {
         Ok(())
     }
 
-    /// Whether the broker rejects a write that arrives after newer ones, provided that all came from this client.
+    /// Whether the broker rejects a write that arrives after newer ones, provided that all came
+    /// from this client. Replacing such a client too early could reorder a key's messages.
     fn fences_late_writes(&self) -> bool {
         false
     }
@@ -75,7 +80,8 @@ pub trait Connection: Send + Sync {
     }
 }
 
-/// Sends the messages one by one, all at the same time. The clients of Kafka and NATS join them into large writes.
+/// Sends the messages concurrently, each with its own call of `send`. The clients of Kafka and NATS
+/// combine them into large writes.
 pub(crate) async fn send_each(connection: &(impl Connection + ?Sized), batch: Vec<&mut Pending<'_>>) {
     let mut sends = FuturesUnordered::new();
     for pending in batch {
@@ -84,10 +90,11 @@ pub(crate) async fn send_each(connection: &(impl Connection + ?Sized), batch: Ve
     while sends.next().await.is_some() {}
 }
 
-/// Runs a client's code in a task of its own, so that a panic there does not end the loop that connects.
-pub(crate) async fn isolated<T: Send + 'static>(
+/// Runs a client's code in a task of its own, so that a panic there becomes an error instead of
+/// ending the supervisor.
+pub(crate) async fn catch_panic<T: Send + 'static>(
     work: impl Future<Output = Result<T, SendError>> + Send + 'static,
 ) -> Result<T, SendError> {
-    let ended = AbortOnDropHandle::new(tokio::spawn(work)).await;
-    ended.map_err(|error| SendError::Unavailable(format!("the client failed: {error}")))?
+    let joined = AbortOnDropHandle::new(tokio::spawn(work)).await;
+    joined.map_err(|error| SendError::Unavailable(format!("the client failed: {error}")))?
 }

@@ -4,7 +4,7 @@ pub use crate::clients::smtp::fuzzing::smtp_reply;
 use crate::mail::Mail;
 use crate::message::{Outgoing, SendError};
 
-/// The recipients of a message to an SMTP server, and its email.
+/// Converts a message for an SMTP server. Returns its recipients and the formatted email.
 pub fn email(message: &Outgoing) -> Result<(Vec<String>, Vec<u8>), SendError> {
     let mail = Mail::of(message)?;
     Ok((mail.recipients.iter().map(ToString::to_string).collect(), mail.formatted()))

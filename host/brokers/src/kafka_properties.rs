@@ -1,12 +1,12 @@
 //! The librdkafka properties that an operator may set. None can weaken acknowledgement, idempotence or TLS, or change
-//! the partition of a key. Pure.
+//! the partition of a key.
 
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
 const HOUR_MS: i64 = 3_600_000;
-const FAMILY: &str = "broker.address.family";
-const NUMBERS: [(&str, RangeInclusive<i64>); 13] = [
+const ADDRESS_FAMILY: &str = "broker.address.family";
+const NUMERIC_PROPERTIES: [(&str, RangeInclusive<i64>); 13] = [
     ("batch.num.messages", 1..=1_000_000),
     ("batch.size", 1..=1 << 30),
     ("compression.level", -1..=12),
@@ -25,11 +25,11 @@ const NUMBERS: [(&str, RangeInclusive<i64>); 13] = [
 
 /// Checks one entry of `properties`, for a broker with this `timeout`.
 pub fn check_kafka_property(name: &str, value: &str, timeout: Duration) -> Result<(), String> {
-    if name == FAMILY {
+    if name == ADDRESS_FAMILY {
         let is_known = matches!(value, "any" | "v4" | "v6");
         return is_known.then_some(()).ok_or_else(|| format!(r#"{value:?} is not one of "any", "v4", "v6""#));
     }
-    let Some((_, range)) = NUMBERS.iter().find(|(known, _)| *known == name) else {
+    let Some((_, range)) = NUMERIC_PROPERTIES.iter().find(|(known, _)| *known == name) else {
         return Err(format!("cannot be set; {}", advice(name)));
     };
     // librdkafka would read a leading zero as octal.
@@ -43,6 +43,7 @@ pub fn check_kafka_property(name: &str, value: &str, timeout: Duration) -> Resul
     Ok(())
 }
 
+/// Says what to do instead of setting a property that isn't allowed.
 fn advice(name: &str) -> String {
     let keys = match name {
         "client.id" => "client_id",
@@ -55,7 +56,7 @@ fn advice(name: &str) -> String {
         "acks" | "request.required.acks" | "enable.idempotence" | "retries" => {
             return "outboxd always uses an idempotent producer with acks=all, so remove it".into();
         }
-        _ => return format!("allowed: {FAMILY}, {}", NUMBERS.map(|(name, _)| name).join(", ")),
+        _ => return format!("allowed: {ADDRESS_FAMILY}, {}", NUMERIC_PROPERTIES.map(|(name, _)| name).join(", ")),
     };
     format!("use the broker's {keys} instead")
 }

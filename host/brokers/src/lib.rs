@@ -1,18 +1,30 @@
-//! The relay's connections to Kafka, RabbitMQ, NATS, Redis and SMTP servers. Plugins send through them and never see
-//! credentials.
+//! The relay's connections to Kafka, RabbitMQ, NATS, Redis and SMTP servers. Plugins send through
+//! them and never see credentials.
+//!
+//! A send passes through these layers:
+//!
+//! 1. A [`Broker`] (`broker.rs`) checks the message and counts the result.
+//! 2. Its *link* (`link.rs`) provides the current connection. If that was dead, it sends again on
+//!    the next one.
+//! 3. A *session* (`session.rs`) wraps one connection, and applies the time limit.
+//! 4. A [`Connection`] (`connection.rs`) speaks the protocol. `clients/` has one for each protocol,
+//!    and most of them are behind a build feature.
+//!
+//! The other files:
 //!
 //! ```text
-//! options.rs, url.rs     one entry of `[brokers]`; kafka_properties.rs is the allowlist of its `properties`
-//! message.rs             a message, and the checks that keep it from breaking a shared connection
-//! kafka_record/          a message for Kafka, with its partition, timestamp and converters
-//! mail/                  a message for an SMTP server, as an email
-//! broker.rs              sends one message or many, and counts the results
-//! link.rs, session.rs    the current connection, and one send over it
-//! keeper.rs, renewal.rs  connect, check and reconnect; replace a connection that still works
-//! rejections.rs          what follows a rejected login; login_backoff.rs has the delays
-//! route.rs               lookups, SSRF protection and the time limit for connecting
-//! login.rs, tls.rs       credentials and certificates, read for each new connection; token.rs for named credentials
-//! clients/               one module for each protocol, behind the trait of connection.rs (most have a build feature)
+//! options.rs, url.rs   one entry of `[brokers]`
+//! kafka_properties.rs  the allowlist of that entry's `properties`
+//! message.rs           a message, and the checks that keep it from breaking a shared connection
+//! kafka_record/        a message for Kafka, with its partition, timestamp and converters
+//! mail/                a message for an SMTP server, as an email
+//! supervisor.rs        the task that connects, checks the connection and reconnects
+//! renewal.rs           replaces a connection that still works
+//! rejections.rs        recognizes a rejected login; login_backoff.rs has the delays after one
+//! route.rs             DNS lookups, SSRF protection and the time limit for connecting
+//! login.rs, tls.rs     credentials and certificates, which are read for each new connection
+//! token.rs             access tokens from named credentials
+//! throttling.rs        marks the errors that mean "slow down"
 //! ```
 
 mod broker;
@@ -22,7 +34,6 @@ mod connection;
 pub mod fuzzing;
 mod kafka_properties;
 mod kafka_record;
-mod keeper;
 mod link;
 mod login;
 #[doc(hidden)]
@@ -34,6 +45,7 @@ mod rejections;
 mod renewal;
 mod route;
 mod session;
+mod supervisor;
 mod throttling;
 mod tls;
 mod token;
@@ -64,7 +76,8 @@ impl Brokers {
         Brokers(Arc::new(routes.into_iter().map(|(name, route)| (name.clone(), Broker::new(name, route))).collect()))
     }
 
-    /// Begins to connect to all brokers, so that an outage shows before a message meets it.
+    /// Starts connecting to all brokers, so that an outage is reported before a message needs the
+    /// broker.
     pub fn connect(&self) {
         self.0.values().for_each(Broker::connect);
     }

@@ -1,4 +1,5 @@
-//! The current connection to a broker, as sends see it. `keeper.rs` opens and replaces it.
+//! A *link* holds the current connection to a broker, and outlives each connection. Sends take
+//! their connection from it, or wait for one. `supervisor.rs` opens and replaces the connection.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,22 +10,24 @@ use tokio::time::{Instant, timeout};
 use super::message::{Outgoing, SendError};
 use super::options::Protocol;
 use super::route::Route;
-use super::session::{Failed, Session};
+use super::session::{SendFailure, Session};
 
 /// The shortest wait for a connection. A send that is repeated on a new connection gets this much extra time.
 const CONNECTION_WAIT_MIN: Duration = Duration::from_secs(6);
-/// A send waits for the next login if that is this close, and otherwise fails immediately.
+/// After a rejected login, a send waits for the next login if that is due within this time.
+/// Otherwise it fails immediately.
 const LOGIN_WAIT_MAX: Duration = Duration::from_secs(1);
-/// RFC 5321, 4.5.3.2.6. A server that scans an email accepts it in the end, so giving up sooner sends a duplicate.
+/// How long a mail server may take to confirm an email (RFC 5321, 4.5.3.2.6). A server that scans
+/// an email accepts it in the end, so giving up sooner sends a duplicate.
 const EMAIL_CONFIRMATION_MAX: Duration = Duration::from_secs(600);
 
 pub(crate) struct Link {
     pub(crate) route: Route,
     pub(crate) state: watch::Sender<State>,
-    /// Asks for the next check or connection attempt before its time.
-    pub(crate) hurry: Notify,
+    /// Asks the supervisor to run its next check or connection attempt early.
+    pub(crate) wake_supervisor: Notify,
     /// Each send holds a read lock, so the write lock waits until none is in flight.
-    pub(crate) sends: RwLock<()>,
+    pub(crate) in_flight: RwLock<()>,
 }
 
 #[derive(Clone)]
@@ -39,15 +42,16 @@ pub(crate) enum State {
 
 impl Link {
     pub(crate) fn new(route: Route) -> Link {
-        Link { route, state: watch::Sender::new(State::Connecting), hurry: Notify::new(), sends: RwLock::new(()) }
+        Link { route, state: watch::Sender::new(State::Connecting), wake_supervisor: Notify::new(), in_flight: RwLock::new(()) }
     }
 
     pub(crate) fn state(&self) -> State {
         self.state.borrow().clone()
     }
 
-    /// The time limit of a send. SMTP's client limits the steps before the content itself.
-    fn limit(&self) -> Duration {
+    /// The time limit of a send. For SMTP it is very long, and the client applies its own limit to
+    /// the steps before the email's content.
+    fn send_timeout(&self) -> Duration {
         let options = &self.route.options;
         match options.protocol {
             Protocol::Smtp => options.timeout + EMAIL_CONFIRMATION_MAX,
@@ -57,49 +61,52 @@ impl Link {
         }
     }
 
-    /// Sends a message. If the connection turns out to be dead, sends it once more on the next one: a retry would send
-    /// it again too, but later, and at the cost of an attempt.
+    /// Sends a message. If the connection turns out to be dead, the message is sent once more on
+    /// the next connection. The relay's retry would send it again too, but later, and at the cost
+    /// of an attempt.
     pub(crate) async fn send(&self, message: &Outgoing) -> Result<(), SendError> {
-        let deadline = Instant::now() + CONNECTION_WAIT_MIN + self.limit();
+        let deadline = Instant::now() + CONNECTION_WAIT_MIN + self.send_timeout();
         let first = match self.send_once(message).await {
             Err(failed) if self.may_resend(&failed) => failed.error,
             sent => return sent.map_err(|failed| failed.error),
         };
         match tokio::time::timeout_at(deadline, self.send_once(message)).await {
             Ok(Ok(())) => Ok(()),
-            Ok(Err(Failed { error, .. })) => Err(after_both(first, error)),
+            Ok(Err(SendFailure { error, .. })) => Err(combine_errors(first, error)),
             Err(_) => Err(SendError::Unknown(first.to_string())),
         }
     }
 
-    /// A mail server doesn't detect duplicates, so the plugin's retry policy decides about an email that may have arrived.
-    fn may_resend(&self, failed: &Failed) -> bool {
+    /// Whether a failed send may be repeated on a new connection. An email that may have arrived is
+    /// left to the plugin's retry policy, because a mail server doesn't detect duplicates.
+    fn may_resend(&self, failed: &SendFailure) -> bool {
         let may_have_arrived = matches!(failed.error, SendError::Unknown(_));
-        failed.by_dead_connection && !(may_have_arrived && self.route.options.protocol == Protocol::Smtp)
+        failed.connection_was_dead && !(may_have_arrived && self.route.options.protocol == Protocol::Smtp)
     }
 
-    async fn send_once(&self, message: &Outgoing) -> Result<(), Failed> {
-        let _in_flight = self.sends.read().await;
-        let session = self.session().await.map_err(|error| Failed { error, by_dead_connection: false })?;
-        session.send(message, self.limit()).await.inspect_err(|failed| {
+    async fn send_once(&self, message: &Outgoing) -> Result<(), SendFailure> {
+        let _in_flight = self.in_flight.read().await;
+        let session = self.session().await.map_err(|error| SendFailure { error, connection_was_dead: false })?;
+        session.send(message, self.send_timeout()).await.inspect_err(|failed| {
             if failed.error.is_transient() {
-                self.hurry.notify_one();
+                self.wake_supervisor.notify_one();
             }
         })
     }
 
-    /// Like [`Link::send`], for many messages. Only those that met a dead connection are sent once more.
+    /// Like [`Link::send`], for many messages. Only those that failed on a dead connection are sent
+    /// once more.
     pub(crate) async fn send_all(&self, messages: &[&Outgoing]) -> Vec<Result<(), SendError>> {
-        let deadline = Instant::now() + CONNECTION_WAIT_MIN + self.limit();
+        let deadline = Instant::now() + CONNECTION_WAIT_MIN + self.send_timeout();
         let first = self.send_all_once(messages).await;
-        let is_cut = |sent: &Result<(), Failed>| sent.as_ref().is_err_and(|failed| self.may_resend(failed));
-        let cut: Vec<&Outgoing> =
-            messages.iter().zip(&first).filter(|(_, sent)| is_cut(sent)).map(|(one, _)| *one).collect();
+        let needs_resend = |sent: &Result<(), SendFailure>| sent.as_ref().is_err_and(|failed| self.may_resend(failed));
+        let to_resend: Vec<&Outgoing> =
+            messages.iter().zip(&first).filter(|(_, sent)| needs_resend(sent)).map(|(message, _)| *message).collect();
         let mut second =
-            tokio::time::timeout_at(deadline, self.send_all_once(&cut)).await.unwrap_or_default().into_iter();
-        let result = |sent: Result<(), Failed>| match sent {
+            tokio::time::timeout_at(deadline, self.send_all_once(&to_resend)).await.unwrap_or_default().into_iter();
+        let result = |sent: Result<(), SendFailure>| match sent {
             Err(first) if self.may_resend(&first) => match second.next() {
-                Some(sent) => sent.map_err(|failed| after_both(first.error, failed.error)),
+                Some(sent) => sent.map_err(|failed| combine_errors(first.error, failed.error)),
                 None => Err(SendError::Unknown(first.error.to_string())),
             },
             sent => sent.map_err(|failed| failed.error),
@@ -107,39 +114,40 @@ impl Link {
         first.into_iter().map(result).collect()
     }
 
-    async fn send_all_once(&self, messages: &[&Outgoing]) -> Vec<Result<(), Failed>> {
+    async fn send_all_once(&self, messages: &[&Outgoing]) -> Vec<Result<(), SendFailure>> {
         if messages.is_empty() {
             return vec![];
         }
-        let _in_flight = self.sends.read().await;
+        let _in_flight = self.in_flight.read().await;
         let session = match self.session().await {
             Ok(session) => session,
             Err(error) => {
                 return messages
                     .iter()
-                    .map(|_| Err(Failed { error: error.clone(), by_dead_connection: false }))
+                    .map(|_| Err(SendFailure { error: error.clone(), connection_was_dead: false }))
                     .collect();
             }
         };
-        let sent = session.send_all(messages, self.limit()).await;
-        if sent.iter().any(|one| one.as_ref().is_err_and(|failed| failed.error.is_transient())) {
-            self.hurry.notify_one();
+        let sent = session.send_all(messages, self.send_timeout()).await;
+        if sent.iter().any(|result| result.as_ref().is_err_and(|failed| failed.error.is_transient())) {
+            self.wake_supervisor.notify_one();
         }
         sent
     }
 
-    /// The open connection, or else the result of the next attempt to connect.
+    /// Returns the current session. If there is no usable one, it waits for the result of the next
+    /// attempt to connect.
     async fn session(&self) -> Result<Arc<Session>, SendError> {
         let mut changes = self.state.subscribe();
         match self.state() {
             State::Up(session) if !session.is_lost() && !session.connection.needs_renewal() => return Ok(session),
             State::Rejected(error, until) if until > Instant::now() + LOGIN_WAIT_MAX => return Err(error),
-            State::Up(_) | State::Down(_) | State::Rejected(..) => self.hurry.notify_one(),
+            State::Up(_) | State::Down(_) | State::Rejected(..) => self.wake_supervisor.notify_one(),
             State::Connecting => {}
         }
         let wait = CONNECTION_WAIT_MIN.max(self.route.options.timeout * 3 / 4);
-        let tried = async { while changes.changed().await.is_ok() && matches!(self.state(), State::Connecting) {} };
-        timeout(wait, tried).await.ok();
+        let attempt_finished = async { while changes.changed().await.is_ok() && matches!(self.state(), State::Connecting) {} };
+        timeout(wait, attempt_finished).await.ok();
         match self.state() {
             State::Up(session) if !session.is_lost() => Ok(session),
             State::Down(error) | State::Rejected(error, _) => Err(error),
@@ -150,8 +158,9 @@ impl Link {
     }
 }
 
-/// The error of a message that was sent twice. If the first copy may be stored, the error must not claim otherwise.
-fn after_both(first: SendError, second: SendError) -> SendError {
+/// Returns the error for a message that failed twice. If the first send may have been stored, the
+/// error must not claim otherwise.
+fn combine_errors(first: SendError, second: SendError) -> SendError {
     match (first, second) {
         (SendError::Unknown(first), SendError::Unavailable(second) | SendError::Denied(second)) => {
             SendError::Unknown(format!("{first}; then {second}"))
@@ -168,7 +177,7 @@ mod tests {
     fn a_message_that_may_be_stored_is_not_reported_as_unsent() {
         let (unknown, unavailable) = (SendError::Unknown("cut".into()), SendError::Unavailable("refused".into()));
 
-        assert_eq!(after_both(unknown.clone(), unavailable.clone()), SendError::Unknown("cut; then refused".into()));
-        assert_eq!(after_both(unavailable, unknown.clone()), unknown);
+        assert_eq!(combine_errors(unknown.clone(), unavailable.clone()), SendError::Unknown("cut; then refused".into()));
+        assert_eq!(combine_errors(unavailable, unknown.clone()), unknown);
     }
 }

@@ -10,7 +10,7 @@ use secrecy::{ExposeSecret as _, SecretString};
 
 use super::options::{BrokerOptions, Login, LoginFile, LoginPart};
 
-/// Changes whenever a secret or a certificate file does.
+/// A hash of a broker's users, secrets and certificate files, for detecting a change.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Fingerprint(u64);
 
@@ -20,9 +20,9 @@ impl BrokerOptions {
         if self.login.load().files.is_empty() {
             return self.login.load_full();
         }
-        self.login.rcu(|known| {
-            let mut login = Login::clone(known);
-            for file in &known.files {
+        self.login.rcu(|previous| {
+            let mut login = Login::clone(previous);
+            for file in &previous.files {
                 self.read_into(&mut login, file);
             }
             redact::configure(login.secrets().map(|secret| secret.expose_secret()));
@@ -31,14 +31,17 @@ impl BrokerOptions {
         self.login.load_full()
     }
 
+    /// Updates one part of `login` from its file. Returns `None`, and changes nothing, if the file
+    /// has no usable value.
     fn read_into(&self, login: &mut Login, file: &LoginFile) -> Option<()> {
-        let text = read_again(&file.path)?;
+        let text = read_regular_file(&file.path)?;
         let text = Some(text.trim_end_matches(['\r', '\n'])).filter(|text| !text.is_empty())?;
         if !file.is_url {
             *login.secret_mut(file.part)? = Some(text.into());
             return Some(());
         }
-        // Credentials that are meant for other servers must not go to these.
+        // The file holds a whole URL. If that names other servers, its credentials must not be sent
+        // to the configured ones.
         let url = BrokerOptions::from_url(text).ok();
         let url = url.filter(|url| url.protocol == self.protocol && url.servers == self.servers)?;
         let mut in_url = Login::clone(&url.login.load());
@@ -56,14 +59,14 @@ impl BrokerOptions {
         let tls = self.tls.clone().unwrap_or_default();
         let (certificate, key) = tls.identity.unzip();
         for path in [tls.ca, certificate, key].into_iter().flatten() {
-            read_again(&path).hash(&mut hasher);
+            read_regular_file(&path).hash(&mut hasher);
         }
         Fingerprint(hasher.finish())
     }
 }
 
 /// Reads only regular files: opening a named pipe again would block until somebody writes to it.
-fn read_again(path: &Path) -> Option<String> {
+fn read_regular_file(path: &Path) -> Option<String> {
     path.is_file().then(|| input::text_file(path, SETTINGS_BYTES_MAX).ok()).flatten()
 }
 
@@ -73,7 +76,7 @@ impl Login {
         [password, token, nkey, credentials, sentinel_password].into_iter().flatten()
     }
 
-    /// None for the user's name, which is not a secret.
+    /// Returns the field for `part`, or `None` for the user's name, which is not a secret.
     fn secret_mut(&mut self, part: LoginPart) -> Option<&mut Option<SecretString>> {
         match part {
             LoginPart::User => None,
@@ -96,7 +99,7 @@ mod tests {
         assert!(std::process::Command::new("mkfifo").arg(&pipe).status().unwrap().success());
         let (path, (sender, receiver)) = (pipe.clone(), std::sync::mpsc::channel());
 
-        std::thread::spawn(move || sender.send(read_again(&path)));
+        std::thread::spawn(move || sender.send(read_regular_file(&path)));
 
         assert_eq!(receiver.recv_timeout(std::time::Duration::from_secs(60)), Ok(None));
         std::fs::remove_file(pipe).unwrap();

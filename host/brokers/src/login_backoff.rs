@@ -1,5 +1,5 @@
-//! The delay after a rejected login. Servers lock an account, or ban an address, after about ten of them, and the ban
-//! outlasts the corrected password. Pure.
+//! Computes the delay after a rejected login. Servers lock an account, or ban an address, after
+//! about ten rejected logins, and the ban continues even after the password is corrected.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ const DELAY_MIN: Duration = Duration::from_secs(1);
 const FACTOR: u32 = 5;
 pub(crate) const DELAY_MAX: Duration = Duration::from_secs(15 * 60);
 
-/// The rejections of one secret. Replace it with the default when the secret changes or is accepted.
+/// The backoff state of one secret. Reset it to the default when the secret changes or is accepted.
 #[derive(Debug, Default)]
 pub struct LoginBackoff {
     rejections: u32,
@@ -19,10 +19,10 @@ pub struct LoginBackoff {
 impl LoginBackoff {
     /// Records a rejection, and returns the earliest time for the next login.
     pub fn note(&mut self, now: Instant) -> Instant {
-        self.note_up_to(DELAY_MAX, now)
+        self.record_with_max(DELAY_MAX, now)
     }
 
-    pub(crate) fn note_up_to(&mut self, delay_max: Duration, now: Instant) -> Instant {
+    pub(crate) fn record_with_max(&mut self, delay_max: Duration, now: Instant) -> Instant {
         // Logins that were in flight together count once.
         if let Some(until) = self.until.filter(|until| now < *until) {
             return until;
@@ -32,6 +32,7 @@ impl LoginBackoff {
         *self.until.insert(now + delay)
     }
 
+    /// Whether a login may be tried at `now`.
     pub fn allows(&self, now: Instant) -> bool {
         self.until.is_none_or(|until| now >= until)
     }

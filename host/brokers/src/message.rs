@@ -8,7 +8,7 @@ use outboxd_core::safe_text;
 use super::kafka_record::{OPTION_PREFIX, Record};
 use super::options::Protocol;
 
-/// The longest destination, id and header name. Bytes; AMQP has no room for more.
+/// The longest destination, ID and header name, in bytes. AMQP has no room for more.
 const NAME_BYTES_MAX: usize = 255;
 const KAFKA_TOPIC_BYTES_MAX: usize = 249;
 /// The header by which JetStream detects a duplicate.
@@ -16,7 +16,8 @@ pub(crate) const NATS_ID: &str = "Nats-Msg-Id";
 /// The start of a header that stands for one of RabbitMQ's message properties.
 const AMQP_PREFIX: &str = "amqp:";
 const HEADERS_MAX: usize = 100;
-/// The key and all headers together. Bytes. RabbitMQ closes the whole connection if they do not fit into one frame.
+/// The most bytes of the key and all headers together. RabbitMQ closes the whole connection if they
+/// do not fit into one frame.
 const HEADER_BYTES_MAX: usize = 60 << 10;
 
 /// A message for a broker.
@@ -24,10 +25,10 @@ const HEADER_BYTES_MAX: usize = 60 << 10;
 pub struct Outgoing {
     pub destination: String,
     pub key: Option<String>,
-    /// The same in every redelivery.
+    /// The message's ID, which is the same in every redelivery.
     pub id: String,
     pub headers: Vec<(String, String)>,
-    /// None is Kafka's tombstone, and an empty body elsewhere.
+    /// `None` is a tombstone on Kafka, and an empty body on other brokers.
     pub body: Option<Bytes>,
 }
 
@@ -37,19 +38,19 @@ pub enum SendError {
     /// A grant, a privilege or the destination is missing. An operator can fix that.
     #[error("{0}")]
     Denied(String),
-    /// The message itself is wrong: no further try helps.
+    /// The message itself is invalid, so a retry would fail too.
     #[error("{0}")]
     Refused(String),
-    /// The message is surely not stored.
+    /// The message was certainly not stored.
     #[error("{0}")]
     Unavailable(String),
-    /// The message is perhaps stored.
+    /// The message may or may not have been stored.
     #[error("{0}")]
     Unknown(String),
 }
 
 impl SendError {
-    /// The name of the case, as the contract and the metrics write it.
+    /// The variant's name, as it appears in the plugin contract and in metrics.
     pub fn kind(&self) -> &'static str {
         match self {
             SendError::Denied(_) => "denied",
@@ -64,7 +65,7 @@ impl SendError {
         matches!(self, SendError::Unavailable(_) | SendError::Unknown(_))
     }
 
-    /// Puts the name of a broker or a server before the text.
+    /// Prefixes the error's text with where it occurred, such as the name of a broker or a server.
     pub fn at(mut self, place: impl std::fmt::Display) -> SendError {
         let (Self::Denied(why) | Self::Refused(why) | Self::Unavailable(why) | Self::Unknown(why)) = &mut self;
         *why = format!("{place}: {}", safe_text(why, 1000));
@@ -84,7 +85,7 @@ impl Outgoing {
     }
 
     /// The part of [`Outgoing::check`] that looks at destination, ID and headers.
-    pub(crate) fn check_head(&self, protocol: Protocol) -> Result<(), SendError> {
+    pub(crate) fn check_envelope(&self, protocol: Protocol) -> Result<(), SendError> {
         let refuse = |what: &str, text: &str, rule: &str| {
             Err(SendError::Refused(format!("{what} {:?} {rule}", safe_text(text, 100))))
         };
@@ -99,7 +100,7 @@ impl Outgoing {
                 return refuse(what, name, &format!("must have 1 to {NAME_BYTES_MAX} bytes and no control character"));
             }
         }
-        if let Some(rule) = broken_rule(protocol, &self.destination) {
+        if let Some(rule) = broken_destination_rule(protocol, &self.destination) {
             return refuse("destination", &self.destination, rule);
         }
         if let Some((name, _)) = self.headers.iter().find(|(name, _)| name.starts_with(OPTION_PREFIX)) {
@@ -126,10 +127,12 @@ impl Outgoing {
         Ok(())
     }
 
-    /// The headers as they travel: with the id before and the key behind them, if the protocol has no other place.
+    /// Returns the headers that are sent to the broker. If the protocol has no other place for the
+    /// message's ID or key, the ID is added as the first header and the key as the last.
     ///
-    /// A header that would pass for one of these, or command the broker, gets the prefix `header-`. Otherwise a
-    /// producer's `Nats-Rollup` would purge a stream, and its `CC` would reach queues beyond the grant.
+    /// A message's own header gets the prefix `header-` if it could be mistaken for one of those
+    /// two, or if it would command the broker. Otherwise a producer's `Nats-Rollup` would purge a
+    /// stream, and its `CC` would reach queues beyond the grant.
     pub fn wire_headers(&self, protocol: Protocol) -> impl Iterator<Item = (Cow<'_, str>, &str)> {
         let (id, key) = match protocol {
             Protocol::Kafka => (Some("outboxd-id"), None),
@@ -149,9 +152,9 @@ impl Outgoing {
             Protocol::Smtp => false,
         };
         let headers = self.headers.iter().filter(|(name, _)| !name.starts_with(OPTION_PREFIX));
-        let headers = headers.map(move |(name, value)| match is_reserved(name) {
-            true => (Cow::from(format!("header-{name}")), value.as_str()),
-            false => (Cow::from(name), value.as_str()),
+        let headers = headers.map(move |(name, value)| {
+            let name = if is_reserved(name) { Cow::from(format!("header-{name}")) } else { Cow::from(name) };
+            (name, value.as_str())
         });
         let (id, key) =
             (id.map(|name| (Cow::from(name), self.id.as_str())), key.map(Cow::from).zip(self.key.as_deref()));
@@ -179,7 +182,8 @@ impl AmqpProperty {
         }
     }
 
-    /// An empty value leaves the property unset.
+    /// Returns the rule that `value` breaks, if any. An empty value is valid, and leaves the
+    /// property unset.
     fn broken_rule(self, value: &str) -> Option<&'static str> {
         match self {
             _ if value.is_empty() => None,
@@ -193,20 +197,22 @@ impl AmqpProperty {
     }
 }
 
-fn broken_rule(protocol: Protocol, destination: &str) -> Option<&'static str> {
+/// Returns the protocol's naming rule that `destination` breaks, if any.
+fn broken_destination_rule(protocol: Protocol, destination: &str) -> Option<&'static str> {
     match protocol {
         Protocol::Kafka => {
             let is_plain = destination.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._".contains(&byte));
             (!is_plain || destination.len() > KAFKA_TOPIC_BYTES_MAX || matches!(destination, "." | ".."))
                 .then_some("is not a valid Kafka topic; use at most 249 letters, digits, dots, hyphens and underscores")
         }
-        // A message to `$JS.API.STREAM.DELETE.NAME` would be obeyed.
+        // NATS would execute a message to a subject such as `$JS.API.STREAM.DELETE.NAME` as a
+        // command.
         Protocol::Nats if destination.starts_with('$') || destination.starts_with("_INBOX.") => {
             Some("is a subject of NATS itself; use one that a stream listens to")
         }
         Protocol::Nats => {
-            let is_odd = |word: &str| matches!(word, "" | "*" | ">") || word.contains(char::is_whitespace);
-            (destination.split('.').any(is_odd))
+            let is_invalid = |word: &str| matches!(word, "" | "*" | ">") || word.contains(char::is_whitespace);
+            (destination.split('.').any(is_invalid))
                 .then_some("is not a valid NATS subject; use words between dots, without spaces and wildcards")
         }
         Protocol::Amqp | Protocol::Redis | Protocol::Smtp => None,

@@ -31,12 +31,14 @@ pub struct BrokerOptions {
     pub credential: Option<Arc<dyn TokenSource>>,
     /// Kafka's SASL mechanism. Default `plain`.
     pub mechanism: &'static str,
-    /// The longest wait for a confirmation, and the base of all other time limits. Default 8 s, which leaves time to
-    /// connect within a call's usual deadline. SMTP connects within this time, and has 12 s.
+    /// The longest wait for a confirmation, from which all other time limits are derived. The
+    /// default of 8 s leaves time to connect within a call's usual deadline. For SMTP, connecting
+    /// is part of this time, and the default is 12 s.
     pub timeout: Duration,
     /// The largest body. Bytes; default 8 MiB.
     pub message_bytes_max: u64,
-    /// No plugin sends beyond these, whatever its manifest grants. Default: all.
+    /// The allowed destinations. No plugin can send to others, whatever its manifest grants.
+    /// Default: all.
     pub destinations: Vec<TopicPattern>,
     /// The networks in which servers may have addresses that are not public.
     pub private_networks: Vec<IpNet>,
@@ -123,9 +125,10 @@ pub struct NatsOptions {
 pub struct RedisOptions {
     /// Default 0.
     pub database: u16,
-    /// About this many entries stay in a stream. Default 1,000,000.
+    /// A stream is trimmed to about this many entries. Default 1,000,000.
     pub length: u64,
-    /// An id that comes again within this time adds nothing. Default 1 day; zero remembers nothing.
+    /// The deduplication window: a message whose ID was already added within this time is skipped.
+    /// Default 1 day. Zero turns deduplication off.
     pub remember: Duration,
     /// The name of the primary, if the servers are sentinels.
     pub sentinel: Option<String>,

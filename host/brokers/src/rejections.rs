@@ -1,4 +1,4 @@
-//! Recognizes a rejected login, and decides when a broker gets the next one.
+//! Recognizes a rejected login, and decides when the next login to that broker may be tried.
 
 use std::time::Duration;
 
@@ -14,9 +14,11 @@ pub(crate) const LOGIN_REFUSED: &str = "the login is refused";
 const SMTP_LOGIN_REJECTED: &str = "the server rejected the login";
 const SMTP_LOGIN_DEFERRED: &str = "the server deferred the login";
 
-/// A 4xx can mean too many logins, but also an outage of the server's user database.
+/// The longest delay after an SMTP server responds to a login with a 4xx. That can mean too many
+/// logins, but also an outage of the server's user database.
 const DEFERRED_DELAY_MAX: Duration = Duration::from_secs(60);
-/// A credential has its own backoff for its token endpoint.
+/// The longest delay if the token endpoint rejects the broker's credential. It is short, because
+/// the credential has its own backoff.
 const NO_TOKEN_DELAY_MAX: Duration = Duration::from_secs(1);
 
 impl SendError {
@@ -26,26 +28,27 @@ impl SendError {
     }
 }
 
-/// Changes whenever a broker's secrets do, or those of its named credential.
+/// A value that changes whenever a broker's secrets change, or those of its named credential.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Secrets(Fingerprint, Option<u64>);
+pub(crate) struct SecretsVersion(Fingerprint, Option<u64>);
 
-impl Secrets {
-    pub(crate) fn of(route: &Route) -> Secrets {
-        Secrets(route.options.fingerprint(), route.options.credential.as_ref().map(|source| source.revision()))
+impl SecretsVersion {
+    pub(crate) fn of(route: &Route) -> SecretsVersion {
+        SecretsVersion(route.options.fingerprint(), route.options.credential.as_ref().map(|source| source.revision()))
     }
 }
 
 /// The logins that were rejected since the last connection was opened.
 #[derive(Default)]
-pub(crate) struct Rejections {
-    secrets: Option<Secrets>,
+pub(crate) struct LoginRejections {
+    secrets: Option<SecretsVersion>,
     backoff: LoginBackoff,
 }
 
-impl Rejections {
-    /// Records a failed attempt to connect with `secrets`. If they were rejected, returns when they may be tried again.
-    pub(crate) fn note(&mut self, route: &Route, secrets: Secrets, error: &SendError) -> Option<Instant> {
+impl LoginRejections {
+    /// Records a failed attempt to connect with `secrets`. If they were rejected, returns when they
+    /// may be tried again. Other failures return `None`.
+    pub(crate) fn record(&mut self, route: &Route, secrets: SecretsVersion, error: &SendError) -> Option<Instant> {
         let delay_max = match error {
             _ if error.is_rejected_login() => DELAY_MAX,
             SendError::Unavailable(why) if why.contains(SMTP_LOGIN_DEFERRED) => DEFERRED_DELAY_MAX,
@@ -55,6 +58,6 @@ impl Rejections {
         if self.secrets.replace(secrets) != Some(secrets) {
             self.backoff = LoginBackoff::default();
         }
-        Some(self.backoff.note_up_to(delay_max, Instant::now()))
+        Some(self.backoff.record_with_max(delay_max, Instant::now()))
     }
 }

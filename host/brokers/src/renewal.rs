@@ -1,5 +1,10 @@
-//! Replaces a working connection when it is old, its credentials change, or a server's name moves to another address.
-//! The new connection opens first. If that fails, messages continue on the old one.
+//! Replaces a working connection when it is old, its credentials change, or a server's name moves
+//! to another address. The new connection opens first. If that fails, messages continue on the old
+//! one.
+//!
+//! Kafka needs care. A write that timed out may still arrive later, and Kafka rejects it only if
+//! the newer writes came from the same client. So its connection is kept while such a late write is
+//! possible, unless the credentials have changed.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -12,9 +17,9 @@ use outboxd_core::connection::BROKER_AGE_MAX;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::debug;
 
-use super::connection::isolated;
+use super::connection::catch_panic;
 use super::link::{Link, State};
-use super::rejections::{Rejections, Secrets};
+use super::rejections::{LoginRejections, SecretsVersion};
 use super::route::Route;
 use super::session::Session;
 
@@ -32,46 +37,47 @@ enum Reason {
 type Addresses = Vec<BTreeSet<SocketAddr>>;
 
 /// The last login that the broker rejected.
-struct Rejected {
-    secrets: Secrets,
+struct RejectedLogin {
+    secrets: SecretsVersion,
     until: Instant,
-    /// [`Session::sends`] at that time.
-    sends: u64,
+    /// [`Session::send_count`] at that time.
+    send_count: u64,
 }
 
-impl Rejected {
-    /// The same secrets are tried again only after their delay, and only for a connection that is in use.
-    fn forbids(&self, secrets: Secrets, old: &Session) -> bool {
-        self.secrets == secrets && (Instant::now() < self.until || self.sends == old.sends())
+impl RejectedLogin {
+    /// Whether it is too early to log in with `secrets`. Rejected secrets are tried again only
+    /// after their delay, and only if the connection has been used since.
+    fn blocks_login(&self, secrets: SecretsVersion, old: &Session) -> bool {
+        self.secrets == secrets && (Instant::now() < self.until || self.send_count == old.send_count())
     }
 }
 
 /// Waits until `old` has been replaced in the link, and returns its successor.
 pub(crate) async fn renew(link: &Link, old: &Session, name: &str) -> Arc<Session> {
     let mut outage = Outage::new(format!("renewing the connection to broker {name:?}"));
-    let mut names: Vec<Name> = look_up(&link.route).await.into_iter().map(Name::new).collect();
-    let (mut rejections, mut rejected) = (Rejections::default(), None::<Rejected>);
+    let mut histories: Vec<DnsHistory> = look_up(&link.route).await.into_iter().map(DnsHistory::new).collect();
+    let (mut rejections, mut rejected) = (LoginRejections::default(), None::<RejectedLogin>);
     loop {
         sleep(INTERVAL).await;
         let reason = if link.route.options.fingerprint() != old.credentials {
             Reason::Credentials
-        } else if any_has_moved(&mut names, &look_up(&link.route).await) {
+        } else if any_has_moved(&mut histories, &look_up(&link.route).await) {
             Reason::Address
         } else if old.opened.elapsed() >= BROKER_AGE_MAX {
             Reason::Age
         } else {
             continue;
         };
-        let (secrets, sends) = (Secrets::of(&link.route), old.sends());
-        if !may_replace(old, reason) || rejected.as_ref().is_some_and(|rejected| rejected.forbids(secrets, old)) {
+        let (secrets, send_count) = (SecretsVersion::of(&link.route), old.send_count());
+        if !may_replace(old, reason) || rejected.as_ref().is_some_and(|rejected| rejected.blocks_login(secrets, old)) {
             continue;
         }
-        let new = match isolated(Session::open(link.route.clone())).await {
+        let new = match catch_panic(Session::open(link.route.clone())).await {
             Ok(new) => new,
             Err(error) => {
                 outage.note(&error);
-                let until = rejections.note(&link.route, secrets, &error);
-                rejected = until.map(|until| Rejected { secrets, until, sends });
+                let until = rejections.record(&link.route, secrets, &error);
+                rejected = until.map(|until| RejectedLogin { secrets, until, send_count });
                 continue;
             }
         };
@@ -83,22 +89,24 @@ pub(crate) async fn renew(link: &Link, old: &Session, name: &str) -> Arc<Session
     }
 }
 
-/// New credentials never wait: the old ones may already be failing every send.
+/// Whether `old` may be replaced now. New credentials never wait, because the old ones may already
+/// be failing every send.
 fn may_replace(old: &Session, reason: Reason) -> bool {
     match reason {
         Reason::Credentials => true,
-        Reason::Address => !old.fences_a_late_write(),
+        Reason::Address => !old.must_fence_late_write(),
         // A new connection to the same server would hide the obstacle until the next message runs into it.
-        Reason::Age => !old.fences_a_late_write() && old.connection.obstacle().is_none(),
+        Reason::Age => !old.must_fence_late_write() && old.connection.obstacle().is_none(),
     }
 }
 
+/// Makes `new` the link's session. Returns false if that isn't safe yet.
 async fn hand_over(link: &Link, old: &Session, new: &Arc<Session>, reason: Reason) -> bool {
     // A send that is in flight now could time out later, and would then be retried on the new connection.
     let must_drain = old.connection.fences_late_writes();
     // New sends wait meanwhile, so the renewal is postponed if this takes too long.
     let drain_limit = link.route.options.timeout / 2;
-    let drained = if must_drain { timeout(drain_limit, link.sends.write()).await.ok() } else { None };
+    let drained = if must_drain { timeout(drain_limit, link.in_flight.write()).await.ok() } else { None };
     let is_safe = (!must_drain || drained.is_some() || reason == Reason::Credentials) && may_replace(old, reason);
     if is_safe {
         link.state.send_replace(State::Up(new.clone()));
@@ -111,27 +119,28 @@ async fn look_up(route: &Route) -> Addresses {
     found.into_iter().map(|addresses| addresses.into_iter().flatten().collect()).collect()
 }
 
-fn any_has_moved(names: &mut [Name], found: &Addresses) -> bool {
-    names.iter_mut().zip(found).for_each(|(name, found)| name.note(found));
-    names.iter().any(|name| name.has_moved)
+/// Records the latest lookups, and returns whether any server has moved.
+fn any_has_moved(histories: &mut [DnsHistory], found: &Addresses) -> bool {
+    histories.iter_mut().zip(found).for_each(|(history, found)| history.record(found));
+    histories.iter().any(|history| history.has_moved)
 }
 
-/// The lookups of one server's name.
-struct Name {
+/// Tracks the lookups of one server's name, to detect that it has moved.
+struct DnsHistory {
     /// The result of the first successful lookup. The connection may be using any of these.
     first: BTreeSet<SocketAddr>,
-    /// Those of `first` that the last successful lookup lacked.
+    /// The addresses of `first` that were missing from the last successful lookup.
     missing: BTreeSet<SocketAddr>,
     has_moved: bool,
 }
 
-impl Name {
-    fn new(first: BTreeSet<SocketAddr>) -> Name {
-        Name { first, missing: BTreeSet::new(), has_moved: false }
+impl DnsHistory {
+    fn new(first: BTreeSet<SocketAddr>) -> DnsHistory {
+        DnsHistory { first, missing: BTreeSet::new(), has_moved: false }
     }
 
     /// An address counts as gone after two lookups in a row, since some name servers return a changing subset.
-    fn note(&mut self, found: &BTreeSet<SocketAddr>) {
+    fn record(&mut self, found: &BTreeSet<SocketAddr>) {
         if self.first.is_empty() {
             self.first.clone_from(found);
         } else if !found.is_empty() {
@@ -208,23 +217,23 @@ mod tests {
         let route = |url| Route { options: BrokerOptions::from_url(url).unwrap(), guard: Arc::new(|_| Ok(())) };
         let (wrong, changed) = (route("amqp://u:wrong@a"), route("amqp://u:changed@a"));
         let old = Session::new(Arc::new(Fake { is_blocked: false }), wrong.options.fingerprint());
-        let (secrets, delay) = (Secrets::of(&wrong), Duration::from_secs(60));
+        let (secrets, delay) = (SecretsVersion::of(&wrong), Duration::from_secs(60));
         let [soon, late] =
-            [Duration::ZERO, delay].map(|delay| Rejected { secrets, until: Instant::now() + delay, sends: 0 });
-        assert!(soon.forbids(secrets, &old) && !late.forbids(Secrets::of(&changed), &old));
+            [Duration::ZERO, delay].map(|delay| RejectedLogin { secrets, until: Instant::now() + delay, send_count: 0 });
+        assert!(soon.blocks_login(secrets, &old) && !late.blocks_login(SecretsVersion::of(&changed), &old));
 
         old.send(&Outgoing::default(), delay).await.ok();
 
-        assert!(!soon.forbids(secrets, &old) && late.forbids(secrets, &old));
+        assert!(!soon.blocks_login(secrets, &old) && late.blocks_login(secrets, &old));
     }
 
     /// Whether a name has moved after these lookups, of which an empty one has failed.
     fn has_moved(lookups: &[&[u8]]) -> bool {
-        let mut name = Name::new(BTreeSet::new());
+        let mut history = DnsHistory::new(BTreeSet::new());
         for hosts in lookups {
-            name.note(&hosts.iter().map(|host| SocketAddr::from(([10, 0, 0, *host], 1))).collect());
+            history.record(&hosts.iter().map(|host| SocketAddr::from(([10, 0, 0, *host], 1))).collect());
         }
-        name.has_moved
+        history.has_moved
     }
 
     #[test]

@@ -12,7 +12,7 @@ use tokio::time::timeout;
 
 use super::message::SendError;
 use super::options::{BrokerOptions, Protocol, Server};
-use super::tls::{Tls, TlsFiles, explain};
+use super::tls::{Tls, TlsFiles, reword_certificate_errors};
 use super::token::Token;
 
 /// The next server or address is tried after this long, while the earlier attempt continues.
@@ -21,7 +21,8 @@ const HEAD_START: Duration = Duration::from_secs(1);
 /// Checks that a connection to an address may be opened; the error says why not.
 pub type Guard = Arc<dyn Fn(SocketAddr) -> Result<(), String> + Send + Sync>;
 
-/// The way to a broker: its settings, and the guard that each of its addresses must pass.
+/// What is needed to connect to a broker: its settings, and the SSRF check that each of its
+/// addresses must pass.
 #[derive(Clone)]
 pub struct Route {
     pub options: BrokerOptions,
@@ -39,15 +40,16 @@ impl Route {
 
     /// Limits a wait for a server to [`Route::response_limit`].
     pub async fn limited<T>(&self, response: impl Future<Output = Result<T, SendError>>) -> Result<T, SendError> {
-        within(self.response_limit(), response).await
+        with_timeout(self.response_limit(), response).await
     }
 
     #[deprecated = "ignores the broker's timeout; use `Route::limited`"]
     pub async fn in_time<T>(response: impl Future<Output = Result<T, SendError>>) -> Result<T, SendError> {
-        within(Route::ANSWER_WITHIN, response).await
+        with_timeout(Route::ANSWER_WITHIN, response).await
     }
 
-    /// The addresses of a server. They follow the same rule as for requests, except on Kafka.
+    /// Resolves a server's name to the addresses that SSRF protection allows. The rule is the same
+    /// as for HTTP requests, except that on Kafka every address must be allowed.
     pub async fn addresses(&self, server: &Server) -> Result<Vec<SocketAddr>, SendError> {
         let found = tokio::net::lookup_host((server.host.as_str(), server.port)).await;
         let found = found.map_err(|error| SendError::Unavailable(format!("the name cannot be resolved: {error}")))?;
@@ -73,10 +75,10 @@ impl Route {
                 async move { self.limited(opened).await.map_err(|error| vec![error.at(server)]) }
             };
             let attempts: Vec<_> = addresses.into_iter().map(try_address).collect();
-            staggered(attempts).await
+            race_staggered(attempts).await
         };
         let attempts: Vec<_> = self.options.servers.iter().cloned().map(try_server).collect();
-        let mut errors = match staggered(attempts).await {
+        let mut errors = match race_staggered(attempts).await {
             Ok(opened) => return Ok(opened),
             Err(errors) => errors,
         };
@@ -85,7 +87,7 @@ impl Route {
         Err(errors
             .into_iter()
             .find(|error| matches!(error, SendError::Denied(_)))
-            .unwrap_or(SendError::Unavailable(explain(&all))))
+            .unwrap_or(SendError::Unavailable(reword_certificate_errors(&all))))
     }
 
     /// A current token of the broker's credential, if it has one.
@@ -94,27 +96,29 @@ impl Route {
         source.token().await.map(Some).map_err(SendError::Unavailable)
     }
 
-    /// Reports `token` as rejected if that is what `error` means.
-    pub(crate) fn note_login_error(&self, error: &SendError, token: Option<&SecretString>) {
+    /// If `error` is a rejected login, tells the credential to replace `token`.
+    pub(crate) fn report_rejected_token(&self, error: &SendError, token: Option<&SecretString>) {
         if let (true, Some(source), Some(token)) = (error.is_rejected_login(), &self.options.credential, token) {
             source.reject(token);
         }
     }
 
-    /// Reads the certificates anew, so that a connection uses renewed ones. None if connections are not encrypted.
+    /// Reads the certificates again, so that a new connection uses renewed ones. Returns `None` if
+    /// connections are not encrypted.
     pub fn tls(&self) -> Result<Option<Tls>, SendError> {
         self.options.tls.as_ref().map(TlsFiles::read).transpose().map_err(SendError::Denied)
     }
 }
 
-async fn within<T>(limit: Duration, response: impl Future<Output = Result<T, SendError>>) -> Result<T, SendError> {
-    let silent = |_| SendError::Unavailable(format!("no response in {}", humantime::format_duration(limit)));
-    timeout(limit, response).await.map_err(silent)?
+async fn with_timeout<T>(limit: Duration, response: impl Future<Output = Result<T, SendError>>) -> Result<T, SendError> {
+    let no_response = |_| SendError::Unavailable(format!("no response in {}", humantime::format_duration(limit)));
+    timeout(limit, response).await.map_err(no_response)?
 }
 
-/// Returns the first success. An attempt starts when the one before it fails or has had its head start, so a silent
-/// server does not use up the time of the others.
-async fn staggered<T>(attempts: Vec<impl Future<Output = Result<T, Vec<SendError>>>>) -> Result<T, Vec<SendError>> {
+/// Runs the attempts with staggered starts, and returns the first success. An attempt starts when
+/// the one before it fails or has had its head start, so an unresponsive server does not use up the
+/// time of the others.
+async fn race_staggered<T>(attempts: Vec<impl Future<Output = Result<T, Vec<SendError>>>>) -> Result<T, Vec<SendError>> {
     let (mut waiting, mut running, mut errors) = (attempts.into_iter(), FuturesUnordered::new(), vec![]);
     loop {
         running.extend(waiting.next());

@@ -1,4 +1,5 @@
-//! One open connection, with the history that decides when it is replaced.
+//! A *session* is one open connection to a broker. It applies the time limit to each send, and
+//! keeps the counts and times that decide when the connection is replaced.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
@@ -23,24 +24,26 @@ pub(crate) struct Session {
     /// The credentials that the connection was opened with.
     pub(crate) credentials: Fingerprint,
     pub(crate) opened: Instant,
-    /// Cancelled when a send timed out and nothing else was confirmed meanwhile.
+    /// Cancelled when a send timed out and nothing else was confirmed meanwhile. The connection
+    /// then counts as dead.
     pub(crate) abandoned: CancellationToken,
     confirmed: AtomicU64,
     failures: AtomicU32,
-    /// The end of the last send that may still reach the broker.
+    /// When the last unconfirmed send ended. Its write may still reach the broker.
     unconfirmed_at: Mutex<Option<Instant>>,
 }
 
-pub(crate) struct Failed {
+pub(crate) struct SendFailure {
     pub(crate) error: SendError,
     /// The connection was closed or silent, so the send may succeed on the next one.
-    pub(crate) by_dead_connection: bool,
+    pub(crate) connection_was_dead: bool,
 }
 
-/// Records an unconfirmed send when it is dropped, which also covers a call that is stopped.
-struct InFlight<'a>(&'a Session);
+/// Records an unconfirmed send when it is dropped, which also covers a call that is stopped. A send
+/// whose result is certain disarms it with `mem::forget`.
+struct UnconfirmedGuard<'a>(&'a Session);
 
-impl Drop for InFlight<'_> {
+impl Drop for UnconfirmedGuard<'_> {
     fn drop(&mut self) {
         *self.0.unconfirmed_at.lock() = Some(Instant::now());
     }
@@ -48,7 +51,7 @@ impl Drop for InFlight<'_> {
 
 impl Session {
     pub(crate) async fn open(route: Route) -> Result<Arc<Session>, SendError> {
-        // Taken first, so that a change during the login leads to a renewal.
+        // Read this before connecting, so that a change during the login leads to a renewal.
         let credentials = route.options.fingerprint();
         Ok(Session::new(connect(&route).await?, credentials))
     }
@@ -65,34 +68,34 @@ impl Session {
         })
     }
 
-    pub(crate) async fn send(&self, message: &Outgoing, limit: Duration) -> Result<(), Failed> {
-        let (started, confirmed, in_flight) = (Instant::now(), self.confirmed.load(Ordering::Relaxed), InFlight(self));
+    pub(crate) async fn send(&self, message: &Outgoing, limit: Duration) -> Result<(), SendFailure> {
+        let (started, confirmed_before, guard) = (Instant::now(), self.confirmed.load(Ordering::Relaxed), UnconfirmedGuard(self));
         let sent = match timeout(limit, self.connection.send(message)).await {
             Ok(sent) => sent,
-            Err(_) => Err(self.timed_out(limit, self.confirmed.load(Ordering::Relaxed) == confirmed)),
+            Err(_) => Err(self.handle_timeout(limit, self.confirmed.load(Ordering::Relaxed) == confirmed_before)),
         };
         if !matches!(sent, Err(SendError::Unknown(_))) {
-            std::mem::forget(in_flight);
+            std::mem::forget(guard);
         }
-        self.count(sent, started)
+        self.record_result(sent, started)
     }
 
     /// Sends many messages within one time limit.
-    pub(crate) async fn send_all(&self, messages: &[&Outgoing], limit: Duration) -> Vec<Result<(), Failed>> {
-        let (started, confirmed, in_flight) = (Instant::now(), self.confirmed.load(Ordering::Relaxed), InFlight(self));
+    pub(crate) async fn send_all(&self, messages: &[&Outgoing], limit: Duration) -> Vec<Result<(), SendFailure>> {
+        let (started, confirmed_before, guard) = (Instant::now(), self.confirmed.load(Ordering::Relaxed), UnconfirmedGuard(self));
         let mut batch: Vec<_> = messages.iter().map(|message| Pending { message, result: None }).collect();
         timeout(limit, self.connection.send_all(&mut batch)).await.ok();
-        let is_silent = self.confirmed.load(Ordering::Relaxed) == confirmed
+        let is_silent = self.confirmed.load(Ordering::Relaxed) == confirmed_before
             && !batch.iter().any(|pending| pending.result == Some(Ok(())));
-        let late = || Err(self.timed_out(limit, is_silent));
-        let sent: Vec<_> = batch.into_iter().map(|pending| pending.result.unwrap_or_else(late)).collect();
-        if !sent.iter().any(|one| matches!(one, Err(SendError::Unknown(_)))) {
-            std::mem::forget(in_flight);
+        let timeout_error = || Err(self.handle_timeout(limit, is_silent));
+        let sent: Vec<_> = batch.into_iter().map(|pending| pending.result.unwrap_or_else(timeout_error)).collect();
+        if !sent.iter().any(|result| matches!(result, Err(SendError::Unknown(_)))) {
+            std::mem::forget(guard);
         }
-        sent.into_iter().map(|one| self.count(one, started)).collect()
+        sent.into_iter().map(|result| self.record_result(result, started)).collect()
     }
 
-    fn count(&self, sent: Result<(), SendError>, started: Instant) -> Result<(), Failed> {
+    fn record_result(&self, sent: Result<(), SendError>, started: Instant) -> Result<(), SendFailure> {
         let Err(error) = sent else {
             self.confirmed.fetch_add(1, Ordering::Relaxed);
             return Ok(());
@@ -100,11 +103,14 @@ impl Session {
         if matches!(error, SendError::Denied(_) | SendError::Unknown(_)) {
             self.failures.fetch_add(1, Ordering::Relaxed);
         }
-        let by_dead_connection = error.is_transient() && (self.is_lost() || self.connection.fell_silent_after(started));
-        Err(Failed { error, by_dead_connection })
+        let connection_was_dead = error.is_transient() && (self.is_lost() || self.connection.fell_silent_after(started));
+        Err(SendFailure { error, connection_was_dead })
     }
 
-    fn timed_out(&self, limit: Duration, is_silent: bool) -> SendError {
+    /// Returns the error for a send that timed out. `is_silent` means that no other send was
+    /// confirmed meanwhile. The session is then abandoned, unless the broker has given a reason or
+    /// the client reconnects by itself.
+    fn handle_timeout(&self, limit: Duration, is_silent: bool) -> SendError {
         let why = format!("no confirmation in {}", humantime::format_duration(limit));
         if let Some(obstacle) = self.connection.obstacle() {
             return SendError::Unknown(format!("{why}: {obstacle}"));
@@ -119,17 +125,19 @@ impl Session {
         self.abandoned.is_cancelled() || self.connection.is_lost()
     }
 
-    /// A number that grows while the connection is in use.
-    pub(crate) fn sends(&self) -> u64 {
+    /// Counts the confirmed, denied and unconfirmed sends. A change shows that the connection is in
+    /// use.
+    pub(crate) fn send_count(&self) -> u64 {
         self.confirmed.load(Ordering::Relaxed) + u64::from(self.failures.load(Ordering::Relaxed))
     }
 
-    pub(crate) fn is_worn_out(&self) -> bool {
+    pub(crate) fn should_be_replaced(&self) -> bool {
         self.connection.needs_renewal() || self.failures.load(Ordering::Relaxed) >= FAILURES_MAX
     }
 
-    /// Whether a write may still be on its way, and only this connection makes the broker reject it.
-    pub(crate) fn fences_a_late_write(&self) -> bool {
+    /// Whether this connection must be kept because an unconfirmed write may still arrive. The
+    /// broker would reject that write only if newer ones came from this same connection.
+    pub(crate) fn must_fence_late_write(&self) -> bool {
         self.connection.fences_late_writes()
             && self.unconfirmed_at.lock().is_some_and(|at| at.elapsed() < LATE_WRITE_MAX)
     }

@@ -1,4 +1,5 @@
-//! Marks the errors with which a server says "slow down". The released [`SendError`] can't get a variant for them.
+//! Marks the errors with which a server says "slow down". [`SendError`] is a released enum and
+//! can't get a variant for them, so the mark is a prefix of the error's text.
 
 use std::borrow::Cow;
 
@@ -31,7 +32,8 @@ impl SendError {
 }
 
 impl Outgoing {
-    /// Returns the part of a broker that is paced with this message. A mail server may defer only one of the recipients.
+    /// Returns the name by which this message is paced within its broker. That is its destination,
+    /// or the first recipient of an email, because a mail server may defer only some recipients.
     #[doc(hidden)]
     pub fn paced_as(&self, protocol: Protocol) -> Cow<'_, str> {
         let mail = (protocol == Protocol::Smtp).then(|| Mail::of(self).ok()).flatten();

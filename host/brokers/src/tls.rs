@@ -20,10 +20,12 @@ pub struct TlsFiles {
     pub identity: Option<(PathBuf, PathBuf)>,
 }
 
-/// The contents of [`TlsFiles`], in both forms that clients take.
+/// The contents of [`TlsFiles`], as a rustls configuration and as PEM, since clients take one or
+/// the other.
 pub struct Tls {
     pub config: ClientConfig,
-    /// The machine's authorities are here too: the OpenSSL in this program does not know where a system keeps them.
+    /// The trusted authorities. The machine's are listed here too if they are used, because the
+    /// OpenSSL in this binary does not know where a system keeps them.
     pub authorities_pem: String,
     /// The certificate and its key.
     pub identity_pem: Option<(String, String)>,
@@ -34,7 +36,7 @@ impl TlsFiles {
     #[expect(deprecated, reason = "the provider is the same as for requests")]
     pub fn read(&self) -> Result<Tls, String> {
         let mut authorities = match &self.ca {
-            Some(path) => certificates(path)?,
+            Some(path) => read_certificates(path)?,
             None => rustls_native_certs::load_native_certs().certs,
         };
         let mut roots = RootCertStore::empty();
@@ -44,14 +46,14 @@ impl TlsFiles {
         }
         let builder = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
         let builder = builder.with_safe_default_protocol_versions().map_err(|error| error.to_string())?;
-        let (builder, authorities_pem) = (builder.with_root_certificates(roots), pem(&authorities));
+        let (builder, authorities_pem) = (builder.with_root_certificates(roots), to_pem(&authorities));
         let Some((chain_path, key_path)) = &self.identity else {
             return Ok(Tls { config: builder.with_no_client_auth(), authorities_pem, identity_pem: None });
         };
-        let (chain, key_pem) = (certificates(chain_path)?, text(key_path)?);
+        let (chain, key_pem) = (read_certificates(chain_path)?, read_pem_file(key_path)?);
         let key = PrivateKeyDer::from_pem_slice(key_pem.as_bytes())
             .map_err(|_| format!("{key_path:?} holds no private key; write it as PEM, without a passphrase"))?;
-        let identity_pem = Some((pem(&chain), key_pem));
+        let identity_pem = Some((to_pem(&chain), key_pem));
         let config = builder
             .with_client_auth_cert(chain, key)
             .map_err(|error| format!("{key_path:?} does not go with {chain_path:?}: {error}"))?;
@@ -60,15 +62,15 @@ impl TlsFiles {
 }
 
 /// Rewords the certificate errors that the clients pass on as rustls's debug output.
-pub(crate) fn explain(error: &str) -> String {
-    let is_authority = "the server's certificate is marked as a CA; issue it one with CA:FALSE";
+pub(crate) fn reword_certificate_errors(error: &str) -> String {
+    let marked_as_ca = "the server's certificate is marked as a CA; issue it one with CA:FALSE";
     error
-        .replace("Other(OtherError(CaUsedAsEndEntity))", is_authority)
+        .replace("Other(OtherError(CaUsedAsEndEntity))", marked_as_ca)
         .replace("Other(OtherError(UnsupportedCertVersion))", "the server's certificate is not X.509 v3; reissue it")
         .replace("UnknownIssuer", "its issuer is not trusted; set ca to the authority's PEM file")
 }
 
-fn text(path: &Path) -> Result<String, String> {
+fn read_pem_file(path: &Path) -> Result<String, String> {
     input::text_file(path, SETTINGS_BYTES_MAX).map_err(|error| match error.kind() {
         io::ErrorKind::InvalidData => {
             format!(
@@ -79,15 +81,15 @@ fn text(path: &Path) -> Result<String, String> {
     })
 }
 
-fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
-    let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(text(path)?.as_bytes()).collect();
+fn read_certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
+    let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(read_pem_file(path)?.as_bytes()).collect();
     found
         .ok()
         .filter(|found| !found.is_empty())
         .ok_or_else(|| format!("{path:?} holds no certificate; write it as PEM"))
 }
 
-fn pem(certificates: &[CertificateDer<'_>]) -> String {
+fn to_pem(certificates: &[CertificateDer<'_>]) -> String {
     const LINE_BYTES: usize = 48;
     let block = |certificate: &CertificateDer<'_>| {
         let lines: Vec<String> = certificate.chunks(LINE_BYTES).map(|line| STANDARD.encode(line)).collect();

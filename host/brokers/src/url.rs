@@ -21,7 +21,7 @@ const SCHEMES: [(&str, Protocol, bool, u16); 9] = [
     ("smtps", Protocol::Smtp, true, 465),
 ];
 
-const SPECIAL: &AsciiSet = &CONTROLS.add(b'%').add(b'/').add(b'?').add(b'#').add(b'@');
+const ESCAPED_IN_VHOST: &AsciiSet = &CONTROLS.add(b'%').add(b'/').add(b'?').add(b'#').add(b'@');
 
 impl BrokerOptions {
     /// Reads a URL. Everything that it does not name has its default.
@@ -30,16 +30,16 @@ impl BrokerOptions {
         let Some((_, protocol, tls, port)) = SCHEMES.into_iter().find(|(known, ..)| *known == scheme) else {
             return Err(format!("must begin with one of {}://", SCHEMES.map(|(scheme, ..)| scheme).join("://, ")));
         };
-        let rest = &*joined(scheme, rest)?;
+        let rest = &*merge_url_list(scheme, rest)?;
         let (login, rest) = match rest.rsplit_once('@') {
-            Some((text, rest)) => (login(text, protocol)?, rest),
+            Some((text, rest)) => (parse_login(text, protocol)?, rest),
             None => (Login::default(), rest),
         };
         if rest.contains(['?', '#']) {
             return Err("takes no query; write settings as keys beside url".into());
         }
         let (servers, path) = rest.split_once('/').unwrap_or((rest, ""));
-        let servers: Option<_> = servers.split(',').map(|text| server(text.trim(), port)).collect();
+        let servers: Option<_> = servers.split(',').map(|text| parse_server(text.trim(), port)).collect();
         let servers = servers.ok_or_else(|| format!("must name its servers as in {scheme}://a:{port},b:{port}"))?;
         let mut options = BrokerOptions::new(protocol, servers, login);
         // `smtp://` requires STARTTLS.
@@ -47,10 +47,10 @@ impl BrokerOptions {
         options.smtp.tls_first = tls && protocol == Protocol::Smtp;
         match protocol {
             _ if path.is_empty() => {}
-            Protocol::Amqp if decoded(path)?.len() > 255 => {
+            Protocol::Amqp if percent_decode(path)?.len() > 255 => {
                 return Err("names a virtual host of more than 255 bytes".into());
             }
-            Protocol::Amqp => options.vhost = decoded(path)?,
+            Protocol::Amqp => options.vhost = percent_decode(path)?,
             Protocol::Redis => {
                 options.redis.database =
                     path.parse().map_err(|_| "must end with the number of a database, as in /0")?;
@@ -65,10 +65,12 @@ impl BrokerOptions {
     /// The URL without its login.
     pub fn url(&self) -> String {
         let is_tls = if self.protocol == Protocol::Smtp { self.smtp.tls_first } else { self.tls.is_some() };
+        // Choose the protocol's TLS scheme if TLS is on and there is one, and otherwise its plain
+        // scheme.
         let fits = |(_, protocol, tls, _): &(_, _, bool, _)| self.protocol == *protocol && *tls <= is_tls;
         let (scheme, ..) = SCHEMES.into_iter().rfind(fits).expect("each protocol has a scheme without TLS");
         let path = match self.protocol {
-            Protocol::Amqp if self.vhost != "/" => format!("/{}", utf8_percent_encode(&self.vhost, SPECIAL)),
+            Protocol::Amqp if self.vhost != "/" => format!("/{}", utf8_percent_encode(&self.vhost, ESCAPED_IN_VHOST)),
             Protocol::Redis if self.redis.database != 0 => format!("/{}", self.redis.database),
             _ => String::new(),
         };
@@ -76,8 +78,10 @@ impl BrokerOptions {
     }
 }
 
-/// Turns a list of whole URLs, as NATS's tools write it, into one with several servers.
-fn joined(scheme: &str, rest: &str) -> Result<String, String> {
+/// Turns a list of whole URLs, as NATS's tools write it, into one URL with several servers. For
+/// example, `nats://a,nats://b` becomes `nats://a,b`. `rest` and the result lack the leading
+/// scheme.
+fn merge_url_list(scheme: &str, rest: &str) -> Result<String, String> {
     let (separator, rest) =
         (format!(",{scheme}://"), rest.replace(&format!(", {scheme}://"), &format!(",{scheme}://")));
     let mut urls = rest.split(&separator);
@@ -91,18 +95,19 @@ fn joined(scheme: &str, rest: &str) -> Result<String, String> {
     })
 }
 
-fn login(text: &str, protocol: Protocol) -> Result<Login, String> {
-    let part = |text: &str| (!text.is_empty()).then(|| decoded(text)).transpose();
+fn parse_login(text: &str, protocol: Protocol) -> Result<Login, String> {
+    let part = |text: &str| (!text.is_empty()).then(|| percent_decode(text)).transpose();
     let (user, password) = text.split_once(':').unwrap_or((text, ""));
     Ok(match (protocol, part(user)?, part(password)?) {
-        // The tools of NATS and Redis read a single word as the secret. A user's name would be shown.
+        // The tools of NATS and Redis read a login without a colon as the secret. Taking it for a
+        // user's name would expose it, because names are not redacted.
         (Protocol::Nats, token, None) => Login { token: token.map(Into::into), ..Login::default() },
         (Protocol::Redis, password, None) => Login { password: password.map(Into::into), ..Login::default() },
         (_, user, password) => Login { user, password: password.map(Into::into), ..Login::default() },
     })
 }
 
-fn server(text: &str, usual_port: u16) -> Option<Server> {
+fn parse_server(text: &str, usual_port: u16) -> Option<Server> {
     let (host, port) = match text.rsplit_once(':').filter(|_| !text.ends_with(']')) {
         Some((host, port)) => (host, port.parse().ok().filter(|port| *port != 0)?),
         None => (text, usual_port),
@@ -114,13 +119,13 @@ fn server(text: &str, usual_port: u16) -> Option<Server> {
     is_name.then(|| Server { host: host.into(), port })
 }
 
-fn decoded(text: &str) -> Result<String, String> {
-    const WRONG: &str = "has a % that encodes no text; write the sign itself as %25";
+fn percent_decode(text: &str) -> Result<String, String> {
+    const BAD_ESCAPE: &str = "has a % that encodes no text; write the sign itself as %25";
     // The decoder would pass a stray % through.
     let is_escape =
         |rest: &str| rest.get(..2).is_some_and(|digits| digits.bytes().all(|byte| byte.is_ascii_hexdigit()));
     let decoded = percent_decode_str(text).decode_utf8().ok().filter(|_| text.split('%').skip(1).all(is_escape));
-    decoded.map(String::from).ok_or_else(|| WRONG.into())
+    decoded.map(String::from).ok_or_else(|| BAD_ESCAPE.into())
 }
 
 #[cfg(test)]

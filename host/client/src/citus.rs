@@ -6,19 +6,20 @@ use serde_json::{Value, json};
 use sqlx::{AssertSqlSafe, Database, PgConnection, Postgres};
 use uuid::Uuid;
 
-use crate::insert::{Row, uuid};
+use crate::insert::{Row, parse_id};
 use crate::routines::{IN_TRANSACTION, mark_transaction};
 use crate::{Insertion, NewMessage, Outbox, PublishError, Published};
 
 /// Rejects a tenant on a database that would ignore it.
 pub(crate) fn check<DB: Database>(messages: &[NewMessage]) -> Result<(), PublishError> {
-    match DB::NAME != Postgres::NAME && messages.iter().any(|message| message.tenant.is_some()) {
-        true => Err(PublishError::Invalid("a tenant requires an outbox on Citus; leave it out".into())),
-        false => Ok(()),
+    if DB::NAME != Postgres::NAME && messages.iter().any(|message| message.tenant.is_some()) {
+        return Err(PublishError::Invalid("a tenant requires an outbox on Citus; leave it out".into()));
     }
+    Ok(())
 }
 
-/// Returns the result of every row, by its id.
+/// Inserts the rows, and returns the result of each by its ID. For a duplicate, the function
+/// returns the ID of the existing message.
 pub(crate) async fn insert(
     connection: &mut PgConnection,
     outbox: &Outbox,
@@ -35,7 +36,7 @@ pub(crate) async fn insert(
     }
     let mut published = HashMap::new();
     for (row, id) in rows.iter().zip(ids) {
-        let id = uuid(&id)?;
+        let id = parse_id(&id)?;
         let insertion = if id == row.id { Insertion::Inserted } else { Insertion::Duplicate };
         published.insert(row.id, Published { id, insertion });
     }

@@ -1,3 +1,5 @@
+//! The error of publishing, cancelling and replacing.
+
 /// Why a message was not published.
 #[derive(Debug, thiserror::Error)]
 pub enum PublishError {
@@ -14,7 +16,8 @@ pub enum PublishError {
 }
 
 impl PublishError {
-    /// sqlx does not notice when the database ends a transaction, so its `Transaction` can outlive the real one.
+    /// The error for a transaction that has already ended. sqlx does not notice when the database
+    /// ends a transaction, so its `Transaction` can outlive the real one.
     pub(crate) fn outside_transaction() -> Self {
         PublishError::Invalid(
             "no transaction is open: an earlier error or statement ended it, such as a deadlock; begin a new one and \

@@ -1,6 +1,10 @@
-//! Keeps binary payloads out of an upgraded outbox until its older relays, which cannot decode them, are stopped.
+//! Checks that an outbox accepts binary payloads, which older relays cannot decode.
 //!
-//! An outbox without a version row has no older relays: a test suite has emptied its tables.
+//! After an upgrade, an operator stops the older relays and runs `outboxd migrate
+//! --enable-features`. That raises `works_with` in the versions table, which is the oldest schema
+//! version whose relays may still use the outbox. Binary payloads need at least 6.
+//!
+//! If the versions table is empty, a test suite has emptied it, and there are no older relays.
 
 use std::future::Future;
 
@@ -10,7 +14,8 @@ use sqlx::{AssertSqlSafe, Database, MySql, Postgres, Sqlite, Transaction};
 use crate::missing_table::is_missing_table;
 use crate::{Outbox, PublishError};
 
-/// PostgreSQL's codes for a missing function, as before schema 6, and for the function's refusal.
+/// PostgreSQL's error codes if the check function is missing, as before schema 6, and if it finds
+/// that the features are not enabled.
 const NOT_ENABLED_CODES: [&str; 2] = ["42883", "55000"];
 
 pub(crate) async fn require_features<DB: ChecksFeatures>(
@@ -61,8 +66,8 @@ impl ChecksFeatures for MySql {
 }
 
 impl ChecksFeatures for Sqlite {
-    /// This is a write: after a read, the insert of a deferred transaction would fail at once instead of waiting for
-    /// another writer.
+    /// Reads through an update that changes nothing. If a deferred transaction started with a read,
+    /// its insert would fail at once instead of waiting for another writer.
     async fn has_features(transaction: &mut Transaction<'_, Self>, outbox: &Outbox) -> sqlx::Result<bool> {
         let update =
             format!("update {} set works_with = works_with returning works_with", outbox.in_sqlite("versions"));

@@ -1,4 +1,4 @@
-//! What each database provides for publishing, and the result of it.
+//! The result of a publish, and the trait through which each database inserts messages.
 
 use std::collections::HashMap;
 use std::future::Future;
@@ -23,7 +23,7 @@ pub struct Published {
 #[serde(rename_all = "lowercase")]
 pub enum Insertion {
     Inserted,
-    /// A message with the same topic and dedup key is there.
+    /// A message with the same topic and dedup key already exists.
     Duplicate,
 }
 
@@ -54,7 +54,7 @@ pub trait Inserts: Database {
         rows: &[Row<'_>],
     ) -> impl Future<Output = Result<HashMap<Uuid, Published>, PublishError>> + Send;
 
-    /// Answers the id of the message that holds a dedup key.
+    /// Returns the id of the message that holds a dedup key.
     #[doc(hidden)]
     fn duplicate_of(
         transaction: &mut Transaction<'_, Self>,
@@ -73,7 +73,7 @@ pub(crate) fn inserted(id: Uuid) -> (Uuid, Published) {
     (id, Published { id, insertion: Insertion::Inserted })
 }
 
-/// An id as the statements return it.
-pub(crate) fn uuid(text: &str) -> Result<Uuid, sqlx::Error> {
+/// Parses a message ID that a statement has returned as text.
+pub(crate) fn parse_id(text: &str) -> Result<Uuid, sqlx::Error> {
     Uuid::parse_str(text).map_err(|error| sqlx::Error::Decode(Box::new(error)))
 }

@@ -31,7 +31,8 @@
 //! # }
 //! ```
 //!
-//! The relay, the store and wasmtime are absent on purpose: a producer compiles none of them.
+//! This crate doesn't depend on the relay, the store or wasmtime, so a producer compiles none of
+//! them.
 
 mod cancel;
 mod citus;
@@ -60,7 +61,7 @@ pub use outboxd_core::TableName;
 pub use publish::{OutboxDatabase, publish, publish_all};
 pub use replace::{ReplaceKey, replace};
 
-/// The example of the page about publishing compiles.
+/// Compiles the example in the publishing guide as a doctest.
 #[cfg(doctest)]
 #[doc = include_str!("../../../docs/guides/publishing-rust.md")]
 struct PublishPage;

@@ -1,4 +1,5 @@
-//! Adds advice to the database's error for a missing outbox table. The error keeps its code, and downcasts as before.
+//! Adds advice to the database's error for a missing outbox table. The new error has the same code,
+//! and still downcasts to the driver's error type.
 
 use std::borrow::Cow;
 use std::error::Error;
@@ -7,7 +8,8 @@ use sqlx::error::{DatabaseError, ErrorKind};
 
 use crate::{PublishError, TableName};
 
-/// Whether the error says that `table` does not exist. A trigger on the outbox may be missing another table.
+/// Whether the error says that `table` does not exist. The name is compared because a trigger on
+/// the outbox could fail on another missing table.
 pub(crate) fn is_missing_table(error: &dyn DatabaseError, table: &str) -> bool {
     let message = error.message().to_lowercase();
     let is_missing = matches!(error.code().as_deref(), Some("42P01" | "42S02")) || message.starts_with("no such table");

@@ -1,7 +1,9 @@
 //! Publishing on MySQL and MariaDB, which have no `on conflict do nothing`.
 //!
-//! `insert ignore` would also skip a row that fails a check. An insert that meets a taken dedup key keeps locks until the commit, and
-//! on MySQL all other publishers wait for them. A message with a dedup key is therefore looked up first, and inserted alone.
+//! `insert ignore` is no substitute, because it would also skip a row that fails a check. Letting
+//! an insert fail on a duplicate is costly too: it keeps locks until the commit, and on MySQL all
+//! other publishers wait for them. So a message with a dedup key is looked up first, and inserted
+//! alone.
 
 use std::collections::HashMap;
 
@@ -15,8 +17,8 @@ use crate::{Insertion, NewMessage, Outbox, PublishError, Published};
 /// The longest topic, key or dedup key that the table takes. Bytes.
 const NAME_BYTES_MAX: usize = 1000;
 
-/// The most that one INSERT of several messages sends. A larger message goes alone, and is compared with the server's
-/// `max_allowed_packet` first. Bytes.
+/// The most bytes in one INSERT of several messages. A larger message is inserted alone, and is
+/// compared with the server's `max_allowed_packet` first.
 const INSERT_BYTES_MAX: usize = 1 << 20;
 
 /// The room for a message's id, its times and the protocol's own fields. Bytes.
@@ -28,14 +30,14 @@ const SAVEPOINT_MISSING: u16 = 1305;
 impl Inserts for MySql {
     async fn check(transaction: &mut Transaction<'_, Self>, messages: &[NewMessage]) -> Result<(), PublishError> {
         if let Some((field, text)) =
-            messages.iter().flat_map(NewMessage::names).find(|(_, text)| text.len() > NAME_BYTES_MAX)
+            messages.iter().flat_map(NewMessage::identifiers).find(|(_, text)| text.len() > NAME_BYTES_MAX)
         {
             let bytes = text.len();
             return Err(PublishError::Invalid(format!(
                 "the {field} has {bytes} bytes; MySQL and MariaDB take at most {NAME_BYTES_MAX}"
             )));
         }
-        let Some(bytes) = messages.iter().map(size).max().filter(|bytes| *bytes > INSERT_BYTES_MAX) else {
+        let Some(bytes) = messages.iter().map(wire_size).max().filter(|bytes| *bytes > INSERT_BYTES_MAX) else {
             return Ok(());
         };
         // The server ends the connection if a packet is too large.
@@ -55,8 +57,9 @@ impl Inserts for MySql {
     ) -> Result<HashMap<Uuid, Published>, PublishError> {
         // The transaction is borrowed, so no statement of the caller can end it between this check and the inserts.
         let callers_insert_id = require_transaction(transaction).await?;
-        let published = insert_free(transaction, outbox, rows).await;
-        // Each insert generated a `seq`.
+        let published = insert_unless_duplicate(transaction, outbox, rows).await;
+        // Each insert generated a `seq`, which changed `LAST_INSERT_ID()`. Restore the caller's
+        // value.
         let restore = AssertSqlSafe(format!("do last_insert_id({callers_insert_id})"));
         let restored = sqlx::raw_sql(restore).execute(&mut **transaction).await;
         Ok(published.and_then(|published| restored.map(|_| published))?)
@@ -87,24 +90,25 @@ pub(crate) async fn require_transaction(connection: &mut MySqlConnection) -> Res
     }
 }
 
-/// Inserts the rows whose dedup key is free. The results leave out a row whose key was taken after the caller's snapshot.
-async fn insert_free(
+/// Inserts the rows whose dedup key is free. If another transaction took a row's key after the
+/// caller's snapshot, that row is missing from the results.
+async fn insert_unless_duplicate(
     connection: &mut MySqlConnection,
     outbox: &Outbox,
     mut rows: &[Row<'_>],
 ) -> Result<HashMap<Uuid, Published>, sqlx::Error> {
     let mut published = HashMap::new();
     while let Some(Row { id, message }) = rows.first() {
-        let (together, later) = rows.split_at(next_count(rows));
-        rows = later;
+        let (batch, remaining) = rows.split_at(next_batch_size(rows));
+        rows = remaining;
         if let Some(dedup_key) = &message.dedup_key
-            && let Some(first) = holder(connection, outbox, &message.topic, dedup_key).await?
+            && let Some(first) = find_holder(connection, outbox, &message.topic, dedup_key).await?
         {
             published.insert(*id, Published { id: first, insertion: Insertion::Duplicate });
             continue;
         }
-        match insert_together(connection, outbox, together).await {
-            Ok(()) => published.extend(together.iter().map(|row| inserted(row.id))),
+        match insert_batch(connection, outbox, batch).await {
+            Ok(()) => published.extend(batch.iter().map(|row| inserted(row.id))),
             Err(sqlx::Error::Database(error)) if error.is_unique_violation() && message.dedup_key.is_some() => {}
             Err(error) => return Err(error),
         }
@@ -113,23 +117,24 @@ async fn insert_free(
 }
 
 /// The bytes that an INSERT sends for a message.
-fn size(message: &NewMessage) -> usize {
-    let names: usize = message.names().map(|(_, text)| text.len()).sum();
+fn wire_size(message: &NewMessage) -> usize {
+    let names: usize = message.identifiers().map(|(_, text)| text.len()).sum();
     ROW_BYTES + names + message.payload.len() + message.headers_json().len()
 }
 
-/// The number of rows for the next INSERT, at least one. It is a power of two, since each number is a prepared statement of its own.
-fn next_count(rows: &[Row<'_>]) -> usize {
+/// Returns the number of rows for the next INSERT, at least one. It is a power of two, because each
+/// different number needs its own prepared statement.
+fn next_batch_size(rows: &[Row<'_>]) -> usize {
     let mut bytes = 0;
     let fitting = rows.iter().take_while(|row| {
-        bytes += size(row.message);
+        bytes += wire_size(row.message);
         row.message.dedup_key.is_none() && bytes <= INSERT_BYTES_MAX
     });
     1 << fitting.count().max(1).ilog2()
 }
 
 /// Finds the message that holds a dedup key in the caller's snapshot, unless it has been deleted since.
-async fn holder(
+async fn find_holder(
     connection: &mut MySqlConnection,
     outbox: &Outbox,
     topic: &str,
@@ -147,15 +152,17 @@ async fn holder(
     Ok(lock.fetch_optional(connection).await?.map(|_| id))
 }
 
-/// Texts are bound as bytes, which the connection's character set does not change.
-async fn insert_together(
+/// Inserts the rows with one statement. Strings are bound as bytes, so that the connection's
+/// character set does not change them.
+async fn insert_batch(
     connection: &mut MySqlConnection,
     outbox: &Outbox,
     rows: &[Row<'_>],
 ) -> Result<(), sqlx::Error> {
     let first = &outbox.mysql.publish;
-    let further = format!(",{}", first.lines().next_back().unwrap_or_default()).repeat(rows.len() - 1);
-    let mut query = sqlx::query(AssertSqlSafe(format!("{first}{further}")));
+    // The statement's last line has the placeholders of one row.
+    let more_rows = format!(",{}", first.lines().next_back().unwrap_or_default()).repeat(rows.len() - 1);
+    let mut query = sqlx::query(AssertSqlSafe(format!("{first}{more_rows}")));
     for Row { id, message } in rows {
         query = query
             .bind(id)

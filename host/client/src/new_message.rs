@@ -1,3 +1,5 @@
+//! A message to publish: its builder, and the checks that apply on every database.
+
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -6,7 +8,8 @@ use serde::de::IgnoredAny;
 
 use crate::PublishError;
 
-/// The longest delay or expiry, since timestamps have a last value; longer ones are cut to it. Milliseconds.
+/// The longest delay or expiry, in milliseconds. A longer one is reduced to this, so that it fits
+/// into the database's timestamps.
 const WAIT_MS_MAX: u64 = 100 * 365 * 24 * 3600 * 1000;
 
 /// A message to be published.
@@ -43,7 +46,8 @@ struct Binary {
 }
 
 impl NewMessage {
-    /// Makes a message of `topic` with this value as its payload, due as soon as its transaction commits.
+    /// Creates a message of `topic` with this value as its payload. It is due as soon as its
+    /// transaction commits.
     pub fn new(topic: impl Into<String>, payload: &serde_json::Value) -> Self {
         Self::from_json(topic, payload.to_string())
     }
@@ -100,8 +104,8 @@ impl NewMessage {
         self
     }
 
-    /// Sets the time after the beginning of its transaction at which an undelivered message dies, with reason
-    /// `expired`.
+    /// Sets when the message expires, counted from the start of its transaction. If it is not
+    /// delivered by then, it becomes a dead letter with the reason `expired`.
     pub fn expires(mut self, expires: Duration) -> Self {
         self.expires = Some(expires);
         self
@@ -123,6 +127,7 @@ impl NewMessage {
         self.all_headers().to_string()
     }
 
+    /// Returns the headers, including the one that holds a binary payload's content type.
     pub(crate) fn all_headers(&self) -> serde_json::Value {
         let mut headers = serde_json::json!(self.headers);
         if let Some(binary) = &self.binary {
@@ -131,8 +136,9 @@ impl NewMessage {
         headers
     }
 
-    /// The topic and the keys that are set, each after the name of its field.
-    pub(crate) fn names(&self) -> impl Iterator<Item = (&'static str, &String)> {
+    /// Returns the topic, and the key, dedup key and tenant if they are set. Each comes with its
+    /// field's name, for errors.
+    pub(crate) fn identifiers(&self) -> impl Iterator<Item = (&'static str, &String)> {
         let names = [
             ("topic", Some(&self.topic)),
             ("key", self.key.as_ref()),
@@ -148,7 +154,7 @@ impl NewMessage {
         if self.topic.is_empty() {
             return refuse("the topic is empty".into());
         }
-        if let Some((field, text)) = self.names().find(|(_, text)| text.contains('\0')) {
+        if let Some((field, text)) = self.identifiers().find(|(_, text)| text.contains('\0')) {
             return refuse(format!("the {field} {text:?} contains a NUL"));
         }
         for (name, value) in &self.headers {

@@ -1,14 +1,18 @@
+//! Names the outbox table, and holds the SQL statements for it.
+
 use std::sync::Arc;
 
 use outboxd_core::{PAYLOAD_BYTES_MAX_DEFAULT, TableName, quoted};
 
 use crate::PublishError;
 
-/// The table that messages go to, and the largest payload. Cheap to clone: make one and keep it.
+/// The table that messages go to, and the limit on their payloads. Create one and reuse it. It is
+/// cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Outbox {
     pub(crate) table: TableName,
     pub(crate) payload_max: u64,
+    /// Whether PostgreSQL statements are prepared by name. See [`Outbox::behind_pooler`].
     pub(crate) prepared: bool,
     pub(crate) postgres: Statements,
     pub(crate) mysql: MySqlStatements,
@@ -31,19 +35,19 @@ pub(crate) struct MySqlStatements {
 }
 
 impl Default for Outbox {
-    /// Takes the table `outbox`.
+    /// Uses the table `outbox`.
     fn default() -> Self {
         Outbox::of(TableName::default())
     }
 }
 
 impl Outbox {
-    /// Takes the table by its name, as in outboxd's configuration: `outbox`, `billing.outbox`, `"Odd name"`.
+    /// Uses the table with this name, as in outboxd's configuration: `outbox`, `billing.outbox`, `"Odd name"`.
     pub fn new(table: &str) -> Result<Self, PublishError> {
         TableName::parse(table).map(Outbox::of).map_err(PublishError::Invalid)
     }
 
-    /// Takes the table by its parsed name.
+    /// Like [`Outbox::new`], for a name that is already parsed.
     pub fn of(table: TableName) -> Self {
         let postgres = format!("{}.{}", quoted(table.schema_or_default()), quoted(table.table()));
         let mysql = table.in_mysql(table.table());
@@ -52,26 +56,26 @@ impl Outbox {
             payload_max: PAYLOAD_BYTES_MAX_DEFAULT,
             prepared: true,
             postgres: Statements {
-                publish: written(include_str!("sql/postgres/publish.sql"), &postgres),
-                duplicate_of: written(include_str!("sql/postgres/duplicate_of.sql"), &postgres),
+                publish: with_table(include_str!("sql/postgres/publish.sql"), &postgres),
+                duplicate_of: with_table(include_str!("sql/postgres/duplicate_of.sql"), &postgres),
             },
             mysql: MySqlStatements {
-                publish: written(include_str!("sql/mysql/publish.sql"), &mysql),
-                duplicate_of: written(include_str!("sql/mysql/duplicate_of.sql"), &mysql),
-                holder: written(include_str!("sql/mysql/holder.sql"), &mysql),
-                lock_by_seq: written(include_str!("sql/mysql/lock_by_seq.sql"), &mysql),
-                lock_by_id: written(include_str!("sql/mysql/lock_by_id.sql"), &mysql),
+                publish: with_table(include_str!("sql/mysql/publish.sql"), &mysql),
+                duplicate_of: with_table(include_str!("sql/mysql/duplicate_of.sql"), &mysql),
+                holder: with_table(include_str!("sql/mysql/holder.sql"), &mysql),
+                lock_by_seq: with_table(include_str!("sql/mysql/lock_by_seq.sql"), &mysql),
+                lock_by_id: with_table(include_str!("sql/mysql/lock_by_id.sql"), &mysql),
             },
             sqlite: Statements {
-                publish: written(include_str!("sql/sqlite/publish.sql"), &sqlite),
-                duplicate_of: written(include_str!("sql/sqlite/duplicate_of.sql"), &sqlite),
+                publish: with_table(include_str!("sql/sqlite/publish.sql"), &sqlite),
+                duplicate_of: with_table(include_str!("sql/sqlite/duplicate_of.sql"), &sqlite),
             },
             table,
         }
     }
 
-    /// Sets the largest payload; a larger one is refused. The relay's `payload_max` should be the same. Bytes. Default
-    /// 1 MiB.
+    /// Sets the largest payload, in bytes. A larger one is refused. The relay's `payload_max`
+    /// should be the same. Default 1 MiB.
     pub fn payload_max(mut self, bytes: u64) -> Self {
         self.payload_max = bytes;
         self
@@ -84,12 +88,12 @@ impl Outbox {
         self
     }
 
-    /// Names the table.
+    /// Returns the table's name.
     pub fn table(&self) -> &TableName {
         &self.table
     }
 }
 
-fn written(statement: &str, table: &str) -> Arc<str> {
+fn with_table(statement: &str, table: &str) -> Arc<str> {
     statement.replace("{table}", table).into()
 }

@@ -1,12 +1,16 @@
+//! Publishing on PostgreSQL. One statement inserts all messages, which it gets as an array for each
+//! column.
+
 use std::collections::HashMap;
 
 use sqlx::{AssertSqlSafe, Postgres, Transaction};
 use uuid::Uuid;
 
-use crate::insert::{Inserts, Row, inserted, uuid};
+use crate::insert::{Inserts, Row, inserted, parse_id};
 use crate::{Outbox, PublishError, Published};
 
-/// What `publish.sql` returns instead of ids if it cannot tell yet whether a transaction is open.
+/// `publish.sql` returns this instead of IDs if it cannot tell yet whether a transaction is open.
+/// It then inserts nothing, but sets a marker that lasts until the transaction ends.
 const MARKED: &str = "marked";
 
 impl Inserts for Postgres {
@@ -19,6 +23,7 @@ impl Inserts for Postgres {
         if messages().any(|message| message.tenant.is_some()) {
             return crate::citus::insert(transaction, outbox, rows).await;
         }
+        // A second run finds the first run's marker, unless no transaction is open.
         for _ in 0..2 {
             let ids: Vec<(String,)> = sqlx::query_as(AssertSqlSafe(outbox.postgres.publish.clone()))
                 .bind(rows.iter().map(|row| row.id).collect::<Vec<_>>())
@@ -33,7 +38,7 @@ impl Inserts for Postgres {
                 .fetch_all(&mut **transaction)
                 .await?;
             if ids.iter().all(|(id,)| id != MARKED) {
-                return ids.iter().map(|(id,)| Ok(inserted(uuid(id)?))).collect();
+                return ids.iter().map(|(id,)| Ok(inserted(parse_id(id)?))).collect();
             }
         }
         Err(PublishError::outside_transaction())
@@ -51,6 +56,6 @@ impl Inserts for Postgres {
             .persistent(outbox.prepared)
             .fetch_optional(&mut **transaction)
             .await?;
-        found.map(|(id,)| uuid(&id)).transpose()
+        found.map(|(id,)| parse_id(&id)).transpose()
     }
 }

@@ -14,7 +14,8 @@ use crate::{Insertion, NewMessage, Outbox, PublishError, Published};
 /// The most messages in one INSERT; more are split.
 const BATCH_MAX: usize = 1000;
 
-/// The most tries to insert a message or to find the one that holds its dedup key, which may vanish between the two.
+/// How often a publish alternates between inserting a message and looking up the one that holds its
+/// dedup key. That one may be deleted between the two steps.
 const TRIES_MAX: usize = 10;
 
 /// The databases that can hold an outbox: [`sqlx::Postgres`], [`sqlx::MySql`] (also for MariaDB) and [`sqlx::Sqlite`].
@@ -33,11 +34,13 @@ impl sealed::Sealed for Postgres {}
 impl sealed::Sealed for MySql {}
 impl sealed::Sealed for Sqlite {}
 
-/// Publishes one message in the caller's own open transaction, and shares its fate: a rollback takes the message back.
+/// Publishes one message in the caller's own open transaction. If the transaction rolls back, the
+/// message is not published.
 ///
-/// Fails if the database has already ended the transaction, as MySQL does after a deadlock. If you drop the future before it
-/// completes, roll back: the transaction may or may not contain the message. On MySQL close the connection instead,
-/// since sqlx cannot always continue after a dropped query.
+/// Fails if the database has already ended the transaction, as MySQL does after a deadlock. If you
+/// drop the future before it completes, roll back: the transaction may or may not contain the
+/// message. On MySQL close the connection instead, since sqlx cannot always continue after a
+/// dropped query.
 pub async fn publish<DB: OutboxDatabase>(
     transaction: &mut Transaction<'_, DB>,
     outbox: &Outbox,
@@ -47,7 +50,8 @@ pub async fn publish<DB: OutboxDatabase>(
     published.first().copied().ok_or_else(|| PublishError::Invalid("nothing was published".into()))
 }
 
-/// Publishes many messages in their order, and answers in the same order. All are checked before the first is written.
+/// Publishes many messages in their order, and returns their results in the same order. All are
+/// checked before the first is written.
 pub async fn publish_all<DB: OutboxDatabase>(
     transaction: &mut Transaction<'_, DB>,
     outbox: &Outbox,
@@ -63,22 +67,24 @@ pub async fn publish_all<DB: OutboxDatabase>(
     }
     let mut published = Vec::with_capacity(messages.len());
     for batch in messages.chunks(BATCH_MAX) {
-        // The client makes the ids, not the database: the inserted rows are told from the duplicates by them, and the
-        // ids of one process rise.
+        // The client generates the IDs, not the database. That lets it tell which rows were
+        // inserted and which were duplicates, and makes the IDs of one process ascend.
         let rows: Vec<Row<'_>> = batch.iter().map(|message| Row { id: Uuid::now_v7(), message }).collect();
-        let known = DB::insert(transaction, outbox, &rows).await.map_err(|error| with_advice(error, &outbox.table))?;
+        let results = DB::insert(transaction, outbox, &rows).await.map_err(|error| with_advice(error, &outbox.table))?;
         for row in &rows {
-            published.push(match known.get(&row.id) {
+            published.push(match results.get(&row.id) {
                 Some(result) => *result,
-                None => duplicate(transaction, outbox, row).await?,
+                None => resolve_duplicate(transaction, outbox, row).await?,
             });
         }
     }
     Ok(published)
 }
 
-/// Finds the message that holds the dedup key, by a statement of its own: the insert's snapshot may not see that row.
-async fn duplicate<DB: OutboxDatabase>(
+/// Returns the result for a row that the insert skipped, by finding the message that holds its
+/// dedup key. That needs a separate statement, because the insert's snapshot may not see that
+/// message. If it has been deleted since, the row is inserted after all.
+async fn resolve_duplicate<DB: OutboxDatabase>(
     transaction: &mut Transaction<'_, DB>,
     outbox: &Outbox,
     row: &Row<'_>,

@@ -1,10 +1,12 @@
+//! Publishing on SQLite. One statement inserts all messages, which it gets as a JSON array.
+
 use std::collections::HashMap;
 
 use serde_json::json;
 use sqlx::{AssertSqlSafe, Sqlite, SqliteConnection, Transaction};
 use uuid::Uuid;
 
-use crate::insert::{Inserts, Row, inserted, uuid};
+use crate::insert::{Inserts, Row, inserted, parse_id};
 use crate::{Outbox, PublishError, Published};
 
 impl Inserts for Sqlite {
@@ -33,7 +35,7 @@ impl Inserts for Sqlite {
             .bind(json!(messages).to_string())
             .fetch_all(&mut **transaction)
             .await?;
-        ids.iter().map(|(id,)| Ok(inserted(uuid(id)?))).collect()
+        ids.iter().map(|(id,)| Ok(inserted(parse_id(id)?))).collect()
     }
 
     async fn duplicate_of(
@@ -47,11 +49,12 @@ impl Inserts for Sqlite {
             .bind(dedup_key.to_string())
             .fetch_optional(&mut **transaction)
             .await?;
-        found.map(|(id,)| uuid(&id)).transpose()
+        found.map(|(id,)| parse_id(&id)).transpose()
     }
 }
 
-/// SQL cannot ask whether a transaction is open, but `begin` fails inside one and leaves it intact.
+/// Fails if no transaction is open. SQLite has no query for that, but `begin` fails inside a
+/// transaction and leaves it intact.
 pub(crate) async fn require_transaction(connection: &mut SqliteConnection) -> Result<(), PublishError> {
     match sqlx::raw_sql("begin; rollback").execute(connection).await {
         Ok(_) => Err(PublishError::outside_transaction()),

@@ -34,8 +34,9 @@ pub async fn publish(
     Ok(published)
 }
 
-/// Publishes the batches that `next` hands out until it has none, all in one transaction. `on_published` receives
-/// the result of each batch. An error of either rolls everything back, so nothing is published before the answer is `Ok`.
+/// Publishes the batches that `next` returns until it returns `None`, all in one transaction.
+/// `on_published` receives the results of each batch. An error from either callback rolls
+/// everything back, so nothing is published unless this returns `Ok`.
 pub async fn publish_batches(
     url: &str,
     table: &str,
@@ -43,12 +44,12 @@ pub async fn publish_batches(
     next: impl FnMut() -> Result<Option<Vec<NewMessage>>, PublishError>,
     on_published: impl FnMut(Vec<Published>) -> Result<(), PublishError>,
 ) -> Result<(), PublishError> {
-    // One transaction does without the features that a pooler would refuse.
+    // A single transaction gains little from prepared statements, and a pooler could refuse them.
     let outbox = Outbox::new(table)?.payload_max(payload_max).behind_pooler();
     let unusable = |error| PublishError::Invalid(format!("the database URL cannot be used: {error}"));
     match DatabaseKind::of(url).map_err(PublishError::Invalid)? {
         DatabaseKind::Postgres => {
-            // This rejects a list of hosts.
+            // Called only for its check, which rejects a list of hosts.
             postgres_url(url).map_err(unusable)?;
             let default_mode = std::env::var("PGSSLMODE").ok();
             let url = PostgresUrl::parse_with(url, default_mode.as_deref()).map_err(unusable)?.servers.swap_remove(0);

@@ -6,7 +6,8 @@ use secrecy::{ExposeSecret as _, SecretString};
 
 pub(super) const READ_ONLY_TOKEN: &str = "admin_read_only_token";
 
-/// Reports a read-only token that would not restrict anybody, or that would lock everybody out of changes.
+/// Reports a read-only token that has no `admin_token` beside it, or that has the same value. The
+/// first would restrict nobody, and the second would lock everybody out of changes.
 pub(super) fn check_read_only_token(reader: &Reader, token: Option<&SecretString>, admin_token: Option<&SecretString>) {
     if reader.has(READ_ONLY_TOKEN) && !reader.has("admin_token") {
         reader.error(READ_ONLY_TOKEN, "requires admin_token; without it, everybody has full access");
@@ -21,9 +22,9 @@ pub(super) fn prefix(reader: &Reader) -> Prefix {
     parsed.map_err(|why| reader.error("admin_prefix", why)).unwrap_or_default()
 }
 
-/// No header or form can send the line end that `echo` adds to a token.
-pub(super) fn without_line_end(token: SecretString) -> SecretString {
-    Some(token.expose_secret().trim_end_matches(['\r', '\n']))
-        .filter(|rest| !rest.is_empty())
-        .map_or_else(|| token.clone(), Into::into)
+/// Removes the newline that `echo` adds to a token, because no header or form can send it. A token
+/// that has nothing else is returned unchanged.
+pub(super) fn trim_newline(token: SecretString) -> SecretString {
+    let trimmed = token.expose_secret().trim_end_matches(['\r', '\n']);
+    if trimmed.is_empty() { token.clone() } else { trimmed.into() }
 }

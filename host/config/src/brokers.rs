@@ -1,4 +1,7 @@
-//! Reads `[brokers]`. A key of another protocol is reported as unknown.
+//! Reads `[brokers]`, the message brokers and mail servers that plugins can send to.
+//!
+//! The URL of an entry decides its protocol, and the protocol decides which other keys are read. A
+//! key that belongs to another protocol is never read, so it is reported as unknown.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -14,63 +17,65 @@ use outboxd_plugin::{destinations, networks};
 use secrecy::{ExposeSecret as _, SecretString};
 
 use super::positive::positive_size;
-use super::server_credentials::Defined;
+use super::server_credentials::DefinedCredentials;
 
-/// The largest `message_max`. Bytes. Kafka closes a connection that brings much more.
+/// The largest `message_max`, in bytes. Kafka closes a connection that sends a much larger request.
 const MESSAGE_BYTES_MAX: u64 = 64 << 20;
 /// The codecs that librdkafka is built with.
 const CODECS: [&str; 4] = ["none", "gzip", "snappy", "lz4"];
 const TIMEOUTS: std::ops::RangeInclusive<Duration> = Duration::from_secs(1)..=Duration::from_secs(300);
 
-/// The surroundings of `[brokers]`.
+/// What reading `[brokers]` needs from the other sections of the configuration.
 pub(super) struct Context<'a> {
+    /// Reads the secret under a key, from its environment variable or file.
     pub(super) secret: &'a dyn Fn(&Reader, &str) -> Option<SecretString>,
-    pub(super) credentials: &'a Defined<'a>,
-    /// Whether certificates must be on this machine.
+    pub(super) credentials: &'a DefinedCredentials<'a>,
+    /// Whether certificate files must be readable on this machine.
     pub(super) needs_files: bool,
-    /// Those of `[sandbox]`, for brokers that name none.
+    /// The `private_networks` of `[sandbox]`, which are the default for each broker.
     pub(super) private_networks: &'a [IpNet],
 }
 
 pub(super) fn brokers(reader: &Reader, context: &Context<'_>) -> BTreeMap<String, BrokerOptions> {
     let entry = |name: String| {
-        let is_plain = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte));
-        if !is_plain || !(1..=64).contains(&name.len()) {
+        let has_valid_chars = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte));
+        if !has_valid_chars || !(1..=64).contains(&name.len()) {
             reader.error(&name, "the name of a broker has 1 to 64 letters, digits, hyphens and underscores");
         }
         if !reader.is_table(&name) {
-            // A getter's error would show the value, which may hold a password.
+            // `Reader::table` would quote the value in its error, and it may contain a password.
             reader.skip(&name);
             reader.error(&name, r#"must be a table; write NAME = { url = "kafka://HOST:9092" }"#);
             return None;
         }
-        let options = broker(&reader.table(&name)?, context)?;
+        let options = read_broker(&reader.table(&name)?, context)?;
         Some((name, options))
     };
     reader.keys().into_iter().filter_map(entry).collect()
 }
 
-fn broker(reader: &Reader, context: &Context<'_>) -> Option<BrokerOptions> {
-    let Some(mut options) = url(reader, context) else {
-        // The protocol decides which keys are known.
+fn read_broker(reader: &Reader, context: &Context<'_>) -> Option<BrokerOptions> {
+    let Some(mut options) = read_url(reader, context) else {
+        // Without a URL there is no protocol, so no other key can be reported as unknown.
         reader.keys().iter().for_each(|key| reader.skip(key));
         return None;
     };
-    options.login.store(Arc::new(login(reader, &options, context)));
+    options.login.store(Arc::new(read_login(reader, &options, context)));
     if matches!(options.protocol, Protocol::Kafka | Protocol::Smtp) {
         options.credential = context.credentials.of_broker(reader, &options);
     }
     if options.protocol == Protocol::Nats {
-        nats(reader, &mut options);
+        read_nats(reader, &mut options);
     }
     let is_starttls = options.protocol == Protocol::Smtp && !options.smtp.tls_first;
-    options.tls = tls(reader, (options.tls.is_some() && !is_starttls) || options.nats.tls_first, is_starttls);
+    let requires_tls = (options.tls.is_some() && !is_starttls) || options.nats.tls_first;
+    options.tls = read_tls(reader, requires_tls, is_starttls);
     if let Some(Err(why)) = options.tls.as_ref().filter(|_| context.needs_files).map(TlsFiles::read) {
         reader.error("tls", why);
     }
-    limits(reader, &mut options, context);
+    read_limits(reader, &mut options, context);
     match options.protocol {
-        Protocol::Kafka => kafka(reader, &mut options),
+        Protocol::Kafka => read_kafka(reader, &mut options),
         Protocol::Amqp => options.mandatory = reader.bool("mandatory").unwrap_or(options.mandatory),
         Protocol::Redis => {
             let redis = &mut options.redis;
@@ -78,13 +83,13 @@ fn broker(reader: &Reader, context: &Context<'_>) -> Option<BrokerOptions> {
             redis.remember = reader.duration("remember").unwrap_or(redis.remember);
             redis.sentinel = reader.string("sentinel");
         }
-        Protocol::Smtp => smtp(reader, &mut options.smtp),
+        Protocol::Smtp => read_smtp(reader, &mut options.smtp),
         Protocol::Nats => {}
     }
     Some(options)
 }
 
-fn kafka(reader: &Reader, options: &mut BrokerOptions) {
+fn read_kafka(reader: &Reader, options: &mut BrokerOptions) {
     let mechanism = reader.word("mechanism", &["plain", "scram-sha-256", "scram-sha-512"]);
     options.mechanism = mechanism.unwrap_or(options.mechanism);
     if let Some(id) = reader.string("client_id") {
@@ -122,12 +127,12 @@ fn kafka_properties(reader: &Reader, timeout: Duration) -> Option<BTreeMap<Strin
     Some(properties)
 }
 
-fn nats(reader: &Reader, options: &mut BrokerOptions) {
+fn read_nats(reader: &Reader, options: &mut BrokerOptions) {
     options.nats.tls_first = reader.bool("tls_first").unwrap_or(options.nats.tls_first);
     let Some(prefix) = reader.string("inbox_prefix") else { return };
-    let is_word =
+    let is_subject_token =
         |word: &str| !word.is_empty() && word.bytes().all(|byte| byte.is_ascii_graphic() && !b"*>".contains(&byte));
-    if prefix.len() > 255 || !prefix.split('.').all(is_word) {
+    if prefix.len() > 255 || !prefix.split('.').all(is_subject_token) {
         let why = format!(
             r#"{prefix:?} is not a subject; write one such as "_INBOX_shop", without wildcards or a final dot"#
         );
@@ -136,7 +141,7 @@ fn nats(reader: &Reader, options: &mut BrokerOptions) {
     options.nats.inbox_prefix = prefix;
 }
 
-fn smtp(reader: &Reader, options: &mut SmtpOptions) {
+fn read_smtp(reader: &Reader, options: &mut SmtpOptions) {
     options.connections = reader.integer("connections", 1..=256).map_or(options.connections, |count| count as usize);
     options.partial_delivery = reader.bool("partial_delivery").unwrap_or(options.partial_delivery);
     options.ehlo_name = reader.string("ehlo_name");
@@ -146,7 +151,8 @@ fn smtp(reader: &Reader, options: &mut SmtpOptions) {
     }
 }
 
-fn url(reader: &Reader, context: &Context<'_>) -> Option<BrokerOptions> {
+/// Parses `url`, which is a string or a secret, into the broker's default options.
+fn read_url(reader: &Reader, context: &Context<'_>) -> Option<BrokerOptions> {
     if !reader.has("url") {
         reader.error("url", "is required; write one such as \"kafka://HOST:9092\"");
     }
@@ -158,8 +164,9 @@ fn url(reader: &Reader, context: &Context<'_>) -> Option<BrokerOptions> {
     Some(options)
 }
 
-/// Keys win over the login in the URL.
-fn login(reader: &Reader, options: &BrokerOptions, context: &Context<'_>) -> Login {
+/// Reads the broker's user name and secrets. Keys such as `user` and `password` override the values
+/// in the URL.
+fn read_login(reader: &Reader, options: &BrokerOptions, context: &Context<'_>) -> Login {
     let secret = |key| (context.secret)(reader, key);
     let mut login = Login::clone(&options.login.load());
     login.user = reader.string("user").or(login.user);
@@ -192,7 +199,9 @@ fn login(reader: &Reader, options: &BrokerOptions, context: &Context<'_>) -> Log
     login
 }
 
-/// The files that a new connection reads again: a key's own, or else the one that holds the URL.
+/// Lists the files that the login came from, which are read again for each new connection. A value
+/// comes from the file that its own key names. If it has no key, it comes from the file that
+/// contains the URL.
 fn login_files(reader: &Reader, login: &Login) -> Vec<LoginFile> {
     let file = |key| reader.is_table(key).then(|| reader.table(key)?.string("file")).flatten();
     let parts = [
@@ -210,7 +219,9 @@ fn login_files(reader: &Reader, login: &Login) -> Vec<LoginFile> {
     files.collect()
 }
 
-fn tls(reader: &Reader, is_required: bool, is_default: bool) -> Option<TlsFiles> {
+/// Reads the TLS settings, and returns `None` if TLS is off. If it `is_required`, `tls = false` is
+/// an error. If it `is_default`, it is on unless that key turns it off.
+fn read_tls(reader: &Reader, is_required: bool, is_default: bool) -> Option<TlsFiles> {
     let [ca, certificate, key] =
         ["ca", "certificate", "certificate_key"].map(|key| reader.string(key).map(PathBuf::from));
     if certificate.is_some() != key.is_some() {
@@ -224,7 +235,8 @@ fn tls(reader: &Reader, is_required: bool, is_default: bool) -> Option<TlsFiles>
     is_on.then(|| TlsFiles { ca, identity: certificate.zip(key) })
 }
 
-fn limits(reader: &Reader, options: &mut BrokerOptions, context: &Context<'_>) {
+/// Reads the timeout, the largest message size, and the allowed destinations and networks.
+fn read_limits(reader: &Reader, options: &mut BrokerOptions, context: &Context<'_>) {
     options.timeout = reader.duration("timeout").unwrap_or(options.timeout);
     if !TIMEOUTS.contains(&options.timeout) {
         reader.error("timeout", "must be between 1s and 5m");
@@ -233,9 +245,9 @@ fn limits(reader: &Reader, options: &mut BrokerOptions, context: &Context<'_>) {
     if options.message_bytes_max > MESSAGE_BYTES_MAX {
         reader.error("message_max", format!("must not be larger than {}MiB", MESSAGE_BYTES_MAX >> 20));
     }
-    if let Some(texts) = reader.strings("destinations") {
-        options.destinations = destinations(reader, "destinations", &texts);
+    if let Some(patterns) = reader.strings("destinations") {
+        options.destinations = destinations(reader, "destinations", &patterns);
     }
-    let own = networks(reader, "private_networks");
-    options.private_networks = if reader.has("private_networks") { own } else { context.private_networks.to_vec() };
+    let configured = networks(reader, "private_networks");
+    options.private_networks = if reader.has("private_networks") { configured } else { context.private_networks.to_vec() };
 }

@@ -1,4 +1,5 @@
-//! The released entry point, which returns only the settings that [`Config`] can hold.
+//! The released function `resolve`. It returns only [`Config`], without the newer settings that
+//! `resolve_settings` adds.
 
 use std::path::Path;
 

@@ -1,4 +1,7 @@
-//! Reads `[credentials]`. The key that an entry has, such as `oauth2`, decides its kind and which other keys it knows.
+//! Reads `[credentials]`, the named ways to authenticate that the relay applies to requests.
+//!
+//! Each entry has one key that names its kind, such as `bearer` or `oauth2`. The kind decides which
+//! other keys are allowed. An entry can also have a client certificate, or only that.
 
 use std::collections::BTreeMap;
 
@@ -17,7 +20,7 @@ const KINDS: [&str; 5] = ["bearer", "basic", "oauth2", "aws", "google"];
 /// The fields of a token request that hold secrets, and so must not be written into the configuration.
 const SECRET_PARAMS: [&str; 4] = ["client_secret", "client_assertion", "password", "refresh_token"];
 
-/// The surroundings of `[credentials]`.
+/// What reading `[credentials]` needs from outside that section.
 #[derive(Clone, Copy)]
 pub(super) struct Context<'a> {
     pub(super) environment: &'a Environment,
@@ -29,14 +32,14 @@ pub(super) struct Context<'a> {
 pub(super) fn credentials(reader: &Reader, context: Context<'_>) -> BTreeMap<String, CredentialOptions> {
     let read = |name: String| {
         if !reader.is_table(&name) {
-            // A getter's error would show the value, which may be the secret.
+            // `Reader::table` would quote the value in its error, and it may be the secret.
             reader.skip(&name);
             reader.error(&name, r#"must be a table, such as { bearer = { env = "NAME" } }"#);
             return None;
         }
         let entry = Entry { reader: reader.table(&name)?, context };
         let kinds: Vec<&str> = KINDS.into_iter().filter(|kind| entry.reader.has(kind)).collect();
-        if kinds.len() > 1 || kinds.is_empty() && !entry.reader.has("certificate") {
+        if kinds.len() > 1 || (kinds.is_empty() && !entry.reader.has("certificate")) {
             entry.skip_all();
             reader.error(&name, format!("must have exactly one of {}, or a certificate", KINDS.join(", ")));
             return None;
@@ -50,7 +53,12 @@ pub(super) fn credentials(reader: &Reader, context: Context<'_>) -> BTreeMap<Str
     reader.keys().into_iter().filter_map(read).collect()
 }
 
-/// One credential. Its methods read all of their keys before they give up, or those would be reported as unknown.
+/// One entry of `[credentials]`.
+///
+/// A method returns `None` if a value is invalid or unavailable, and records any error on the
+/// reader. Optional values are therefore `Option<Option<T>>`, where `Some(None)` means that the key
+/// is absent. Each method reads all of its keys before it applies `?`, because a key that was never
+/// read is reported as unknown.
 struct Entry<'a> {
     reader: Reader,
     context: Context<'a>,
@@ -70,6 +78,7 @@ impl Entry<'_> {
         Some(CredentialOptions { method, identity: identity? })
     }
 
+    /// Reads the client certificate and its private key.
     fn identity(&self) -> Option<Option<Identity>> {
         if self.reader.has("certificate") != self.reader.has("key") {
             self.reader.error("certificate", "and key go together; write both");
@@ -78,7 +87,8 @@ impl Entry<'_> {
         Some(certificate?.zip(key?).map(|(certificate, key)| Identity { certificate, key }))
     }
 
-    /// The user may be a secret too, for services that take their API key as the user and no password.
+    /// Reads basic authentication. The user may be a secret too, because some services take their
+    /// API key as the user, without a password.
     fn basic(&self) -> Option<Method> {
         let password = self.optional_secret("password");
         if self.reader.is_table("basic") {
@@ -106,6 +116,7 @@ impl Entry<'_> {
         Some(OAuth2 { endpoint: endpoint??, client_id: client_id?, client_auth, params })
     }
 
+    /// Reads how an OAuth2 client proves its identity to the token endpoint.
     fn client_auth(&self) -> Option<ClientAuth> {
         let reader = &self.reader;
         match ["client_secret", "private_key", "client_assertion"].map(|key| reader.has(key)) {
@@ -131,15 +142,16 @@ impl Entry<'_> {
 
     fn google(&self) -> Option<Google> {
         let (scope, audience) = (self.reader.string("scope"), self.reader.string("audience"));
-        let (endpoint, is_key) = (self.endpoint("endpoint"), self.reader.is_table("google"));
-        if scope.is_some() == audience.is_some() && (is_key || scope.is_some()) {
+        let (endpoint, has_key_file) = (self.endpoint("endpoint"), self.reader.is_table("google"));
+        // A key file needs exactly one of the two. The instance's account may also have neither.
+        if scope.is_some() == audience.is_some() && (has_key_file || scope.is_some()) {
             self.reader.error("google", "requires either scope, for an access token, or audience, for an ID token");
         }
-        let account = if is_key {
+        let account = if has_key_file {
             let subject = self.reader.string("subject");
             GoogleAccount::Key { file: self.secret("google")?, endpoint: endpoint?, subject }
         } else if self.reader.string("google")? == "instance" {
-            GoogleAccount::Instance(endpoint?.or_else(|| self.implied_endpoint("http://metadata.google.internal"))?)
+            GoogleAccount::Instance(endpoint?.or_else(|| self.default_endpoint("http://metadata.google.internal"))?)
         } else {
             self.reader.error("google", r#"must be a key file, as in { file = "PATH" }, or "instance""#);
             return None;
@@ -153,9 +165,9 @@ impl Entry<'_> {
             Some("web-identity") => self.web_identity(),
             Some("container") => self.container(),
             Some(_) => {
-                let implied = self.variable("AWS_EC2_METADATA_SERVICE_ENDPOINT");
-                let implied = || self.implied_endpoint(implied.as_deref().unwrap_or("http://169.254.169.254"));
-                self.endpoint("endpoint")?.or_else(implied).map(AwsRole::Instance)
+                let address = self.variable("AWS_EC2_METADATA_SERVICE_ENDPOINT");
+                let fallback = || self.default_endpoint(address.as_deref().unwrap_or("http://169.254.169.254"));
+                self.endpoint("endpoint")?.or_else(fallback).map(AwsRole::Instance)
             }
             None => {
                 self.skip_all();
@@ -180,7 +192,7 @@ impl Entry<'_> {
             None => "https://sts.amazonaws.com".into(),
         };
         let token = self.token("AWS_WEB_IDENTITY_TOKEN_FILE");
-        let endpoint = self.endpoint("endpoint")?.or_else(|| self.implied_endpoint(&sts))?;
+        let endpoint = self.endpoint("endpoint")?.or_else(|| self.default_endpoint(&sts))?;
         let token = token?.or_else(|| self.missing("token", "AWS_WEB_IDENTITY_TOKEN_FILE"))?;
         Some(AwsRole::WebIdentity { endpoint, role_arn: role_arn?, session_name, token })
     }
@@ -191,16 +203,17 @@ impl Entry<'_> {
         let endpoint = self.endpoint("endpoint")?.or_else(|| {
             let relative = self.variable("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI");
             let relative = relative.map(|path| format!("http://169.254.170.2/{}", path.trim_start_matches('/')));
-            self.implied_endpoint(
+            self.default_endpoint(
                 &relative.or_else(|| self.variable(FULL_URI)).or_else(|| self.missing("endpoint", FULL_URI))?,
             )
         })?;
-        let in_variable = self.variable("AWS_CONTAINER_AUTHORIZATION_TOKEN");
-        let token = token?.or(in_variable.map(|token| redacted(SecretValue { value: token.into(), file: None })));
+        let token_from_variable = self.variable("AWS_CONTAINER_AUTHORIZATION_TOKEN");
+        let token = token?.or(token_from_variable.map(|token| register_for_redaction(SecretValue { value: token.into(), file: None })));
         Some(AwsRole::Container { endpoint, token })
     }
 
-    /// Reads `token`, or else the file that the platform names in `variable`.
+    /// Reads the key `token`. Without that key, it reads the file whose path is in the environment
+    /// variable `variable`, which the cloud platform sets.
     fn token(&self, variable: &str) -> Option<Option<SecretValue>> {
         let Some(path) = self.variable(variable).filter(|_| !self.reader.has("token")) else {
             return self.optional_secret("token");
@@ -208,22 +221,23 @@ impl Entry<'_> {
         match input::text_file(&path, SETTINGS_BYTES_MAX) {
             Ok(text) => {
                 let value = text.trim_end_matches(['\r', '\n']).into();
-                Some(Some(redacted(SecretValue { value, file: Some(path.into()) })))
+                Some(Some(register_for_redaction(SecretValue { value, file: Some(path.into()) })))
             }
             Err(error) => self.incomplete("token", format!("cannot read {path:?}, from {variable}: {error}")),
         }
     }
 
+    /// Reads a required secret.
     fn secret(&self, key: &str) -> Option<SecretValue> {
         self.require(key);
         self.optional_secret(key)?
     }
 
-    /// Returns `Some(None)` if the key is absent, and `None` if it has no value.
+    /// Returns `Some(None)` if the key is absent, and `None` if its value cannot be read.
     fn optional_secret(&self, key: &str) -> Option<Option<SecretValue>> {
         let value = (self.context.read_secret)(&self.reader, key, self.context.environment);
         match value {
-            Some(value) => Some(Some(redacted(with_file(&self.reader, key, value)))),
+            Some(value) => Some(Some(register_for_redaction(with_file(&self.reader, key, value)))),
             None => (!self.reader.has(key)).then_some(None),
         }
     }
@@ -236,11 +250,13 @@ impl Entry<'_> {
         }
     }
 
-    fn implied_endpoint(&self, url: &str) -> Option<Endpoint> {
+    /// Parses the URL that is used when the key `endpoint` is absent.
+    fn default_endpoint(&self, url: &str) -> Option<Endpoint> {
         Endpoint::parse(url)
             .map_or_else(|why| self.incomplete("endpoint", format!("its default is invalid: {why}")), Some)
     }
 
+    /// Returns an environment variable, unless it is empty.
     fn variable(&self, name: &str) -> Option<String> {
         self.context.environment.get(name).filter(|value| !value.is_empty())
     }
@@ -251,10 +267,13 @@ impl Entry<'_> {
         }
     }
 
+    /// Handles a setting that is neither in `key` nor in the environment variable `variable`.
     fn missing<T>(&self, key: &str, variable: &str) -> Option<T> {
         self.incomplete(key, format!("is required, because {variable} is not set"))
     }
 
+    /// Returns `None`, which leaves the credential out. That is an error only if the command needs
+    /// every credential.
     fn incomplete<T>(&self, key: &str, why: String) -> Option<T> {
         if self.context.must_be_complete {
             self.reader.error(key, why);
@@ -267,7 +286,8 @@ impl Entry<'_> {
     }
 }
 
-fn redacted(secret: SecretValue) -> SecretValue {
+/// Registers a secret for redaction, so that it does not appear in logs or errors.
+fn register_for_redaction(secret: SecretValue) -> SecretValue {
     secret.redact();
     secret
 }
@@ -277,7 +297,8 @@ mod tests {
     use super::super::secret::secret;
     use super::*;
 
-    /// Returns the description of the credential, or the errors. It fetches nothing.
+    /// Reads one entry, in which `$` stands for a secret, and returns its description or its
+    /// errors. No token is fetched.
     fn read(entry: &str, variables: &[(&str, &str)]) -> String {
         let variables = variables.iter().chain(&[("S", "s3cret-canary")]);
         let environment = variables.map(|(name, value)| (name.to_string(), value.to_string())).collect();
@@ -291,7 +312,7 @@ mod tests {
     }
 
     #[test]
-    fn each_mistake_gets_one_line_that_shows_no_secret() {
+    fn each_mistake_is_reported_in_one_line_without_the_secret() {
         let client = "oauth2 = 'https://a.test/token', client_id = 'shop'";
         for (entry, expected) in [
             ("'s3cret-canary'".to_owned(), "must be a table"),

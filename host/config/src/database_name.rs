@@ -1,37 +1,40 @@
-//! Database URLs as people may see them: without their password.
+//! Finds and hides the passwords in database URLs, so that a URL can be shown in logs and errors.
 
 use std::ops::Range;
 
-/// Names the database of `url` in a way that is the same in every folder of this machine: an SQLite file by its
-/// absolute path. A password is left out.
-pub fn whole_name(url: &str) -> String {
+/// Returns a name for the database that does not depend on the current directory: the URL without
+/// its password, or the absolute path of an SQLite file.
+pub fn canonical_name(url: &str) -> String {
     let Some(path) = url.strip_prefix("sqlite:") else { return without_password(url) };
     let path = path.strip_prefix("//").unwrap_or(path);
-    let whole = std::path::absolute(path).map_or_else(|_| path.to_owned(), |whole| whole.display().to_string());
-    format!("sqlite:{whole}")
+    let absolute = std::path::absolute(path).map_or_else(|_| path.to_owned(), |absolute| absolute.display().to_string());
+    format!("sqlite:{absolute}")
 }
+
+/// The released name of [`canonical_name`].
+pub use self::canonical_name as whole_name;
 
 /// Replaces the passwords in a database URL with `…`, so that it can be shown.
 pub fn without_password(url: &str) -> String {
-    let (mut shown, mut done) = (String::new(), 0);
+    let (mut shown, mut copied_to) = (String::new(), 0);
     for password in passwords(url) {
-        if password.start >= done {
-            shown.extend([&url[done..password.start], "…"]);
+        if password.start >= copied_to {
+            shown.extend([&url[copied_to..password.start], "…"]);
         }
-        done = done.max(password.end);
+        copied_to = copied_to.max(password.end);
     }
-    shown + &url[done..]
+    shown + &url[copied_to..]
 }
 
 /// Finds the part of a URL that names the database or the file. Returns `None` if that is unclear, as when a password
 /// contains a slash.
 pub(crate) fn path_of(url: &str) -> Option<Range<usize>> {
-    let until = |from: usize, marks: &[char]| url[from..].find(marks).map_or(url.len(), |at| from + at);
+    let find_end = |from: usize, delimiters: &[char]| url[from..].find(delimiters).map_or(url.len(), |at| from + at);
     if url.starts_with("sqlite:") {
-        return Some("sqlite:".len()..until(0, &['?']));
+        return Some("sqlite:".len()..find_end(0, &['?']));
     }
-    let start = until(url.find("://")? + 3, &['/', '?', '#']);
-    let path = start..until(start, &['?', '#']);
+    let start = find_end(url.find("://")? + 3, &['/', '?', '#']);
+    let path = start..find_end(start, &['?', '#']);
     (!url[path.clone()].contains('@')).then_some(path)
 }
 
@@ -44,15 +47,20 @@ pub fn passwords(url: &str) -> Vec<Range<usize>> {
     if url.starts_with("sqlite:") {
         return Vec::new();
     }
+    // This is 0 if the string is not a URL.
     let start = url.find("://").map_or(0, |at| at + 3);
     // The last `@` counts, since an unescaped password may contain any other character, even `/` and `?`.
-    let in_userinfo =
-        url[start..].rfind('@').and_then(|at| Some(start + url[start..start + at].find(':')? + 1..start + at));
+    let in_userinfo = url[start..].rfind('@').and_then(|length| {
+        let end = start + length;
+        let colon = start + url[start..end].find(':')?;
+        Some(colon + 1..end)
+    });
     let is_password = |(at, _): &(usize, &str)| {
         url[..*at].rsplit(['?', '&', ';', ' ']).next().is_some_and(outboxd_core::is_credential_parameter)
     };
     let in_parameters = url.match_indices('=').filter(is_password).map(|(at, _)| {
-        // Outside a URL, quoting decides where a value ends, so everything after it is hidden.
+        // In a URL, a value ends at the next `&`. In other connection strings that depends on
+        // quoting, so the whole rest of the string is hidden.
         at + 1..url[at..].find('&').filter(|_| start > 0).map_or(url.len(), |end| at + end)
     });
     let mut found: Vec<_> = in_userinfo.into_iter().chain(in_parameters).collect();
@@ -88,12 +96,12 @@ mod tests {
     }
 
     #[test]
-    fn two_files_of_one_name_are_two_databases() {
+    fn an_sqlite_file_is_named_by_its_absolute_path() {
         let here = std::env::current_dir().unwrap();
 
         for url in ["sqlite:outbox.db", "sqlite://outbox.db"] {
-            assert_eq!(whole_name(url), format!("sqlite:{}", here.join("outbox.db").display()));
+            assert_eq!(canonical_name(url), format!("sqlite:{}", here.join("outbox.db").display()));
         }
-        assert_eq!(whole_name("postgres://shop:canary@db/shop"), "postgres://shop:…@db/shop");
+        assert_eq!(canonical_name("postgres://shop:canary@db/shop"), "postgres://shop:…@db/shop");
     }
 }

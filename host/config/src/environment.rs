@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-/// Environment variables by name, as a value that tests can make.
+/// A copy of the environment variables. Tests build their own instead of changing the process's.
 #[derive(Clone, Debug, Default)]
 pub struct Environment(BTreeMap<String, String>);
 

@@ -1,20 +1,21 @@
-//! Mistakes in the settings, which exit with code 2.
+//! The error for an invalid configuration or command line. A command that fails with it exits with
+//! code 2.
 
 use std::fmt;
 
 use outboxd_base::toml_reader::ConfigError;
 
-/// Mistakes in the settings, all at once. Each is shown on a line of its own.
+/// All errors in the configuration or on the command line. Each is shown on its own line.
 #[derive(Debug)]
 pub struct WrongSettings(pub Vec<ConfigError>);
 
 impl WrongSettings {
-    /// A mistake on the command line.
+    /// Creates a single error about the command line.
     pub fn one(message: impl fmt::Display) -> anyhow::Error {
         WrongSettings::of(&"outboxd", message)
     }
 
-    /// A mistake in a setting that came `from` a flag, a variable or a file.
+    /// Creates a single error about a setting. `from` names the flag, variable or file that set it.
     pub fn of(from: &dyn fmt::Display, message: impl fmt::Display) -> anyhow::Error {
         let error = ConfigError { file: from.to_string(), line: 0, key: String::new(), message: message.to_string() };
         WrongSettings(vec![error]).into()

@@ -1,4 +1,8 @@
-//! The configuration: every key has a type and a default. Only `cli` and `daemon` read it.
+//! Reads outboxd's configuration from flags, environment variables and `outboxd.toml`.
+//!
+//! The result is a [`Config`], in which every key has a type and a default. `resolve.rs` assembles
+//! it, and most other modules read one section of the file. Only the commands and the daemon use
+//! this crate.
 
 mod admin;
 mod brokers;
@@ -9,12 +13,12 @@ mod environment;
 mod error;
 mod limits;
 mod outboxes;
-#[cfg(test)]
-mod page;
 mod plugin_overrides;
 mod positive;
 pub mod print;
 mod proxy;
+#[cfg(test)]
+mod reference_tests;
 mod resolve;
 mod sandbox;
 mod secret;
@@ -39,7 +43,7 @@ use outboxd_relay::delivery::RelayOptions;
 use outboxd_relay::maintenance::purge::Retention;
 use outboxd_store::{Notify, Pooler, SqliteSynchronous};
 
-/// Database of the outbox if no setting names one.
+/// The database URL that is used if no setting names one.
 pub const DATABASE_DEFAULT: &str = "sqlite:outbox.db";
 
 pub use compat::resolve;
@@ -76,9 +80,11 @@ pub struct Config {
     pub ignores_outboxes: bool,
     /// The most connections to one server, for all entries of `[outboxes]` together. Default 20.
     pub connections_per_server: usize,
-    /// `sqlite:PATH`, `postgres://…` or `mysql://…`. Default `sqlite:outbox.db`. It may hold a password, so it is never
-    /// shown whole.
+    /// `sqlite:PATH`, `postgres://…` or `mysql://…`. Default `sqlite:outbox.db`. It may contain a
+    /// password, so show it only through [`database_name::without_password`].
     pub database: String,
+    /// The flag, variable or line that set `database`. The other `_from` fields do the same for
+    /// their setting.
     pub database_from: Source,
     /// The file that `database` came from. It is read again for each new connection.
     pub database_file: Option<PathBuf>,
@@ -90,27 +96,30 @@ pub struct Config {
     /// Folder of plugins. Default `plugins`.
     pub plugins: PathBuf,
     pub plugins_from: Source,
-    /// Address of health, metrics, the page and its API. Default `127.0.0.1:8787`; absent if it is "off".
+    /// Address of the admin UI, the API, health checks and metrics. Default `127.0.0.1:8787`. It is
+    /// `None` if the setting is "off".
     pub admin: Option<SocketAddr>,
     pub admin_from: Source,
-    /// Token for the page and its API. Required if `admin` is not a loopback address.
+    /// Token for the admin UI and the API. Required if `admin` is not a loopback address.
     pub admin_token: Option<secrecy::SecretString>,
     /// A second token, which permits no changes. Default: none.
     pub admin_read_only_token: Option<secrecy::SecretString>,
     /// A path under which the admin address is served too, for a proxy that does not strip it. Default `/`.
     pub admin_prefix: outboxd_admin::Prefix,
-    /// Name that every page shows, for example `production`, and that a stamped outbox must have. Default: none.
+    /// The name of this environment, for example `production`. The admin UI shows it, and an outbox
+    /// that is stamped with another name is refused. Default: none.
     pub environment: Option<String>,
     pub migrate: MigrateMode,
     pub pooler: Pooler,
-    /// Direct URL of the database, for LISTEN, if `database` leads through a transaction pooler.
+    /// A direct URL for LISTEN, which is needed if `database` points to a transaction pooler.
     pub listen_database: Option<String>,
     pub listen_database_file: Option<PathBuf>,
     /// Whether commits to an SQLite file wait for the disk. Default: they do.
     pub sqlite_synchronous: SqliteSynchronous,
-    /// Largest payload in bytes. A larger one is refused when it is published, and dead when it is claimed. Default 1
-    /// MiB.
+    /// The largest payload in bytes. A larger one is refused when it is published, and
+    /// dead-lettered when it is claimed. Default 1 MiB.
     pub payload_max: u64,
+    /// How changes in the plugin folder are detected.
     pub watch: Watch,
     /// Plugins that may be loaded. Default: all in the folder.
     pub trust: Trust,
@@ -120,7 +129,7 @@ pub struct Config {
     pub notify: Notify,
     pub retry: RetryPolicy,
     pub retention: Retention,
-    /// Upper limits for the permissions and budgets in manifests.
+    /// `[sandbox]`: the global allowlist and limits, which no manifest can exceed.
     pub ceiling: Ceiling,
     /// Certificate authorities that requests of plugins trust. Default: Mozilla's list, built in.
     pub roots: TlsRoots,
@@ -160,8 +169,8 @@ impl Config {
         self.admin_token.as_ref().or(self.admin_read_only_token.as_ref())
     }
 
-    /// Longest time that a statement may take: a third of the lease, at most 10 s. A renewal that hangs is then noticed
-    /// while there is time for another.
+    /// Returns the timeout for a statement: a third of the lease, and at most 10 s. A lease renewal
+    /// that hangs then fails while there is still time to try again.
     pub fn statement_timeout(&self) -> Duration {
         (self.relay.lease / 3).min(Duration::from_secs(10))
     }

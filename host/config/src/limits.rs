@@ -1,4 +1,7 @@
-//! Reads `[limits]`: the named limits that all relays share.
+//! Reads `[limits]`: named rate and concurrency limits that all relays share.
+//!
+//! The relays coordinate through a row in one outbox. With several outboxes, the key `outbox` of a
+//! limit says which one stores it.
 
 use std::collections::BTreeMap;
 
@@ -11,15 +14,18 @@ const CONCURRENCY_MAX: u64 = 100_000;
 
 #[derive(Clone, Debug)]
 pub struct LimitConfig {
-    /// With its spelling in the file.
+    /// The rate, and the string that it was parsed from, which `run --check` prints.
     pub rate: Option<(Rate, String)>,
     pub concurrency: Option<usize>,
-    /// The outbox that stores the limit, or `None` for a relay's single database. On Citus it leads to the coordinator.
+    /// The outbox that stores the limit, or `None` if the relay has a single database. On Citus,
+    /// its URL is the coordinator's.
     pub outbox: Option<OutboxConfig>,
 }
 
-/// `served` are the entries that `--outbox` has left. A relay also reads any other that stores a limit, while a command needs
-/// neither such a limit nor its URL.
+/// Reads all limits. `served` are the entries of `[outboxes]` that `--outbox` selects.
+///
+/// A limit may be stored in another entry. A relay then reads that entry too. Other commands leave
+/// the limit out, so they don't need that entry's URL.
 pub(crate) fn read(
     root: &Reader,
     context: &Context<'_>,
@@ -29,17 +35,17 @@ pub(crate) fn read(
     let section = root.section("limits");
     let entries = root.section("outboxes");
     let storage = Storage { entries: &entries, context, served, is_relay };
-    section.keys().into_iter().filter_map(|name| limit(&section, &name, &storage).map(|limit| (name, limit))).collect()
+    section.keys().into_iter().filter_map(|name| read_limit(&section, &name, &storage).map(|limit| (name, limit))).collect()
 }
 
-fn limit(section: &Reader, name: &str, storage: &Storage<'_>) -> Option<LimitConfig> {
+fn read_limit(section: &Reader, name: &str, storage: &Storage<'_>) -> Option<LimitConfig> {
     if !section.is_table(name) {
         section.skip(name);
         section.error(name, r#"a shared limit needs a name; write [limits.NAME], and below it rate = "10/s""#);
         return None;
     }
-    let is_plain = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte));
-    if !is_plain || !(1..=64).contains(&name.len()) {
+    let has_valid_chars = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte));
+    if !has_valid_chars || !(1..=64).contains(&name.len()) {
         section.error(name, "the name of a limit has 1 to 64 letters, digits, hyphens and underscores");
     }
     let reader = section.table(name)?;
@@ -48,13 +54,14 @@ fn limit(section: &Reader, name: &str, storage: &Storage<'_>) -> Option<LimitCon
     if !reader.has("rate") && !reader.has("concurrency") {
         section.error(name, "limits nothing; set rate, concurrency or both");
     }
-    let is_single = storage.entries.keys().is_empty();
+    let has_single_database = storage.entries.keys().is_empty();
     let outbox = match reader.string("outbox").as_deref() {
-        _ if storage.context.is_replaced => Ok(None),
-        None | Some(OUTBOX_DEFAULT) if is_single => Ok(None),
-        Some(_) if is_single => Err("there is a single database, so remove this key".into()),
+        // `--database` replaces `[outboxes]`, so the key has no effect.
+        _ if storage.context.has_database_override => Ok(None),
+        None | Some(OUTBOX_DEFAULT) if has_single_database => Ok(None),
+        Some(_) if has_single_database => Err("there is a single database, so remove this key".into()),
         Some(outbox) => storage.find(outbox)?.map(Some),
-        // Its type is wrong, which has been reported.
+        // The value is not a string, which the reader has already reported.
         None if reader.has("outbox") => return None,
         None => Err("is required with [outboxes]; name the outbox that stores this limit".into()),
     };
@@ -70,7 +77,8 @@ struct Storage<'a> {
 }
 
 impl Storage<'_> {
-    /// Returns `None` if the entry is not needed, or has errors of its own.
+    /// Finds the outbox named `ENTRY` or `ENTRY/NAME`. Returns `None` if this command doesn't need
+    /// the entry, or if the entry has errors of its own.
     fn find(&self, outbox: &str) -> Option<Result<OutboxConfig, String>> {
         let (entry, discovered) = outbox.split_once('/').map_or((outbox, None), |(entry, name)| (entry, Some(name)));
         if !self.entries.has(entry) {
@@ -116,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn printed_limits_mean_the_same() {
+    fn printed_limits_can_be_read_back() {
         let text = format!("limits.mail = {{ rate = '1/m', concurrency = 3, outbox = 'tenants/acme' }}\n{OUTBOXES}");
 
         let printed = print::settings(&read(&text, None).unwrap());
@@ -142,8 +150,8 @@ mod tests {
     }
 
     #[test]
-    fn each_mistake_gets_one_line() {
-        for (limit, rest, expected) in [
+    fn each_mistake_is_reported_in_one_line() {
+        for (limit, other_sections, expected) in [
             ("rate = '1/s'", "", "needs a name"),
             ("'a b'.rate = '1/s'", "", "1 to 64 letters"),
             ("a = {}", "", "limits nothing"),
@@ -158,7 +166,7 @@ mod tests {
             ("a = { rate = '1/s', outbox = 'tenants' }", OUTBOXES, "tenants/NAME"),
             ("a = { rate = '1/s', outbox = 'eu/a' }", OUTBOXES, "has no discover"),
         ] {
-            let errors = read(&format!("limits.{limit}\n{rest}"), None).unwrap_err();
+            let errors = read(&format!("limits.{limit}\n{other_sections}"), None).unwrap_err();
 
             assert!(errors.len() == 1 && errors[0].contains(expected), "{limit}: {errors:?}");
         }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use outboxd_base::toml_reader::Reader;
 
-pub(super) fn positive(reader: &Reader, key: &str) -> Option<Duration> {
+pub(super) fn positive_duration(reader: &Reader, key: &str) -> Option<Duration> {
     let duration = reader.duration(key)?;
     if duration.is_zero() {
         reader.error(key, "must be longer than zero");
@@ -12,7 +12,7 @@ pub(super) fn positive(reader: &Reader, key: &str) -> Option<Duration> {
     Some(duration)
 }
 
-/// Reads a size above zero. A zero may be meant as "no limit", and every message would fail.
+/// Reads a size above zero. A user may write zero to mean "no limit", but every message would fail.
 pub(super) fn positive_size(reader: &Reader, key: &str) -> Option<u64> {
     let size = reader.size(key)?;
     if size == 0 {

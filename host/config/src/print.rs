@@ -1,4 +1,7 @@
-//! `outboxd run --check`: prints every key with its value, as a file that means the same. Secrets are left out.
+//! Formats the effective configuration for `outboxd run --check`.
+//!
+//! The result is an `outboxd.toml` with every key and its value. Secrets are left out, and comments
+//! say which of them are set.
 
 use std::fmt::Display;
 use std::time::Duration;
@@ -13,15 +16,15 @@ use super::{Config, LimitConfig, MigrateMode, OutboxConfig, OutboxSource};
 
 #[doc(hidden)]
 pub fn settings(settings: &super::Settings) -> String {
-    let mut lines = vec![configuration(&settings.config) + &super::topic_retention::printed(&settings.topic_retention)];
-    lines.extend(settings.limits.iter().flat_map(|(name, config)| limit(name, config)));
+    let mut lines = vec![configuration(&settings.config) + &super::topic_retention::to_toml(&settings.topic_retention)];
+    lines.extend(settings.limits.iter().flat_map(|(name, config)| limit_lines(name, config)));
     lines.join("\n")
 }
 
 pub fn configuration(config: &Config) -> String {
     let Config { relay, retry, retention, ceiling, roots, trust, .. } = config;
     let has_outboxes = !config.outboxes.is_empty();
-    let mut lines = if has_outboxes { vec![] } else { location(&config.single_outbox()) };
+    let mut lines = if has_outboxes { vec![] } else { location_lines(&config.single_outbox()) };
     lines.extend([
         format!("plugins = {}", quoted(config.plugins.display())),
         format!("admin = {}", quoted(config.admin.map_or("off".into(), |address| address.to_string()))),
@@ -30,7 +33,7 @@ pub fn configuration(config: &Config) -> String {
         format!("admin_prefix = {}", quoted(&config.admin_prefix)),
     ]);
     if !has_outboxes {
-        lines.extend(access(&config.single_outbox()));
+        lines.extend(connection_lines(&config.single_outbox()));
     }
     if let Some(name) = &config.environment {
         lines.push(format!("environment = {}", quoted(name)));
@@ -60,25 +63,25 @@ pub fn configuration(config: &Config) -> String {
         String::new(),
         "[relay]".into(),
         format!("concurrency = {}", if relay.is_automatic() { quoted("auto") } else { relay.concurrency.to_string() }),
-        format!("poll_interval = {}", time(relay.poll_interval)),
-        format!("lease = {}", time(relay.lease)),
-        format!("grace = {}", time(relay.grace)),
+        format!("poll_interval = {}", quoted_duration(relay.poll_interval)),
+        format!("lease = {}", quoted_duration(relay.lease)),
+        format!("grace = {}", quoted_duration(relay.grace)),
         format!("notify = {}", config.notify == Notify::Listen),
         format!("max_lapses = {}", relay.max_lapses),
-        format!("# statement timeout: {}", time(config.statement_timeout())),
+        format!("# statement timeout: {}", quoted_duration(config.statement_timeout())),
     ]);
     lines.extend(has_outboxes.then(|| format!("connections_per_server = {}", config.connections_per_server)));
     lines.extend([
         String::new(),
         "[retry]".into(),
         format!("max_attempts = {}", retry.max_attempts),
-        format!("base = {}", time(retry.backoff.base)),
-        format!("max = {}", time(retry.backoff.max)),
+        format!("base = {}", quoted_duration(retry.backoff.base)),
+        format!("max = {}", quoted_duration(retry.backoff.max)),
         format!("jitter = {:?}", retry.backoff.jitter),
         String::new(),
         "[retention]".into(),
-        format!("delivered = {}", retention.delivered.map_or_else(|| quoted("never"), time)),
-        format!("dead = {}", retention.dead.map_or_else(|| quoted("never"), time)),
+        format!("delivered = {}", retention.delivered.map_or_else(|| quoted("never"), quoted_duration)),
+        format!("dead = {}", retention.dead.map_or_else(|| quoted("never"), quoted_duration)),
         String::new(),
         "[sandbox]".into(),
         format!("hosts = {}", list(&ceiling.hosts)),
@@ -86,14 +89,14 @@ pub fn configuration(config: &Config) -> String {
         format!("tcp = {}", list(&ceiling.tcp)),
         format!("read_secrets = {}", list(config.secrets.readable())),
         format!("memory = \"{}B\"", ceiling.memory),
-        format!("cpu = {}", time(ceiling.cpu)),
-        format!("deadline = {}", time(ceiling.deadline)),
+        format!("cpu = {}", quoted_duration(ceiling.cpu)),
+        format!("deadline = {}", quoted_duration(ceiling.deadline)),
         format!("tls_roots = {}", quoted(if roots.base == RootsBase::Webpki { "webpki" } else { "native" })),
         format!("extra_ca = {}", list(roots.extra_ca.iter().map(|path| path.display()))),
     ]);
     let allowed = ceiling.credentials.iter();
     lines.extend(allowed.map(|(name, origins)| format!("credentials.{} = {}", quoted(name), list(origins))));
-    lines.extend(proxy(&config.proxies));
+    lines.extend(proxy_lines(&config.proxies));
     lines.extend([String::new(), "[trust]".into(), format!("require_pins = {}", trust.require_pins)]);
     lines.extend(trust.minisign_key.iter().map(|key| format!("minisign_key = {}", quoted(key))));
     if !trust.pins.is_empty() {
@@ -106,21 +109,21 @@ pub fn configuration(config: &Config) -> String {
     for name in config.credentials.names() {
         lines.extend(config.credentials.options(&name).map(|options| format!("# credential {name:?}: {options}")));
     }
-    // A URL among them may be a credential.
+    // The overrides' values are not shown, because a URL among them may be a credential.
     lines.extend(config.secrets.overrides().keys().map(|name| format!("# overrides of plugin {}: set", quoted(name))));
-    lines.extend(config.brokers.iter().flat_map(|(name, options)| broker(name, options)));
-    lines.extend(config.outboxes.iter().flat_map(entry));
+    lines.extend(config.brokers.iter().flat_map(|(name, options)| broker_lines(name, options)));
+    lines.extend(config.outboxes.iter().flat_map(outbox_entry_lines));
     lines.join("\n")
 }
 
-fn location(outbox: &OutboxConfig) -> Vec<String> {
+fn location_lines(outbox: &OutboxConfig) -> Vec<String> {
     vec![
         format!("database = {}", quoted(without_password(&outbox.database))),
         format!("table = {}", quoted(&outbox.table)),
     ]
 }
 
-fn access(outbox: &OutboxConfig) -> Vec<String> {
+fn connection_lines(outbox: &OutboxConfig) -> Vec<String> {
     let mut lines = vec![
         format!("migrate = {}", quoted(if outbox.migrate == MigrateMode::Auto { "auto" } else { "off" })),
         format!("pooler = {}", quoted(if outbox.pooler == Pooler::None { "none" } else { "transaction" })),
@@ -135,16 +138,16 @@ fn access(outbox: &OutboxConfig) -> Vec<String> {
     lines
 }
 
-fn entry(source: &OutboxSource) -> Vec<String> {
+fn outbox_entry_lines(source: &OutboxSource) -> Vec<String> {
     let (name, outbox) = (source.name(), source.settings());
-    let mut lines = [vec![String::new(), format!("[outboxes.{name}]")], location(outbox), access(outbox)].concat();
+    let mut lines = [vec![String::new(), format!("[outboxes.{name}]")], location_lines(outbox), connection_lines(outbox)].concat();
     if let OutboxSource::Discovered(discovery) = source {
         lines.extend([
             String::new(),
             format!("[outboxes.{name}.discover]"),
             format!("database = {}", quoted(without_password(&discovery.control.database))),
             format!("query = {}", quoted(&discovery.query)),
-            format!("interval = {}", time(discovery.interval)),
+            format!("interval = {}", quoted_duration(discovery.interval)),
         ]);
     }
     if let OutboxSource::Citus(cluster) = source {
@@ -152,13 +155,13 @@ fn entry(source: &OutboxSource) -> Vec<String> {
             String::new(),
             format!("[outboxes.{name}.citus]"),
             format!("colocate_with = {}", quoted(&cluster.colocate_with)),
-            format!("interval = {}", time(cluster.interval)),
+            format!("interval = {}", quoted_duration(cluster.interval)),
         ]);
     }
     lines
 }
 
-fn limit(name: &str, limit: &LimitConfig) -> Vec<String> {
+fn limit_lines(name: &str, limit: &LimitConfig) -> Vec<String> {
     let mut lines = vec![String::new(), format!("[limits.{name}]")];
     lines.extend(limit.rate.iter().map(|(_, text)| format!("rate = {}", quoted(text))));
     lines.extend(limit.concurrency.map(|calls| format!("concurrency = {calls}")));
@@ -166,26 +169,28 @@ fn limit(name: &str, limit: &LimitConfig) -> Vec<String> {
     lines
 }
 
-fn proxy(proxies: &Proxies) -> Vec<String> {
-    let Some(any) = proxies.https.as_ref().or(proxies.http.as_ref()) else { return vec![] };
+fn proxy_lines(proxies: &Proxies) -> Vec<String> {
+    let Some(first_proxy) = proxies.https.as_ref().or(proxies.http.as_ref()) else { return vec![] };
     let [http, https] = [&proxies.http, &proxies.https].map(|proxy| proxy.as_ref().map_or("none".into(), quoted));
-    let source = match http == https {
-        true => format!("url = {https}"),
-        false => format!("from_environment = true # http: {http}, https: {https}"),
+    // Only environment variables can set different proxies for the two schemes.
+    let source = if http == https {
+        format!("url = {https}")
+    } else {
+        format!("from_environment = true # http: {http}, https: {https}")
     };
     let mut lines = vec![String::new(), "[proxy]".into(), source];
-    lines.extend(any.user.iter().map(|user| format!("# user: {user:?}")));
+    lines.extend(first_proxy.user.iter().map(|user| format!("# user: {user:?}")));
     lines.push(format!("except = {}", list(&proxies.except)));
     lines.push(format!("resolve = {}", quoted(if proxies.resolves_names { "proxy" } else { "relay" })));
     lines
 }
 
-fn broker(name: &str, options: &BrokerOptions) -> Vec<String> {
+fn broker_lines(name: &str, options: &BrokerOptions) -> Vec<String> {
     let mut lines = vec![
         String::new(),
         format!("[brokers.{name}]"),
         format!("url = {}", quoted(options.url())),
-        format!("timeout = {}", time(options.timeout)),
+        format!("timeout = {}", quoted_duration(options.timeout)),
         format!("message_max = \"{}B\"", options.message_bytes_max),
         format!("destinations = {}", list(&options.destinations)),
         format!("private_networks = {}", list(&options.private_networks)),
@@ -225,7 +230,7 @@ fn broker(name: &str, options: &BrokerOptions) -> Vec<String> {
         }
         Protocol::Redis => {
             let redis = &options.redis;
-            lines.extend([format!("length = {}", redis.length), format!("remember = {}", time(redis.remember))]);
+            lines.extend([format!("length = {}", redis.length), format!("remember = {}", quoted_duration(redis.remember))]);
             lines.extend(redis.sentinel.iter().map(|primary| format!("sentinel = {}", quoted(primary))));
             lines.extend(options.login.load().sentinel_user.iter().map(|user| format!("# sentinel_user: {user:?}")));
         }
@@ -233,8 +238,8 @@ fn broker(name: &str, options: &BrokerOptions) -> Vec<String> {
     lines
 }
 
-pub(super) fn time(time: Duration) -> String {
-    quoted(humantime::format_duration(time))
+pub(super) fn quoted_duration(duration: Duration) -> String {
+    quoted(humantime::format_duration(duration))
 }
 
 fn list(items: impl IntoIterator<Item = impl Display>) -> String {

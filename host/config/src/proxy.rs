@@ -1,4 +1,5 @@
-//! Reads `[proxy]`, and the proxy variables if it asks for them.
+//! Reads `[proxy]`, the proxy for outgoing HTTP requests. Variables such as `HTTPS_PROXY` are used
+//! only with `from_environment = true`.
 
 use std::path::PathBuf;
 
@@ -10,26 +11,28 @@ use super::environment::Environment;
 use super::secret::ReadSecret;
 
 pub(super) fn proxies(reader: &Reader, environment: &Environment, read_secret: ReadSecret) -> Proxies {
-    let url = match reader.is_table("url") {
-        true => read_secret(reader, "url", environment),
-        false => reader.string("url").map(SecretString::from),
+    let url = if reader.is_table("url") {
+        read_secret(reader, "url", environment)
+    } else {
+        reader.string("url").map(SecretString::from)
     };
     let proxy = url.and_then(|url| Proxy::parse(url.expose_secret()).map_err(|why| reader.error("url", why)).ok());
     let is_from_environment = reader.bool("from_environment").unwrap_or(false);
-    let mut proxies = match is_from_environment {
-        true => from_environment(reader, environment),
-        false => Proxies { http: proxy.clone(), https: proxy, ..Proxies::default() },
+    let mut proxies = if is_from_environment {
+        from_environment(reader, environment)
+    } else {
+        Proxies { http: proxy.clone(), https: proxy, ..Proxies::default() }
     };
     let except = reader.strings("except").unwrap_or_default();
     let exception = |text: &String| ProxyException::parse(text).map_err(|why| reader.error("except", why)).ok();
     proxies.except.extend(except.iter().filter_map(exception));
     proxies.resolves_names = reader.word("resolve", &["relay", "proxy"]) == Some("proxy");
     let (user, password) = (reader.string("user"), read_secret(reader, "password", environment));
-    let file = reader.is_table("password").then(|| reader.table("password")?.string("file")).flatten();
+    let password_file = reader.is_table("password").then(|| reader.table("password")?.string("file")).flatten();
     for proxy in [&mut proxies.http, &mut proxies.https].into_iter().flatten() {
         proxy.user = user.clone().or(proxy.user.take());
         if let Some(password) = &password {
-            proxy.set_password(password.clone(), file.as_ref().map(PathBuf::from));
+            proxy.set_password(password.clone(), password_file.as_ref().map(PathBuf::from));
         }
     }
     let has_settings = user.is_some() || reader.has("password") || !except.is_empty() || proxies.resolves_names;
@@ -43,14 +46,15 @@ pub(super) fn proxies(reader: &Reader, environment: &Environment, read_secret: R
     proxies
 }
 
-/// Lower-case variables win, as in curl.
+/// Reads `HTTP_PROXY`, `HTTPS_PROXY`, `ALL_PROXY` and `NO_PROXY`. As in curl, a lower-case variable
+/// takes precedence over the upper-case one.
 fn from_environment(reader: &Reader, environment: &Environment) -> Proxies {
     let variable = |name: &str| {
         let mut names = [name.to_lowercase(), name.to_owned()].into_iter();
         names.find_map(|name| environment.get(&name).filter(|value| !value.is_empty()).map(|value| (name, value)))
     };
-    let wrong = |name: &str, why: String| reader.error("from_environment", format!("{name}: {why}"));
-    let proxy = |(name, url): (String, String)| Proxy::parse(&url).map_err(|why| wrong(&name, why)).ok();
+    let report_error = |name: &str, why: String| reader.error("from_environment", format!("{name}: {why}"));
+    let proxy = |(name, url): (String, String)| Proxy::parse(&url).map_err(|why| report_error(&name, why)).ok();
     let [http, https] =
         ["HTTP_PROXY", "HTTPS_PROXY"].map(|name| variable(name).or(variable("ALL_PROXY")).and_then(proxy));
     let (_, list) = variable("NO_PROXY").unwrap_or_default();

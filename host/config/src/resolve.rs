@@ -1,5 +1,7 @@
-//! Resolves each setting: a flag wins, then the environment, the file and the default. All mistakes are reported at
-//! once.
+//! Builds the configuration from all of its sources.
+//!
+//! A flag takes precedence over an environment variable, that over `outboxd.toml`, and that over
+//! the default. Reading continues after an error, so that all errors are reported together.
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -15,9 +17,9 @@ use outboxd_relay::maintenance::purge::Retention;
 use outboxd_store::{Notify, Pooler, SqliteSynchronous};
 
 use super::environment::Environment;
-use super::positive::{positive, positive_size};
-use super::secret::{ReadSecret, SecretFiles, secret, secret_at_hand, secret_file, secrets, url_by};
-use super::server_credentials::Defined;
+use super::positive::{positive_duration, positive_size};
+use super::secret::{ReadSecret, SecretFiles, secret, secret_if_available, secret_file, secrets, read_url_with};
+use super::server_credentials::DefinedCredentials;
 use super::{
     Config, DATABASE_DEFAULT, MigrateMode, Settings, Source, admin, brokers, credentials, limits, outboxes,
     plugin_overrides, proxy, sandbox, topic_retention, trust,
@@ -34,12 +36,13 @@ pub struct Overrides {
     pub outbox: Option<String>,
 }
 
-/// Reason for reading the configuration. It decides whether secrets may be absent.
+/// Why the configuration is read, which decides whether secrets may be unavailable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Purpose {
     /// Plugins will run, so every secret must have a value.
     Plugins,
-    /// An operator looks at the outbox or tries a plugin, on a machine that may lack the secrets.
+    /// An operator inspects the outbox or tries a plugin, on a machine that may not have the
+    /// secrets.
     Outbox,
 }
 
@@ -61,18 +64,18 @@ pub fn resolve_settings(
     let table_from = from("table", overrides.table.as_deref());
     let plugins_from = from("plugins", overrides.plugins.as_ref().and_then(|path| path.to_str()));
     let admin_from = from("admin", overrides.admin.as_deref());
-    let is_replaced = overrides.database.is_some();
-    // A database that is replaced needs no value.
-    let read_url: ReadSecret = if is_replaced { secret_at_hand } else { secret };
-    let (database, database_from, database_file) = database(&reader, overrides.database, environment, read_url);
+    let has_database_override = overrides.database.is_some();
+    // If `--database` overrides the file's URL, that URL's variable or file may be missing.
+    let read_url: ReadSecret = if has_database_override { secret_if_available } else { secret };
+    let (database, database_from, database_file) = resolve_database(&reader, overrides.database, environment, read_url);
     let admin = overrides.admin.or(file_admin);
     let admin = admin_address(&reader, &admin_from, admin.as_deref().unwrap_or("127.0.0.1:8787"));
     let read_secret: ReadSecret = match purpose {
         Purpose::Plugins => secret,
-        Purpose::Outbox => secret_at_hand,
+        Purpose::Outbox => secret_if_available,
     };
     let [admin_token, admin_read_only_token] = ["admin_token", admin::READ_ONLY_TOKEN]
-        .map(|key| read_secret(&reader, key, environment).map(admin::without_line_end));
+        .map(|key| read_secret(&reader, key, environment).map(admin::trim_newline));
     admin::check_read_only_token(&reader, admin_read_only_token.as_ref(), admin_token.as_ref());
     if admin.is_some_and(|address| !address.ip().is_loopback()) && !reader.has("admin_token") {
         reader.error(
@@ -94,7 +97,7 @@ pub fn resolve_settings(
     let credentials_section = reader.section("credentials");
     let credentials = credentials::credentials(&credentials_section, context);
     let credentials = Credentials::new(credentials, roots.clone(), proxies.clone());
-    let defined = Defined { section: &credentials_section, usable: &credentials };
+    let defined = DefinedCredentials { section: &credentials_section, usable: &credentials };
     let context = brokers::Context {
         credentials: &defined,
         secret: &|reader, key| read_secret(reader, key, environment),
@@ -104,7 +107,7 @@ pub fn resolve_settings(
     let has_outboxes = reader.is_table("outboxes") && !reader.section("outboxes").keys().is_empty();
     let mut config = Config {
         outboxes: Vec::new(),
-        ignores_outboxes: is_replaced && has_outboxes,
+        ignores_outboxes: has_database_override && has_outboxes,
         connections_per_server: integer(&relay_section, "connections_per_server", 4..=10_000).unwrap_or(20),
         database_credential: defined.of_database(&reader, &database),
         database,
@@ -127,7 +130,7 @@ pub fn resolve_settings(
             Some("transaction") => Pooler::Transaction,
             _ => Pooler::None,
         },
-        listen_database: url_by(read_url, &reader, "listen_database", environment),
+        listen_database: read_url_with(read_url, &reader, "listen_database", environment),
         listen_database_file: secret_file(&reader, "listen_database"),
         sqlite_synchronous: match reader.word("sqlite_synchronous", &["full", "normal"]) {
             Some("normal") => SqliteSynchronous::Normal,
@@ -162,8 +165,8 @@ pub fn resolve_settings(
             .or(reader.string("environment")),
         traces: super::traces::collector(&reader, environment),
     };
-    let (top, selected) = (&config.single_outbox(), overrides.outbox.as_deref());
-    let context = outboxes::Context { environment, credentials: &defined, top, is_replaced, selected };
+    let (top_level, selected) = (&config.single_outbox(), overrides.outbox.as_deref());
+    let context = outboxes::Context { environment, credentials: &defined, top_level, has_database_override, selected };
     config.outboxes = outboxes::outboxes(&reader, &context);
     let topic_retention = topic_retention::read(&reader.section("retention").section("topics"), config.retention);
     let limits = limits::read(&reader, &context, &config.outboxes, purpose == Purpose::Plugins);
@@ -171,14 +174,16 @@ pub fn resolve_settings(
     Ok(Settings { config, limits, topic_retention })
 }
 
-/// Finds the database and its origin. `DATABASE_URL` wins over the file, but not over a flag or its variable.
-fn database(
+/// Returns the database URL, where it was set, and the file that it was read from, if any. `given`
+/// is the value of `--database` or `OUTBOXD_DATABASE`. It takes precedence over `DATABASE_URL`, and
+/// that over the configuration file.
+fn resolve_database(
     reader: &Reader,
     given: Option<String>,
     environment: &Environment,
     read: ReadSecret,
 ) -> (String, Source, Option<PathBuf>) {
-    let file = url_by(read, reader, "database", environment);
+    let file = read_url_with(read, reader, "database", environment);
     let variable = environment.get("DATABASE_URL").filter(|url| !url.is_empty());
     if let (None, Some(url)) = (&given, variable) {
         return (url, Source::variable("DATABASE_URL"), None);
@@ -204,8 +209,8 @@ fn relay(reader: &Reader) -> RelayOptions {
     let defaults = RelayOptions::default();
     let options = RelayOptions {
         concurrency: concurrency(reader).unwrap_or(defaults.concurrency),
-        poll_interval: positive(reader, "poll_interval").unwrap_or(defaults.poll_interval),
-        lease: positive(reader, "lease").unwrap_or(defaults.lease),
+        poll_interval: positive_duration(reader, "poll_interval").unwrap_or(defaults.poll_interval),
+        lease: positive_duration(reader, "lease").unwrap_or(defaults.lease),
         grace: reader.duration("grace").unwrap_or(defaults.grace),
         max_lapses: integer(reader, "max_lapses", 2..=1000).map_or(defaults.max_lapses, |n| n as u32),
         places_per_call: defaults.places_per_call,
@@ -217,9 +222,10 @@ fn relay(reader: &Reader) -> RelayOptions {
 }
 
 fn concurrency(reader: &Reader) -> Option<usize> {
-    match reader.is_string("concurrency") {
-        true => reader.word("concurrency", &["auto"]).map(|_| RelayOptions::AUTOMATIC),
-        false => integer(reader, "concurrency", 1..=10_000),
+    if reader.is_string("concurrency") {
+        reader.word("concurrency", &["auto"]).map(|_| RelayOptions::AUTOMATIC)
+    } else {
+        integer(reader, "concurrency", 1..=10_000)
     }
 }
 
@@ -238,8 +244,8 @@ fn retry(reader: &Reader) -> RetryPolicy {
             .map_or(defaults.max_attempts, |n| n as u32),
         pause: defaults.pause,
         backoff: Backoff {
-            base: positive(reader, "base").unwrap_or(defaults.backoff.base),
-            max: positive(reader, "max").unwrap_or(defaults.backoff.max),
+            base: positive_duration(reader, "base").unwrap_or(defaults.backoff.base),
+            max: positive_duration(reader, "max").unwrap_or(defaults.backoff.max),
             jitter: reader.number("jitter", 0.0..=1.0).unwrap_or(defaults.backoff.jitter),
         },
     };
@@ -310,7 +316,7 @@ mod tests {
     }
 
     #[test]
-    fn a_flag_stands_above_the_environment_and_that_above_the_file() {
+    fn a_flag_overrides_the_environment_which_overrides_the_file() {
         let file = Some((Path::new("outboxd.toml"), "database = \"sqlite:file.db\""));
         let environment = Environment::from_iter([("DATABASE_URL".to_owned(), "sqlite:environment.db".to_owned())]);
         let flag = Overrides { database: Some("sqlite:flag.db".into()), ..Overrides::default() };
@@ -323,7 +329,7 @@ mod tests {
     }
 
     #[test]
-    fn a_secret_written_as_itself_is_refused_without_being_shown() {
+    fn a_literal_secret_is_refused_without_being_shown() {
         let errors = errors("[secrets]\nSHOP_KEY = \"s3cret-canary\"\nOTHER = { env = \"MISSING\" }\n");
 
         assert_eq!(errors.len(), 2, "{errors:#?}");
@@ -367,7 +373,7 @@ mod tests {
     }
 
     #[test]
-    fn off_loopback_an_admin_token_is_required() {
+    fn an_admin_address_that_is_not_loopback_requires_a_token() {
         let errors = errors("admin = \"0.0.0.0:8787\"\n");
 
         assert!(errors.len() == 1 && errors[0].contains("admin_token"), "{errors:#?}");
@@ -400,10 +406,10 @@ mod tests {
         let file = Some((Path::new("outboxd.toml"), text));
         let environment: Environment = [("MAIL_KEY".to_owned(), "value".to_owned())].into_iter().collect();
 
-        let looking = resolve(file, Overrides::default(), &environment, Purpose::Outbox).expect("valid");
-        let running = resolve(file, Overrides::default(), &environment, Purpose::Plugins);
+        let for_command = resolve(file, Overrides::default(), &environment, Purpose::Outbox).expect("valid");
+        let for_relay = resolve(file, Overrides::default(), &environment, Purpose::Plugins);
 
-        assert_eq!(looking.secrets.names(), ["MAIL_KEY"]);
-        assert!(running.is_err());
+        assert_eq!(for_command.secrets.names(), ["MAIL_KEY"]);
+        assert!(for_relay.is_err());
     }
 }

@@ -6,8 +6,9 @@ use outboxd_base::toml_reader::Reader;
 use outboxd_egress::{HostPattern, RootsBase, TlsRoots};
 use outboxd_plugin::{Ceiling, credential_allowlist, networks, peers};
 
-use super::positive::{positive, positive_size};
+use super::positive::{positive_duration, positive_size};
 
+/// Reads the global allowlist and limits, which no manifest can exceed.
 pub(super) fn ceiling(reader: &Reader) -> Ceiling {
     let defaults = Ceiling::default();
     let parse = |text: &String| HostPattern::parse(text).map_err(|why| reader.error("hosts", why)).ok();
@@ -17,8 +18,8 @@ pub(super) fn ceiling(reader: &Reader) -> Ceiling {
         tcp: peers(reader),
         credentials: credential_allowlist(reader),
         memory: positive_size(reader, "memory").unwrap_or(defaults.memory),
-        cpu: positive(reader, "cpu").unwrap_or(defaults.cpu),
-        deadline: positive(reader, "deadline").unwrap_or(defaults.deadline),
+        cpu: positive_duration(reader, "cpu").unwrap_or(defaults.cpu),
+        deadline: positive_duration(reader, "deadline").unwrap_or(defaults.deadline),
     }
 }
 

@@ -1,4 +1,5 @@
-//! Reads secrets, which stand in the environment or in files, never in the configuration itself.
+//! Reads secrets. The configuration never contains a secret itself, only the name of the
+//! environment variable or the file that has it.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -11,11 +12,11 @@ use secrecy::{ExposeSecret, SecretString};
 
 use super::environment::Environment;
 
-/// Reads the secret under `key`, written `{ env = "NAME" }` or `{ file = "PATH" }`. Errors are noted on the reader and
-/// never show a value.
+/// Reads the secret under `key`, which is written `{ env = "NAME" }` or `{ file = "PATH" }`. Errors
+/// are recorded on the reader, and never show a value.
 pub(super) fn secret(reader: &Reader, key: &str, environment: &Environment) -> Option<SecretString> {
     if reader.has(key) && !reader.is_table(key) {
-        // A getter is not used, since its error would show the secret.
+        // `Reader::table` would quote the secret in its error.
         reader.skip(key);
         reader.error(key, r#"must not hold the secret itself; write { env = "NAME" } or { file = "PATH" }"#);
         return None;
@@ -50,8 +51,8 @@ pub(super) fn secret(reader: &Reader, key: &str, environment: &Environment) -> O
     }
 }
 
-/// Reads the secret under `key`, and accepts that it has no value on this machine.
-pub(super) fn secret_at_hand(reader: &Reader, key: &str, environment: &Environment) -> Option<SecretString> {
+/// Like [`secret`], but it is not an error if the variable or the file is missing or empty.
+pub(super) fn secret_if_available(reader: &Reader, key: &str, environment: &Environment) -> Option<SecretString> {
     if !reader.is_table(key) {
         return secret(reader, key, environment);
     }
@@ -65,7 +66,8 @@ pub(super) fn secret_at_hand(reader: &Reader, key: &str, environment: &Environme
     value.filter(|value| !value.is_empty()).map(SecretString::from)
 }
 
-/// The path in `key = { file = "…" }`, unless it is a pipe, which can be read only once.
+/// Returns the path in `key = { file = "…" }` if the file can be read again. A pipe can be read
+/// only once.
 pub(super) fn secret_file(reader: &Reader, key: &str) -> Option<PathBuf> {
     let table = reader.is_table(key).then(|| reader.table(key))??;
     table.string("file").map(PathBuf::from).filter(|path| path.is_file())
@@ -73,17 +75,18 @@ pub(super) fn secret_file(reader: &Reader, key: &str) -> Option<PathBuf> {
 
 /// Reads a URL as a string, or, since it may hold a password, from `{ env = "…" }` or `{ file = "…" }`.
 pub(super) fn secret_or_string(reader: &Reader, key: &str, environment: &Environment) -> Option<String> {
-    url_by(secret, reader, key, environment)
+    read_url_with(secret, reader, key, environment)
 }
 
-pub(super) fn url_by(read: ReadSecret, reader: &Reader, key: &str, environment: &Environment) -> Option<String> {
+/// Like [`secret_or_string`], with `read` as the function that reads a secret.
+pub(super) fn read_url_with(read: ReadSecret, reader: &Reader, key: &str, environment: &Environment) -> Option<String> {
     if reader.is_table(key) {
         return read(reader, key, environment).map(|url| url.expose_secret().trim_end_matches(['\r', '\n']).to_owned());
     }
     reader.string(key)
 }
 
-/// Either [`secret`] or [`secret_at_hand`].
+/// Either [`secret`] or [`secret_if_available`].
 pub(super) type ReadSecret = fn(&Reader, &str, &Environment) -> Option<SecretString>;
 
 /// Reads every secret of the `[secrets]` table.
@@ -117,15 +120,15 @@ impl SecretFiles {
         admin_token: Option<SecretString>,
         admin_read_only_token: Option<SecretString>,
     ) -> SecretFiles {
-        let in_file = |reader: &Reader, key: &str, value: Option<SecretString>| {
+        let if_from_file = |reader: &Reader, key: &str, value: Option<SecretString>| {
             Some(with_file(reader, key, value?)).filter(|secret| secret.file.is_some())
         };
         let secret =
-            |name: String| Some((name.clone(), in_file(&reader.section("secrets"), &name, secrets.get(&name))?));
+            |name: String| Some((name.clone(), if_from_file(&reader.section("secrets"), &name, secrets.get(&name))?));
         SecretFiles {
             secrets: secrets.names().into_iter().filter_map(secret).collect(),
-            admin_token: in_file(reader, "admin_token", admin_token),
-            admin_read_only_token: in_file(reader, "admin_read_only_token", admin_read_only_token),
+            admin_token: if_from_file(reader, "admin_token", admin_token),
+            admin_read_only_token: if_from_file(reader, "admin_read_only_token", admin_read_only_token),
         }
     }
 }

@@ -1,4 +1,5 @@
-//! Reads the keys with which a broker or the database names an entry of `[credentials]`.
+//! Reads the keys `credential` of a broker and `database_credential`. Each names an entry of
+//! `[credentials]`, whose token replaces a password.
 
 use std::sync::Arc;
 
@@ -7,10 +8,11 @@ use outboxd_brokers::{BrokerOptions, Protocol, TokenSource};
 use outboxd_core::DatabaseKind;
 use outboxd_egress::{BrokerCredential, Credentials, aws_region_of};
 
-/// The relay's credentials.
-pub(super) struct Defined<'a> {
-    /// `[credentials]`. It also has those whose secrets are not on this machine.
+/// The entries of `[credentials]`, which those keys can refer to.
+pub(super) struct DefinedCredentials<'a> {
+    /// The section itself, with all entries.
     pub(super) section: &'a Reader,
+    /// Only the entries whose secrets are available on this machine.
     pub(super) usable: &'a Credentials,
 }
 
@@ -18,7 +20,7 @@ pub(super) struct Defined<'a> {
 #[derive(Clone, Debug)]
 pub struct DatabaseCredential {
     pub name: String,
-    /// Default: the one in the host's name.
+    /// The AWS region. Default: the region in the database's host name.
     pub region: Option<String>,
 }
 
@@ -29,8 +31,8 @@ enum Kind {
     Other,
 }
 
-impl Defined<'_> {
-    /// Reads the name of a credential under `key`.
+impl DefinedCredentials<'_> {
+    /// Reads the name of a credential from `key`, and looks up its kind.
     fn read(&self, reader: &Reader, key: &str) -> Option<(String, Kind)> {
         let name = reader.string(key)?;
         let Some(entry) = self.section.is_table(&name).then(|| self.section.table(&name)).flatten() else {
@@ -38,16 +40,14 @@ impl Defined<'_> {
             return None;
         };
         let is_bearer = ["oauth2", "google", "bearer"].into_iter().any(|kind| entry.has(kind));
-        Some((
-            name,
-            if is_bearer {
-                Kind::Bearer
-            } else if entry.has("aws") {
-                Kind::Aws
-            } else {
-                Kind::Other
-            },
-        ))
+        let kind = if is_bearer {
+            Kind::Bearer
+        } else if entry.has("aws") {
+            Kind::Aws
+        } else {
+            Kind::Other
+        };
+        Some((name, kind))
     }
 
     /// Reads `credential` of a Kafka cluster or an SMTP server.
@@ -55,6 +55,7 @@ impl Defined<'_> {
         let is_kafka = options.protocol == Protocol::Kafka;
         let (credential, region) =
             (self.read(reader, "credential"), is_kafka.then(|| region(reader, "region")).flatten());
+        // MSK is Amazon's managed Kafka, which accepts AWS credentials.
         let is_msk = is_kafka && matches!(credential, Some((_, Kind::Aws)));
         if region.is_some() && !is_msk {
             reader.error("region", "is only for an AWS credential; remove it");
@@ -79,8 +80,9 @@ impl Defined<'_> {
         Some(Arc::new(BrokerCredential::new(self.usable.clone(), name, region).for_google_kafka(google_account)))
     }
 
-    /// Reads `database_credential`. A flag may point a command at another kind of database, so `url` is checked only if
-    /// it is MySQL's: SQLite needs no credentials.
+    /// Reads `database_credential`, which only PostgreSQL supports. It is an error if `url` is
+    /// MySQL's. For SQLite it is not, because a flag may point a command at a local file, which
+    /// needs no credentials.
     pub(super) fn of_database(&self, reader: &Reader, url: &str) -> Option<DatabaseCredential> {
         const KEY: &str = "database_credential";
         let (credential, region) = (self.read(reader, KEY), region(reader, "database_region"));

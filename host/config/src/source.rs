@@ -17,6 +17,7 @@ impl Source {
     pub(super) fn of(key: &str, given: Option<&str>, reader: &Reader, environment: &Environment) -> Source {
         let variable = format!("OUTBOXD_{}", key.to_uppercase());
         Source(match given {
+            // Clap passes flags and variables alike, so an equal value counts as the variable's.
             Some(value) if environment.get(&variable).is_some_and(|other| other == value) => variable,
             Some(_) => format!("--{key}"),
             None if reader.has(key) => reader.place(key),
@@ -44,7 +45,8 @@ impl fmt::Display for Source {
     }
 }
 
-/// Shows no origin, so that tests can compare configurations from different places.
+/// Leaves out the origin, so that tests can compare the `Debug` output of configurations that were
+/// read from different places.
 impl fmt::Debug for Source {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Source")

@@ -1,13 +1,15 @@
-//! Reads and prints `[retention.topics]`.
+//! Reads and prints `[retention.topics]`, which keeps the messages of some topics for a shorter
+//! time than `[retention]` does.
 
 use outboxd_base::toml_reader::Reader;
 use outboxd_core::retention::TopicRetention;
 use outboxd_core::{CopyTopic, TopicPattern};
 use outboxd_relay::maintenance::purge::Retention;
 
-use super::print::{quoted, time};
+use super::print::{quoted, quoted_duration};
 
-/// A rule can't exceed the `global` period, so that a relay without the rule never deletes too early.
+/// Reads the rules. A rule can't be longer than the `global` period, so a relay that lacks the rule
+/// never deletes a message too early.
 pub(super) fn read(topics: &Reader, global: Retention) -> TopicRetention {
     let mut rules = TopicRetention::default();
     for topic in topics.keys() {
@@ -20,7 +22,8 @@ pub(super) fn read(topics: &Reader, global: Retention) -> TopicRetention {
             [("delivered", &mut rules.delivered, global.delivered), ("dead", &mut rules.dead, global.dead)]
         {
             let Some(period) = rule.duration_or_never(state) else { continue };
-            if let Some(max) = global.filter(|max| period.is_none_or(|period| period > *max)).map(time) {
+            // A period of `None` means "never", which is longer than any other.
+            if let Some(max) = global.filter(|max| period.is_none_or(|period| period > *max)).map(quoted_duration) {
                 let advice = "raise that, and shorten the other topics with a rule for \"*\"";
                 rule.error(state, format!("must not be longer than retention.{state}, {max}; {advice}"));
             }
@@ -30,11 +33,12 @@ pub(super) fn read(topics: &Reader, global: Retention) -> TopicRetention {
     rules
 }
 
-pub(super) fn printed(rules: &TopicRetention) -> String {
+/// Formats the rules as a TOML section, or returns an empty string if there are none.
+pub(super) fn to_toml(rules: &TopicRetention) -> String {
     let mut lines = Vec::new();
     for (state, periods) in [("delivered", &rules.delivered), ("dead", &rules.dead)] {
         for (topic, period) in &periods.0 {
-            let period = period.map_or_else(|| quoted("never"), time);
+            let period = period.map_or_else(|| quoted("never"), quoted_duration);
             lines.push(format!("{}.{state} = {period}", quoted(topic)));
         }
     }

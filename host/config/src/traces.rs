@@ -1,4 +1,7 @@
-//! The key `traces`, and OpenTelemetry's variables. Platforms set those for every process, so only the key turns the export on.
+//! Reads the key `traces`, which exports spans to an OpenTelemetry collector.
+//!
+//! The standard `OTEL_*` variables can name the collector or turn the export off. They never turn
+//! it on, because platforms set them for every process.
 
 use outboxd_base::toml_reader::Reader;
 
@@ -12,6 +15,7 @@ pub(crate) fn collector(reader: &Reader, environment: &Environment) -> Option<St
     let variable = |name| environment.get(name).filter(|value| !value.is_empty());
     let is_set_to = |name, word: &str| variable(name).is_some_and(|value| value.trim().eq_ignore_ascii_case(word));
     let is_disabled = is_set_to("OTEL_SDK_DISABLED", "true") || is_set_to("OTEL_TRACES_EXPORTER", "none");
+    // `source` is the prefix for an error, which names the variable if the address came from one.
     let (source, address) = if reader.is_string("traces") {
         (String::new(), reader.string("traces")?)
     } else if reader.bool("traces")? && !is_disabled {
@@ -20,14 +24,14 @@ pub(crate) fn collector(reader: &Reader, environment: &Environment) -> Option<St
     } else {
         return None;
     };
-    check(&address).map_err(|why| reader.error("traces", source + &why)).ok()?;
+    check_address(&address).map_err(|why| reader.error("traces", source + &why)).ok()?;
     if !cfg!(feature = "otel") {
         reader.error("traces", "needs an outboxd that was built with its feature \"otel\"; remove the key");
     }
     (!is_disabled).then_some(address)
 }
 
-fn check(address: &str) -> Result<(), String> {
+fn check_address(address: &str) -> Result<(), String> {
     if address.contains('@') {
         // The error does not quote the address, which may hold a password.
         return Err("must not contain a user or a password; put credentials into OTEL_EXPORTER_OTLP_HEADERS".into());
@@ -50,13 +54,13 @@ mod tests {
     #[test]
     fn variables_name_the_collector_or_disable_it_but_never_enable_it() {
         let general = ("OTEL_EXPORTER_OTLP_ENDPOINT", "http://general");
-        let own = ("OTEL_EXPORTER_OTLP_TRACES_ENDPOINT", "http://own/spans");
+        let specific = ("OTEL_EXPORTER_OTLP_TRACES_ENDPOINT", "http://own/spans");
         for (text, variables, expected) in [
             ("", &[general][..], None),
             ("traces = false", &[general], None),
             ("traces = true", &[], Some(ENDPOINT_DEFAULT)),
-            ("traces = true", &[general, (own.0, "")], Some(general.1)),
-            ("traces = true", &[general, own], Some(own.1)),
+            ("traces = true", &[general, (specific.0, "")], Some(general.1)),
+            ("traces = true", &[general, specific], Some(specific.1)),
             ("traces = 'http://file'", &[general, ("OTEL_SDK_DISABLED", "false")], Some("http://file")),
             ("traces = 'http://file'", &[("OTEL_SDK_DISABLED", "TRUE")], None),
             ("traces = true", &[general, ("OTEL_TRACES_EXPORTER", "none")], None),

@@ -33,7 +33,7 @@ mod tests {
     }
 
     #[test]
-    fn pins_are_lists_of_whole_digests() {
+    fn pins_are_lists_of_full_digests() {
         let digest = "0123456789abcdef".repeat(4);
 
         assert!(errors(&format!("[trust]\nrequire_pins = true\n[trust.pins]\nshop = [\"{digest}\"]")).is_empty());
@@ -44,7 +44,7 @@ mod tests {
     }
 
     #[test]
-    fn a_wrong_key_is_reported_with_its_line() {
+    fn an_invalid_key_is_reported_with_its_line() {
         let errors = errors("[trust]\nminisign_key = \"minisign.pub\"");
 
         assert!(errors[0].starts_with("outboxd.toml:2: trust.minisign_key: "), "{errors:?}");

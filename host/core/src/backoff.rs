@@ -12,7 +12,7 @@ pub struct Backoff {
     pub base: Duration,
     /// The longest delay, even if a plugin or a target asks for more. Default 1 h.
     pub max: Duration,
-    /// The random share of the delay: 1.0 is full jitter, 0.0 none. Default 1.0.
+    /// The fraction of the delay that is random: 1.0 is full jitter, and 0.0 is none. Default 1.0.
     pub jitter: f64,
 }
 
@@ -33,8 +33,8 @@ impl Jitter {
     }
 
     /// Clamps the number to `[0, 1]`; NaN becomes 1.
-    pub fn new(drawn: f64) -> Self {
-        Jitter(if drawn.is_nan() { 1.0 } else { drawn.clamp(0.0, 1.0) })
+    pub fn new(random: f64) -> Self {
+        Jitter(if random.is_nan() { 1.0 } else { random.clamp(0.0, 1.0) })
     }
 }
 
@@ -56,14 +56,14 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_wait_never_passes_the_ceiling(attempt: u32, drawn in 0.0..=1.0f64, base_ms in 0u64..u64::MAX / 2, max_ms in 0u64..1 << 40, jitter in 0.0..=1.0f64) {
+        fn a_delay_never_exceeds_the_maximum(attempt: u32, random in 0.0..=1.0f64, base_ms in 0u64..u64::MAX / 2, max_ms in 0u64..1 << 40, jitter in 0.0..=1.0f64) {
             let backoff = Backoff { base: Duration::from_millis(base_ms), max: Duration::from_millis(max_ms), jitter };
 
-            prop_assert!(backoff.delay(Attempt(attempt), Jitter::new(drawn)) <= backoff.max);
+            prop_assert!(backoff.delay(Attempt(attempt), Jitter::new(random)) <= backoff.max);
         }
 
         #[test]
-        fn without_jitter_waits_never_shrink(attempt in 1u32..u32::MAX) {
+        fn without_jitter_delays_never_shrink(attempt in 1u32..u32::MAX) {
             let backoff = Backoff { jitter: 0.0, ..Backoff::default() };
 
             prop_assert!(backoff.delay(Attempt(attempt), Jitter::new(0.3)) <= backoff.delay(Attempt(attempt + 1), Jitter::new(0.3)));
@@ -71,7 +71,7 @@ mod tests {
     }
 
     #[test]
-    fn a_huge_attempt_gives_the_cap() {
+    fn a_huge_attempt_number_gets_the_maximum_delay() {
         let backoff = Backoff::default();
 
         assert_eq!(backoff.delay(Attempt(1 << 31), Jitter::new(1.0)), backoff.max);
@@ -79,10 +79,10 @@ mod tests {
     }
 
     #[test]
-    fn the_first_waits_double_from_the_base() {
-        let waits = [1, 2, 3, 4].map(|n| Backoff::default().delay(Attempt(n), Jitter::new(1.0)).as_secs());
+    fn the_first_delays_double_from_the_base() {
+        let delays = [1, 2, 3, 4].map(|n| Backoff::default().delay(Attempt(n), Jitter::new(1.0)).as_secs());
 
-        assert_eq!(waits, [1, 2, 4, 8]);
+        assert_eq!(delays, [1, 2, 4, 8]);
     }
 
     #[test]

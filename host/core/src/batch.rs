@@ -1,7 +1,11 @@
-//! The limits of a batch, and the search for the message that makes one fail.
+//! The limits of a batch, and the search for the message that makes a batch fail.
 //!
-//! A failed batch that had no effect is halved within the same attempt. That search gives up after three costly failures in
-//! a row. One that may have had an effect uses an attempt, and its messages get smaller batches from then on.
+//! If a failed batch had no effect, it is safe to call the plugin again. [`Bisection`] then halves
+//! the batch within the same attempt, until the bad message is alone. It gives up after three
+//! messages in a row have failed alone.
+//!
+//! If a failed batch may have had an effect, it uses an attempt of each message. Those messages get
+//! smaller batches in their later attempts.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -14,7 +18,7 @@ pub const BATCH_COUNT_MAX: usize = 1000;
 const FAILED_ALONE_MAX: usize = 3;
 
 /// A batch shrinks by about this factor from one attempt to the next.
-const SHRINK: usize = 8;
+const SHRINK_FACTOR: usize = 8;
 
 /// A manifest's `[batch]`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,19 +37,25 @@ impl BatchLimits {
         (self.bytes / message_bytes.max(1)).min(self.count).max(1)
     }
 
-    /// Returns the most messages in a batch with this attempt. A final one runs alone, unless it is also the first.
-    /// `batch_max` is what a failed batch has left for its messages.
+    /// Returns the size of the largest batch that a message may join in this attempt. Batches
+    /// shrink as a message runs out of attempts, so that its final attempt runs alone, unless that
+    /// is also its first. `batch_max` is the limit that an earlier failed batch has set, if any.
     #[doc(hidden)]
     pub fn count_for(&self, attempt: crate::Attempt, max_attempts: u32, batch_max: Option<usize>) -> usize {
-        let in_time =
-            if attempt.0 <= 1 { usize::MAX } else { SHRINK.saturating_pow(max_attempts.saturating_sub(attempt.0)) };
-        self.count.min(in_time).min(batch_max.unwrap_or(usize::MAX))
+        let count_for_attempt = if attempt.0 <= 1 {
+            usize::MAX
+        } else {
+            SHRINK_FACTOR.saturating_pow(max_attempts.saturating_sub(attempt.0))
+        };
+        self.count.min(count_for_attempt).min(batch_max.unwrap_or(usize::MAX))
     }
 
-    /// Returns the size of the batches that follow a failed one. Powers of two let the messages of several meet.
+    /// Returns the maximum size of the batches that follow a failed batch of `count` messages. It
+    /// is a power of two, so that messages from different failed batches get the same size and can
+    /// be batched together.
     #[doc(hidden)]
     pub fn after_failure_of(count: usize) -> usize {
-        count.div_ceil(SHRINK).next_power_of_two()
+        count.div_ceil(SHRINK_FACTOR).next_power_of_two()
     }
 }
 
@@ -55,7 +65,8 @@ pub struct Bisection<T> {
     /// Smallest first.
     parts: VecDeque<Vec<T>>,
     failed_alone: usize,
-    /// Bad messages are often neighbours, so the search continues far from one that it has found.
+    /// Whether the next call takes the largest part. Bad messages are often neighbors, so after
+    /// finding one, the search continues far away from it.
     takes_largest: bool,
 }
 
@@ -86,7 +97,8 @@ impl<T> Bisection<T> {
         self.failed_alone = 0;
     }
 
-    /// Records a call with one message that failed in a way that would have split a larger one.
+    /// Records that a call with a single message failed, in a way that would have split a larger
+    /// batch.
     pub fn failed_alone(&mut self) {
         self.failed_alone += 1;
         self.takes_largest = true;
@@ -103,61 +115,61 @@ mod tests {
     use super::*;
 
     #[derive(Debug, Default)]
-    struct Searched {
+    struct SearchResult {
         calls: usize,
         delivered: Vec<usize>,
         isolated: Vec<usize>,
         abandoned: Vec<usize>,
     }
 
-    fn search(count: usize, is_bad: impl Fn(usize) -> bool) -> Searched {
-        let (mut bisection, mut searched) = (Bisection::new((0..count).collect()), Searched::default());
+    fn search(count: usize, is_bad: impl Fn(usize) -> bool) -> SearchResult {
+        let (mut bisection, mut result) = (Bisection::new((0..count).collect()), SearchResult::default());
         while let Some(part) = bisection.next_part() {
-            searched.calls += 1;
+            result.calls += 1;
             if !part.iter().copied().any(&is_bad) {
                 bisection.succeeded();
-                searched.delivered.extend(part);
+                result.delivered.extend(part);
             } else if part.len() == 1 {
                 bisection.failed_alone();
-                searched.isolated.extend(part);
+                result.isolated.extend(part);
             } else {
                 bisection.split(part);
             }
         }
-        Searched { abandoned: bisection.abandoned().collect(), ..searched }
+        SearchResult { abandoned: bisection.abandoned().collect(), ..result }
     }
 
     #[test]
     fn one_bad_message_is_isolated_in_two_calls_per_halving() {
         for bad in 0..500 {
-            let searched = search(500, |message| message == bad);
+            let result = search(500, |message| message == bad);
 
-            assert_eq!((searched.isolated, searched.delivered.len()), (vec![bad], 499));
-            assert!(searched.calls <= 1 + 2 * 9, "{}", searched.calls);
+            assert_eq!((result.isolated, result.delivered.len()), (vec![bad], 499));
+            assert!(result.calls <= 1 + 2 * 9, "{}", result.calls);
         }
     }
 
     #[test]
     fn a_run_of_bad_messages_at_the_start_does_not_hide_the_good_ones() {
-        let searched = search(100, |message| message < 10);
+        let result = search(100, |message| message < 10);
 
-        assert!(searched.delivered.len() >= 75, "{searched:?}");
+        assert!(result.delivered.len() >= 75, "{result:?}");
     }
 
     #[test]
     fn a_plugin_that_fails_on_everything_ends_the_search_early() {
-        let searched = search(1000, |_| true);
+        let result = search(1000, |_| true);
 
-        assert_eq!((searched.isolated.len(), searched.abandoned.len()), (3, 997));
-        assert!(searched.calls <= 3 * 10, "{}", searched.calls);
+        assert_eq!((result.isolated.len(), result.abandoned.len()), (3, 997));
+        assert!(result.calls <= 3 * 10, "{}", result.calls);
     }
 
     #[test]
     fn every_message_ends_in_exactly_one_place() {
         for bad in 0..1 << 9 {
-            let searched = search(9, |message| bad & (1 << message) != 0);
+            let result = search(9, |message| bad & (1 << message) != 0);
 
-            let mut all = [searched.delivered, searched.isolated, searched.abandoned].concat();
+            let mut all = [result.delivered, result.isolated, result.abandoned].concat();
             all.sort_unstable();
             assert_eq!(all, Vec::from_iter(0..9));
         }

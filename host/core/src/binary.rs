@@ -1,12 +1,13 @@
 //! Binary payloads.
 //!
-//! The `payload` column holds only JSON, so a binary payload is stored as the JSON string `"base64:AAEC"`, and
-//! [`CONTENT_TYPE_HEADER`] marks the message. SQLite has no base64 function, so plain SQL writes `"hex:000102"`. Whatever
-//! copies, replaces or redrives a row therefore needs no knowledge of binary payloads.
+//! The `payload` column holds only JSON, so a binary payload is stored as the JSON string
+//! `"base64:AAEC"`, and [`CONTENT_TYPE_HEADER`] marks the message. SQLite has no base64 function,
+//! so plain SQL writes `"hex:000102"` instead. Code that copies, replaces or redrives a row
+//! therefore doesn't need to know about binary payloads.
 //!
-//! That takes a third more space than a column of its own, but needs no `ALTER` and no change to the plugin interface.
-//! Older relays would deliver the string, so every way to publish one first checks that the features of schema 6 are
-//! enabled.
+//! This takes a third more space than a separate column, but needs no `ALTER` and no change to the
+//! plugin interface. Older relays would deliver the encoded string, so every way to publish a
+//! binary payload first checks that the features of schema 6 are enabled.
 
 use std::fmt::Write as _;
 
@@ -18,7 +19,7 @@ use crate::one_line;
 /// The header that marks a binary payload and holds its content type.
 pub const CONTENT_TYPE_HEADER: &str = "outboxd-content-type";
 
-/// The error while older relays, which would deliver the stored string, may still use the outbox.
+/// The error for publishing a binary payload while older relays may still use the outbox.
 pub const NOT_ENABLED: &str =
     "publishing binary payloads is not enabled: stop all older relays, then run \"outboxd migrate --enable-features\"";
 
@@ -31,9 +32,9 @@ pub fn check_content_type(content_type: &str) -> Result<(), String> {
     let is_name = |name: &str| {
         !name.is_empty() && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"!#$&^_.+-".contains(&byte))
     };
-    let (essence, parameters) = content_type.split_once(';').unwrap_or((content_type, ""));
+    let (media_type, parameters) = content_type.split_once(';').unwrap_or((content_type, ""));
     let is_valid = content_type.len() <= CONTENT_TYPE_BYTES_MAX
-        && essence.split_once('/').is_some_and(|(kind, subtype)| is_name(kind) && is_name(subtype))
+        && media_type.split_once('/').is_some_and(|(kind, subtype)| is_name(kind) && is_name(subtype))
         && parameters.bytes().all(|byte| matches!(byte, b' '..=b'z' | b'|' | b'~'));
     if is_valid {
         return Ok(());
@@ -61,7 +62,8 @@ pub fn decode(stored: Vec<u8>) -> Vec<u8> {
     decoded.unwrap_or(stored)
 }
 
-/// Estimates the size of a payload that was too large to read from the size of its JSON. Bytes.
+/// Estimates the decoded size of a payload from the size of its stored JSON, for a payload that was
+/// too large to read. Bytes.
 pub fn estimated_bytes(stored_bytes: u64) -> u64 {
     stored_bytes.saturating_sub(encode(b"").len() as u64) / 4 * 3
 }
@@ -136,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn a_dump_has_offsets_digits_and_text_and_says_what_is_cut() {
+    fn a_dump_has_offsets_digits_and_text_and_counts_the_omitted_bytes() {
         let dump = hex_dump(b"\x08\x96\x01 sixteen bytes and more", 17);
 
         let lines: Vec<&str> = dump.lines().collect();

@@ -15,16 +15,19 @@ pub struct Clues {
     pub trace_id: Option<String>,
 }
 
-/// Names the cause of a failed attempt, as in `503 from hooks.example.com`. If no target is to blame, the cause is the
-/// error with `#` for each value that contains a digit, so that IDs and amounts do not create causes of their own.
+/// Returns the cause of a failed attempt, such as `503 from hooks.example.com`.
+///
+/// If no target is to blame, the cause is the reason and the error. Each value in the error that
+/// contains a digit is replaced by `#`, so that IDs and amounts don't split a group of similar
+/// failures.
 pub fn cause(reason: &str, error: &str, status: Option<u16>, clues: &Clues) -> String {
     let url = clues.request.as_deref().and_then(|line| line.split(' ').nth(1));
     let host = url.and_then(|url| url.split_once("://").map_or(url, |(_, rest)| rest).split(['/', '?']).next());
     let host = host.unwrap_or("its target");
-    let follows_the_target = matches!(reason.parse(), Ok(Reason::Retry | Reason::Cancelled | Reason::Deadline));
+    let may_be_caused_by_target = matches!(reason.parse(), Ok(Reason::Retry | Reason::Cancelled | Reason::Deadline));
     let cause = match status {
-        _ if follows_the_target && clues.unanswered => format!("no answer from {host}"),
-        Some(status @ 300..) if follows_the_target => format!("{status} from {host}"),
+        _ if may_be_caused_by_target && clues.unanswered => format!("no answer from {host}"),
+        Some(status @ 300..) if may_be_caused_by_target => format!("{status} from {host}"),
         // The error names the tenant, which must not split the group.
         None if reason == Reason::EndpointDisabled.as_str() && error.starts_with("tenant ") => {
             format!("{reason}: endpoint # is disabled; enable it, and resend what it missed")
@@ -38,15 +41,17 @@ pub fn cause(reason: &str, error: &str, status: Option<u16>, clues: &Clues) -> S
     one_line(cause.trim_end_matches([':', ' ']), CAUSE_CHARS_MAX)
 }
 
-/// Returns the reason in a cause that quotes an error, and so may contain data of a message.
+/// If a cause has the form `reason: error`, returns the reason. Such a cause quotes an error, and
+/// so may contain data from a message.
 pub fn reason_of_quoting_cause(cause: &str) -> Option<&str> {
     cause.split_once(": ").map(|(reason, _)| reason)
 }
 
-/// Replaces the parts of a word that contain a digit or are an email address. Compact JSON and Chinese have no spaces,
-/// so a word can be a whole error.
+/// Replaces each part of a word that contains a digit or is an email address by `#`. Masking the
+/// whole word would lose too much: compact JSON and Chinese have no spaces, so one word can be the
+/// whole error.
 fn mask_values(word: &str) -> String {
-    /// The scripts before Thai separate their words by spaces.
+    /// The start of Thai in Unicode. The scripts before it separate their words by spaces.
     const UNSPACED_SCRIPTS_START: char = '\u{e00}';
     let is_in_value = |char: char| char.is_alphanumeric() && char < UNSPACED_SCRIPTS_START || "-_./+@%".contains(char);
     let has_digit = |text: &str| text.contains(|char: char| char.is_ascii_digit());
@@ -59,7 +64,8 @@ fn mask_values(word: &str) -> String {
     if has_digit(word) && !masked.contains(char::is_alphabetic) { "#".into() } else { masked }
 }
 
-/// Decodes JSON's `\uXXXX`, whose digits would otherwise mask every error that is written in escapes.
+/// Decodes JSON's `\uXXXX` escapes. They contain digits, so an error that is written in escapes
+/// would otherwise be masked completely.
 fn unescape(text: &str) -> String {
     let mut parts = text.split("\\u");
     let mut plain = parts.next().unwrap_or_default().to_owned();
@@ -72,7 +78,7 @@ fn unescape(text: &str) -> String {
     plain
 }
 
-/// The start of an error that its cause depends on. Characters.
+/// Only this many characters at the start of an error affect its cause.
 pub const CAUSE_ERROR_CHARS: usize = 200;
 
 #[cfg(test)]
@@ -80,15 +86,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_target_is_the_cause_only_if_the_plugin_followed_its_answer() {
-        let asked = Clues { request: Some("POST https://a.example/7".into()), ..Clues::default() };
-        let silent = Clues { unanswered: true, ..asked.clone() };
+    fn the_target_is_the_cause_only_of_a_retry_a_cancel_or_a_deadline() {
+        let with_request = Clues { request: Some("POST https://a.example/7".into()), ..Clues::default() };
+        let without_response = Clues { unanswered: true, ..with_request.clone() };
 
-        assert_eq!(cause("retry", "busy", Some(503), &asked), "503 from a.example");
+        assert_eq!(cause("retry", "busy", Some(503), &with_request), "503 from a.example");
         assert_eq!(cause("retry", "busy", Some(503), &Clues::default()), "503 from its target");
-        assert_eq!(cause("deadline", "late", Some(200), &silent), "no answer from a.example");
-        assert_eq!(cause("trap", "order 1042 has no total", Some(503), &asked), "trap: order # has no total");
-        assert_eq!(cause("cancelled", "", Some(200), &asked), "cancelled");
+        assert_eq!(cause("deadline", "late", Some(200), &without_response), "no answer from a.example");
+        assert_eq!(cause("trap", "order 1042 has no total", Some(503), &with_request), "trap: order # has no total");
+        assert_eq!(cause("cancelled", "", Some(200), &with_request), "cancelled");
         let disabled = |error| cause("endpoint-disabled", error, None, &Clues::default());
         assert_eq!(
             disabled("tenant \"acme\" has a disabled endpoint"),

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use uuid::Uuid;
 
-use crate::{Clues, FollowUp, Message, MessageId, Order, Rest, Transition};
+use crate::{Clues, FollowUp, KeyPause, Message, MessageId, Order, Transition};
 
 /// The fencing token that is required to settle a message. It is random and new for each claim. The messages of one
 /// claim may share it.
@@ -35,8 +35,8 @@ pub struct Lane {
     pub topic: Arc<str>,
     /// The most messages to claim.
     pub slots: u32,
-    /// How many of the messages could start immediately. If the store finds fewer, it looks for keys that it can
-    /// unblock.
+    /// How many of the `slots` are idle, so that their messages could start immediately. If the
+    /// store finds fewer messages than this, it looks for keys that it can unblock.
     pub idle: u32,
     pub order: Order,
 }
@@ -60,13 +60,13 @@ pub struct Claim {
     pub lapsed: bool,
     /// The message's `expires_at` has passed, on the database's clock.
     pub expired: bool,
-    /// The order of the lane that it was claimed for.
+    /// The ordering of the topic, as given in the claim's [`Lane`].
     pub order: Order,
     /// The key's consecutive target failures. Always 0 in topics that are neither ordered nor limited by key.
     pub key_failures: u32,
 }
 
-/// Identifies a lease on a message.
+/// Identifies a lease that a relay holds on a message. It is unrelated to the state `held`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Held {
     pub id: MessageId,
@@ -90,12 +90,12 @@ pub struct Settlement {
     /// The message's own `created_at`.
     pub created_at_ms: u64,
     pub transition: Transition,
-    /// The order of the lane that the message was claimed for.
+    /// The ordering of the topic, as given in the claim's [`Lane`].
     pub order: Order,
     /// Whether the message has a key, which the settle may have to update.
     pub has_key: bool,
     /// The pause and the failure count to apply to the message's key.
-    pub rest: Rest,
+    pub rest: KeyPause,
     pub record: AttemptRecord,
     /// The messages to publish if this one is delivered.
     pub follow_ups: Vec<FollowUp>,
@@ -104,8 +104,9 @@ pub struct Settlement {
 }
 
 impl Settlement {
-    /// Returns the number of copies if the host only routed the message, without a plugin. It explains having made none in
-    /// the response.
+    /// Returns the number of copies if the host itself delivered the message by fan-out, without
+    /// calling a plugin. A fan-out that made no copies is recognized by the explanation that it
+    /// leaves in `response_excerpt`.
     #[doc(hidden)]
     pub fn routed_copies(&self) -> Option<usize> {
         let is_by_host = self.transition == Transition::Delivered && self.record.digest.is_none();
@@ -124,7 +125,7 @@ impl Settlement {
             transition,
             order: claim.order,
             has_key: claim.message.key.is_some(),
-            rest: Rest::default(),
+            rest: KeyPause::default(),
             record: AttemptRecord::of(claim.attempt),
             follow_ups: Vec::new(),
             has_checkpoint: false,

@@ -1,4 +1,4 @@
-//! What long-lived connections share: their maximum age, and the addresses that they have led to.
+//! Helpers for long-lived connections: their maximum age, and the addresses that a server has had.
 
 use core::net::SocketAddr;
 use std::collections::BTreeSet;
@@ -21,7 +21,8 @@ pub fn age_max(jitter: Jitter) -> Duration {
 /// notice a change within 30 seconds anyway, the relay compares a broker's addresses and credentials every 10 seconds.
 pub const BROKER_AGE_MAX: Duration = Duration::from_secs(300);
 
-/// Every address that a server has had since the start. Clones share the set.
+/// Every address that a server has had since the relay started. The SSRF protection uses it to keep
+/// plugins away from the database. Clones share the set.
 #[derive(Clone, Debug, Default)]
 pub struct SeenAddresses(Arc<RwLock<BTreeSet<SocketAddr>>>);
 

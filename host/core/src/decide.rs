@@ -42,7 +42,7 @@ pub fn decide(
     policy: &RetryPolicy,
     jitter: Jitter,
 ) -> Transition {
-    let (reason, error, asked) = match outcome {
+    let (reason, error, plugin_delay) = match outcome {
         Outcome::Success => return Transition::Delivered,
         Outcome::Cancel { error } => return Transition::Dead { reason: Reason::Cancelled, error },
         Outcome::Refused { reason, error } => return Transition::Dead { reason, error },
@@ -61,10 +61,10 @@ pub fn decide(
     }
     let backoff = policy.backoff.delay(attempt, jitter);
     // Ignore a requested delay of zero, which would use up all attempts within a second.
-    let asked = asked.filter(|asked| !asked.is_zero());
+    let plugin_delay = plugin_delay.filter(|plugin_delay| !plugin_delay.is_zero());
     let after = match retry_after {
-        Some(target) => backoff.max(target).max(asked.unwrap_or_default()),
-        None => asked.unwrap_or(backoff),
+        Some(target_delay) => backoff.max(target_delay).max(plugin_delay.unwrap_or_default()),
+        None => plugin_delay.unwrap_or(backoff),
     };
     let after = after.min(policy.backoff.max);
     Transition::Pending { after, reason, error }
@@ -130,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn a_fault_of_the_plugin_or_the_host_gives_the_attempt_back_even_on_the_last_one() {
+    fn a_fault_of_the_plugin_or_the_host_releases_the_message_even_in_its_last_attempt() {
         for blame in [Blame::Plugin, Blame::Host] {
             let outcome = Outcome::Fault { reason: Reason::Trap, error: "boom".into(), blame };
 
@@ -158,11 +158,10 @@ mod tests {
         assert!(matches!(transition, Transition::Pending { after, .. } if after == Duration::from_secs(3600)));
     }
 
-    /// The wait after a retry for which the plugin asked for `asked` and its target for `retry_after`, both in seconds.
-    /// The schedule has reached 64 s, without jitter.
-    /// schedule has reached 64 s, and draws none of it.
-    fn wait(asked: Option<u64>, retry_after: Option<u64>) -> u64 {
-        let outcome = Outcome::Retry { error: "busy".into(), after: asked.map(Duration::from_secs) };
+    /// Returns the delay of a retry, given the seconds that the plugin and the target asked for.
+    /// The backoff delay of this attempt is 64 s.
+    fn delay_seconds(plugin_delay: Option<u64>, retry_after: Option<u64>) -> u64 {
+        let outcome = Outcome::Retry { error: "busy".into(), after: plugin_delay.map(Duration::from_secs) };
         let retry_after = retry_after.map(Duration::from_secs);
         match decide(outcome, retry_after, Attempt(7), &RetryPolicy::default(), Jitter::new(1.0)) {
             Transition::Pending { after, .. } => after.as_secs(),
@@ -171,19 +170,19 @@ mod tests {
     }
 
     #[test]
-    fn a_busy_target_is_never_tried_sooner_than_the_schedule_says() {
-        assert_eq!(wait(Some(1), Some(1)), 64);
-        assert_eq!(wait(None, Some(1)), 64);
-        assert_eq!(wait(None, Some(300)), 300);
-        assert_eq!(wait(Some(600), Some(300)), 600);
-        assert_eq!(wait(None, Some(u64::MAX)), 3600);
+    fn retry_after_can_only_lengthen_the_backoff() {
+        assert_eq!(delay_seconds(Some(1), Some(1)), 64);
+        assert_eq!(delay_seconds(None, Some(1)), 64);
+        assert_eq!(delay_seconds(None, Some(300)), 300);
+        assert_eq!(delay_seconds(Some(600), Some(300)), 600);
+        assert_eq!(delay_seconds(None, Some(u64::MAX)), 3600);
     }
 
     #[test]
-    fn a_plugin_names_its_own_wait_if_its_target_did_not_and_a_wait_of_zero_is_ignored() {
-        assert_eq!(wait(Some(1), None), 1);
-        assert_eq!(wait(Some(0), None), 64);
-        assert_eq!(wait(None, None), 64);
+    fn the_plugins_delay_replaces_the_backoff_unless_it_is_zero() {
+        assert_eq!(delay_seconds(Some(1), None), 1);
+        assert_eq!(delay_seconds(Some(0), None), 64);
+        assert_eq!(delay_seconds(None, None), 64);
     }
 
     fn any_failure() -> impl Strategy<Value = Outcome> {
@@ -198,12 +197,12 @@ mod tests {
     proptest! {
         #[test]
         fn the_last_attempt_is_final_and_no_earlier_one_is(
-            outcome in any_failure(), retry_after: Option<u64>, attempt: u32, max_attempts: u32, drawn in 0.0..=1.0f64
+            outcome in any_failure(), retry_after: Option<u64>, attempt: u32, max_attempts: u32, random in 0.0..=1.0f64
         ) {
             let policy = RetryPolicy { max_attempts, ..RetryPolicy::default() };
 
             let retry_after = retry_after.map(Duration::from_millis);
-            let transition = decide(outcome, retry_after, Attempt(attempt), &policy, Jitter::new(drawn));
+            let transition = decide(outcome, retry_after, Attempt(attempt), &policy, Jitter::new(random));
 
             match transition {
                 Transition::Dead { .. } => prop_assert!(attempt >= max_attempts),
@@ -216,11 +215,11 @@ mod tests {
         }
 
         #[test]
-        fn cancel_never_retries_and_success_never_fails(attempt: u32, drawn in 0.0..=1.0f64) {
+        fn cancel_never_retries_and_success_never_fails(attempt: u32, random in 0.0..=1.0f64) {
             let policy = RetryPolicy::default();
 
-            let cancelled = decide(Outcome::Cancel { error: "no".into() }, None, Attempt(attempt), &policy, Jitter::new(drawn));
-            let delivered = decide(Outcome::Success, None, Attempt(attempt), &policy, Jitter::new(drawn));
+            let cancelled = decide(Outcome::Cancel { error: "no".into() }, None, Attempt(attempt), &policy, Jitter::new(random));
+            let delivered = decide(Outcome::Success, None, Attempt(attempt), &policy, Jitter::new(random));
 
             prop_assert_eq!(cancelled, Transition::Dead { reason: Reason::Cancelled, error: "no".into() });
             prop_assert_eq!(delivered, Transition::Delivered);

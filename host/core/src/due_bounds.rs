@@ -1,10 +1,16 @@
-//! Decides where polls and claims start to read a topic's due messages.
+//! Decides where polls and claims start to read a topic's due messages, to skip dead index entries.
 //!
-//! While any session holds a snapshot, each delivered message leaves dead entries at the start of the index of due messages.
-//! So reading starts at the oldest message that the last poll found. That alone would strand messages, since a transaction
-//! may commit late, a row may be locked, and a producer can write any time. Polls therefore look back a little, some look
-//! back further, and *sweeps* read everything. While sweeps are cheap, every poll is one. Keys with a free slot are read from
-//! the same start, by the time at which they became free.
+//! While any database session holds a snapshot, each delivered message leaves dead entries (old row
+//! versions) at the start of the index of due messages. Reading past them gets slower and slower.
+//! So a busy topic gets a *bound*: reading starts at the oldest message that the last poll found.
+//! Keys with a free slot are read from the same bound, by the time at which they became free.
+//!
+//! A bound alone would strand messages. A transaction may commit late, a row may be locked, and a
+//! producer can set any due time. There are therefore three depths of poll:
+//!
+//! - A *near* poll, the usual kind, looks back one second.
+//! - A *far* poll looks back fifteen seconds, and runs less often.
+//! - A *sweep* reads everything. While sweeps are cheap, every poll is a sweep.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,25 +21,31 @@ use uuid::Uuid;
 use crate::MessageId;
 use crate::failure::Position;
 
-/// How long before their predecessor the polls of each [`Depth`] but the sweep start. Microseconds.
+/// How far a near and a far poll look back, from the time of the last poll that was at least as
+/// deep. Indexed by [`Depth`]. Microseconds.
 const LOOK_BACK_US: [i64; 2] = [1_000_000, 15_000_000];
-/// The deeper polls are spaced by this multiple of their cost, within these bounds.
-const SPACING: u32 = 100;
-const FAR_EVERY: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(2));
+/// The interval between far polls, and between sweeps, is this multiple of the time that they cost,
+/// within the bounds below.
+const INTERVAL_FACTOR: u32 = 100;
+const FAR_POLL_EVERY_MIN: Duration = Duration::from_millis(500);
+const FAR_POLL_EVERY_MAX: Duration = Duration::from_secs(2);
 pub const SWEEP_EVERY_MAX: Duration = Duration::from_secs(30);
-/// A sweep that takes this long holds up claims, so planned polls wait this much longer for another task to run the next one.
+/// A sweep that takes this long delays claims noticeably, so it is left to a background task.
 const SLOW_SWEEP: Duration = Duration::from_millis(300);
+/// How late the background task's next sweep may be before the claiming task runs one itself.
 const BACKGROUND_GRACE: Duration = Duration::from_secs(15);
-/// After a poll has timed out, sweeps get this multiple of the timeout. Without one that succeeds, no topic gets a bound.
+/// After a poll has timed out, sweeps get this multiple of the usual timeout. One of them has to
+/// succeed, or no topic would ever get a bound.
 #[doc(hidden)]
 pub const LONG_SWEEP_FACTOR: u32 = 30;
-/// Bounds are used only if they save this much.
-const WORTHWHILE: Duration = Duration::from_millis(2);
-/// An outbox leaves the shared poll if bounds save it this much.
-const SHARED_POLL_MAX: Duration = Duration::from_millis(10);
-/// A topic gets a bound after this many claimed messages if that is just worthwhile, and sooner the slower sweeps are. A relay
-/// may start when the dead entries have already piled up.
-const BOUNDED_FROM: u32 = 1000;
+/// Bounds are only used if they make a poll faster by this much.
+const SAVING_MIN: Duration = Duration::from_millis(2);
+/// Several outboxes can share one poll. An outbox polls by itself if bounds save it this much.
+const OWN_POLL_SAVING_MIN: Duration = Duration::from_millis(10);
+/// A topic gets a bound after this many claimed messages if a sweep takes [`SAVING_MIN`], and
+/// proportionally sooner if sweeps are slower. That helps a relay that starts when dead entries
+/// have already piled up.
+const CLAIMS_FOR_BOUND: u32 = 1000;
 const TOPICS_MAX: usize = 1024;
 
 /// The position at which each topic is read. A topic without one is read from its start.
@@ -41,14 +53,16 @@ const TOPICS_MAX: usize = 1024;
 pub struct Starts(pub BTreeMap<Arc<str>, Position>);
 
 impl Starts {
-    /// It precedes every message, also those that are due before 1970.
-    pub const FIRST: Position = at(0);
+    /// The position that stands for the start of a topic. Reading from it finds every message, even
+    /// those that are due before 1970.
+    pub const FIRST: Position = position_at(0);
 
     pub fn of(&self, topic: &str) -> Position {
         self.0.get(topic).copied().unwrap_or(Starts::FIRST)
     }
 }
 
+/// How far back a poll reads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Depth {
     Near,
@@ -56,7 +70,8 @@ enum Depth {
     Sweep,
 }
 
-/// What a poll reads. Unless it is a sweep, it may leave out messages of these topics that are due in more than a second.
+/// The plan for one poll. Unless it is a sweep, the poll may omit those messages of the topics in
+/// `starts` that are due in more than a second.
 #[derive(Clone, Debug)]
 pub struct Poll {
     depth: Depth,
@@ -73,7 +88,7 @@ impl Poll {
         self.depth == Depth::Sweep
     }
 
-    /// Whether it needs [`LONG_SWEEP_FACTOR`] times the usual timeout.
+    /// Returns whether the poll needs [`LONG_SWEEP_FACTOR`] times the usual timeout.
     #[doc(hidden)]
     pub fn is_long(&self) -> bool {
         self.is_long
@@ -91,47 +106,53 @@ pub struct Polled<'a> {
     pub took: Duration,
 }
 
-/// What one relay knows about one outbox.
+/// Plans one relay's polls of one outbox, and keeps the bounds of its topics.
 #[derive(Debug, Default)]
 pub struct DueBounds {
-    topics: BTreeMap<Arc<str>, Topic>,
-    /// The durations of the last sweeps and near polls. Only the least counts, since any one may have been delayed.
-    sweeps: [Duration; 3],
-    near_polls: [Duration; 2],
+    topics: BTreeMap<Arc<str>, TopicState>,
+    /// The durations of the last few sweeps and near polls. Only the shortest of each counts, since
+    /// any single one may have been delayed by something else.
+    sweep_durations: [Duration; 3],
+    near_poll_durations: [Duration; 2],
     swept_at: Option<Instant>,
-    /// How long a poll took to time out, unless a much quicker sweep has followed.
+    /// If a poll has timed out, how long that took. It is cleared once a sweep takes less than half
+    /// as long.
     timeout: Option<Duration>,
     /// When a task that doesn't claim last started a sweep.
     background_sweep_at: Option<Instant>,
-    far_at: Option<Instant>,
-    /// What the last poll found, unless sweeps are cheap.
+    next_far_poll_at: Option<Instant>,
+    /// The oldest message of each topic in the last poll. `None` while sweeps are cheap.
     last_oldest: Option<Starts>,
 }
 
 #[derive(Debug)]
-struct Topic {
+struct TopicState {
+    /// How many messages were claimed, which estimates the dead entries. It stops at
+    /// [`CLAIMS_FOR_BOUND`].
     claimed: u32,
+    /// The topic's bound.
     start: Position,
-    /// The database's time at the last poll that was at least near, and at least far.
-    seen_us: [i64; 2],
+    /// The database's time at the last poll of any depth, and at the last far poll or sweep.
+    polled_at_us: [i64; 2],
     /// A claim has had the chance to take the message at `start`.
-    was_offered: bool,
+    was_offered_to_claim: bool,
 }
 
 impl DueBounds {
     /// Returns the next poll.
     pub fn plan(&self, now: Instant) -> Poll {
-        let saved = self.saved();
+        let saved = self.time_saved_by_bounds();
         let is_swept_in_background = saved >= SLOW_SWEEP
             && self.background_sweep_at.is_some_and(|at| now < at + saved + SWEEP_EVERY_MAX + BACKGROUND_GRACE);
-        let is_time = self.swept_at.is_none_or(|at| now >= at + (SPACING * saved).min(SWEEP_EVERY_MAX));
-        if is_time && !is_swept_in_background {
+        let is_sweep_due = self.swept_at.is_none_or(|at| now >= at + (INTERVAL_FACTOR * saved).min(SWEEP_EVERY_MAX));
+        if is_sweep_due && !is_swept_in_background {
             return self.sweep();
         }
-        self.poll_at(if self.far_at.is_none_or(|at| now >= at) { Depth::Far } else { Depth::Near })
+        self.poll_at(if self.next_far_poll_at.is_none_or(|at| now >= at) { Depth::Far } else { Depth::Near })
     }
 
-    /// Returns a sweep that runs beside the claims. While these keep coming, no slow sweep is planned, even if they time out.
+    /// Returns a sweep for a background task, which doesn't delay claims. As long as this is called
+    /// regularly, [`DueBounds::plan`] leaves slow sweeps to that task, even if they time out.
     pub fn background_sweep(&mut self, now: Instant) -> Poll {
         self.background_sweep_at = Some(now);
         self.sweep()
@@ -141,7 +162,7 @@ impl DueBounds {
         Poll { is_long: self.timeout.is_some(), ..Poll::sweep() }
     }
 
-    /// Notes that the server ended a poll `after` this time.
+    /// Notes that a poll hit the statement timeout `after` this time.
     #[doc(hidden)]
     pub fn timed_out(&mut self, poll: &Poll, after: Duration) {
         if !poll.is_long {
@@ -155,57 +176,69 @@ impl DueBounds {
     }
 
     fn poll_at(&self, depth: Depth) -> Poll {
-        if self.saved() < WORTHWHILE || self.bounded().next().is_none() {
+        if self.time_saved_by_bounds() < SAVING_MIN || self.bounded_topics().next().is_none() {
             return self.sweep();
         }
-        let start = |topic: &Topic| topic.start.min(at(topic.seen_us[depth as usize] - LOOK_BACK_US[depth as usize]));
-        let starts = self.bounded().map(|(name, topic)| (name.clone(), start(topic).max(Starts::FIRST)));
+        let start = |topic: &TopicState| {
+            let look_back_to_us = topic.polled_at_us[depth as usize] - LOOK_BACK_US[depth as usize];
+            topic.start.min(position_at(look_back_to_us))
+        };
+        let starts = self.bounded_topics().map(|(name, topic)| (name.clone(), start(topic).max(Starts::FIRST)));
         Poll { depth, is_long: false, starts: Starts(starts.collect()) }
     }
 
+    /// Records the duration and the result of a poll, and moves the bounds to what it has found.
     pub fn polled(&mut self, poll: &Poll, Polled { oldest, now_us, began, took }: Polled<'_>) {
         match poll.depth {
-            Depth::Near => push(&mut self.near_polls, took),
-            Depth::Far => self.far_at = Some(began + (SPACING * took).clamp(FAR_EVERY.0, FAR_EVERY.1)),
+            Depth::Near => push_latest(&mut self.near_poll_durations, took),
+            Depth::Far => {
+                self.next_far_poll_at =
+                    Some(began + (INTERVAL_FACTOR * took).clamp(FAR_POLL_EVERY_MIN, FAR_POLL_EVERY_MAX))
+            }
             Depth::Sweep => {
-                push(&mut self.sweeps, took);
+                push_latest(&mut self.sweep_durations, took);
                 self.swept_at = Some(began);
-                // Bounded polls that once were as slow as sweeps get another try.
-                self.near_polls = self.near_polls.map(|took| took - took / 16);
+                // Let the near polls' durations decay. If they were once as slow as sweeps, they
+                // would otherwise never be tried again.
+                self.near_poll_durations = self.near_poll_durations.map(|took| took - took / 16);
             }
         }
         if poll.is_long {
             self.swept_after_timeout(oldest, began, took);
         }
-        self.count_moved(oldest);
+        self.count_changed_topics(oldest);
         for (name, topic) in &mut self.topics {
-            // Another poll may have found an older message meanwhile.
+            // Keep the bound if this poll didn't read from it. Another poll may have found an older
+            // message meanwhile.
             if !poll.is_sweep() && poll.starts.0.get(name).is_none_or(|start| topic.start < *start) {
                 continue;
             }
-            let found = oldest.0.get(name).map_or(at(now_us), |found| at(now_us).min(*found));
-            // A message that claims skip, as they do a locked one, is left to the deeper polls.
-            let is_skipped = std::mem::take(&mut topic.was_offered) && found == topic.start;
+            let found = oldest.0.get(name).map_or(position_at(now_us), |found| position_at(now_us).min(*found));
+            // If a claim could have taken the oldest message and it is still there, claims skip it,
+            // as they do a locked row. Move the bound past it, and leave it to the deeper polls.
+            let is_skipped = std::mem::take(&mut topic.was_offered_to_claim) && found == topic.start;
             let next = Position { id: MessageId(Uuid::from_u128(found.id.0.as_u128().saturating_add(1))), ..found };
             topic.start = if is_skipped { next } else { found };
-            topic.seen_us.iter_mut().take(poll.depth as usize + 1).for_each(|seen| *seen = now_us);
+            topic.polled_at_us.iter_mut().take(poll.depth as usize + 1).for_each(|polled_at| *polled_at = now_us);
         }
     }
 
-    /// If the sweep confirms the timeout, bounds apply at once. A claim without them would time out too.
+    /// Handles a sweep that ran with the long timeout. If it was slow too, all topics get bounds
+    /// immediately, because a claim without a bound would also time out.
     fn swept_after_timeout(&mut self, oldest: &Starts, began: Instant, took: Duration) {
         self.timeout = self.timeout.filter(|timeout| took >= *timeout / 2);
         if self.timeout.is_some() {
-            self.sweeps.fill(took);
+            self.sweep_durations.fill(took);
             self.background_sweep_at = Some(began);
-            oldest.0.keys().for_each(|name| self.claimed(name, BOUNDED_FROM, false));
+            oldest.0.keys().for_each(|name| self.claimed(name, CLAIMS_FOR_BOUND, false));
         }
     }
 
-    /// Counts a message for each topic whose first one has changed. Other relays leave dead entries too, and a relay
-    /// without bounds may be too slow to ever claim a message before they do.
-    fn count_moved(&mut self, oldest: &Starts) {
-        let current = (least(&self.sweeps) >= WORTHWHILE).then(|| oldest.clone());
+    /// Counts one claimed message for each topic whose oldest message has changed since the last
+    /// poll. Other relays' claims leave dead entries too, and a relay without bounds may be too
+    /// slow to ever claim a message before they do.
+    fn count_changed_topics(&mut self, oldest: &Starts) {
+        let current = (shortest(&self.sweep_durations) >= SAVING_MIN).then(|| oldest.clone());
         let Some(last) = std::mem::replace(&mut self.last_oldest, current) else { return };
         for (name, first) in &oldest.0 {
             if last.0.get(name) != Some(first) && !self.topics.get(name).is_some_and(|topic| self.is_bounded(topic)) {
@@ -221,59 +254,61 @@ impl DueBounds {
         Starts(topics.filter_map(start).collect())
     }
 
-    /// Counts a topic's claimed messages. `takes_any` is false if the claim was for certain messages only.
+    /// Counts a topic's claimed messages. `takes_any` is true if the claim would have taken any due
+    /// message, and false if it was restricted, for example to first attempts.
     pub fn claimed(&mut self, name: &Arc<str>, count: u32, takes_any: bool) {
         if !self.topics.contains_key(name) {
             if self.topics.len() >= TOPICS_MAX {
-                let sweep = least(&self.sweeps).max(WORTHWHILE);
+                let sweep = shortest(&self.sweep_durations).max(SAVING_MIN);
                 self.topics.retain(|_, topic| topic.is_bounded(sweep));
             }
             if count > 0 && self.topics.len() < TOPICS_MAX {
                 self.topics.insert(
                     name.clone(),
-                    Topic { claimed: 0, start: Starts::FIRST, seen_us: [0; 2], was_offered: false },
+                    TopicState { claimed: 0, start: Starts::FIRST, polled_at_us: [0; 2], was_offered_to_claim: false },
                 );
             }
         }
         if let Some(topic) = self.topics.get_mut(name) {
-            topic.claimed = BOUNDED_FROM.min(topic.claimed.saturating_add(count));
-            topic.was_offered |= takes_any;
+            topic.claimed = CLAIMS_FOR_BOUND.min(topic.claimed.saturating_add(count));
+            topic.was_offered_to_claim |= takes_any;
         }
     }
 
-    /// Returns whether a poll that several outboxes share, which knows no bounds, would delay the others.
+    /// Returns whether this outbox should poll by itself. A poll that several outboxes share uses
+    /// no bounds, so this outbox would slow it down for the others.
     pub fn needs_own_poll(&self) -> bool {
-        self.saved() >= SHARED_POLL_MAX && self.bounded().next().is_some()
+        self.time_saved_by_bounds() >= OWN_POLL_SAVING_MIN && self.bounded_topics().next().is_some()
     }
 
-    fn saved(&self) -> Duration {
-        least(&self.sweeps).saturating_sub(least(&self.near_polls))
+    fn time_saved_by_bounds(&self) -> Duration {
+        shortest(&self.sweep_durations).saturating_sub(shortest(&self.near_poll_durations))
     }
 
-    fn bounded(&self) -> impl Iterator<Item = (&Arc<str>, &Topic)> {
+    fn bounded_topics(&self) -> impl Iterator<Item = (&Arc<str>, &TopicState)> {
         self.topics.iter().filter(|(_, topic)| self.is_bounded(topic))
     }
 
-    fn is_bounded(&self, topic: &Topic) -> bool {
-        topic.is_bounded(least(&self.sweeps))
+    fn is_bounded(&self, topic: &TopicState) -> bool {
+        topic.is_bounded(shortest(&self.sweep_durations))
     }
 }
 
-impl Topic {
-    fn is_bounded(&self, sweep_takes: Duration) -> bool {
-        sweep_takes * self.claimed >= WORTHWHILE * BOUNDED_FROM
+impl TopicState {
+    fn is_bounded(&self, sweep_duration: Duration) -> bool {
+        sweep_duration * self.claimed >= SAVING_MIN * CLAIMS_FOR_BOUND
     }
 }
 
-const fn at(due_us: i64) -> Position {
+const fn position_at(due_us: i64) -> Position {
     Position { due_us, id: MessageId(Uuid::nil()) }
 }
 
-fn least(durations: &[Duration]) -> Duration {
+fn shortest(durations: &[Duration]) -> Duration {
     durations.iter().copied().min().unwrap_or_default()
 }
 
-fn push(durations: &mut [Duration], latest: Duration) {
+fn push_latest(durations: &mut [Duration], latest: Duration) {
     durations.rotate_right(1);
     durations[0] = latest;
 }

@@ -51,8 +51,8 @@ impl TenantSource {
         tenant.filter(|tenant| !tenant.is_empty())
     }
 
-    /// Returns whether an endpoint copy belongs to `tenant`. Any producer can write a copy, so every tenant that it names
-    /// must agree.
+    /// Returns whether an endpoint copy belongs to `tenant`. Any producer can insert a row that
+    /// looks like a copy, so both its tenant header and the tenant of its original must match.
     pub fn owns(&self, copy: &Message, tenant: &str) -> bool {
         let headers = &copy.headers;
         header(headers, TENANT_HEADER) == Some(tenant)
@@ -100,30 +100,33 @@ impl EndpointCopy {
         }
     }
 
-    /// Names the subscriber's copy that this one is made from, so that a cancellation of that one reaches it.
+    /// Records the subscriber's copy that this copy is made from, so that cancelling the former
+    /// also cancels this one.
     pub fn via(mut self, copy: Option<MessageId>) -> EndpointCopy {
         self.headers.extend(copy.map(|id| (VIA_HEADER.into(), id.to_string())));
         self
     }
 
-    /// Returns what the copy's dedup key must cover, since copies of all topics and for all endpoints share one topic.
+    /// Returns the endpoint and the original topic, to be included in the copy's dedup key. The
+    /// copies of all topics and for all endpoints share one topic, so their dedup keys would
+    /// otherwise collide.
     pub fn dedup_scope(&self) -> String {
         format!("{}\n{}\n", self.endpoint, self.headers.get(TOPIC_HEADER).map_or("", String::as_str))
     }
 
     /// Returns a copy as its handler sees it: with the original's ID, topic and key, and the endpoint's ID in a header.
     pub fn restore(copy: &Message) -> Message {
-        let named = |name| header(&copy.headers, name);
-        let is_kept = |(name, _): &&(String, String)| {
+        let header_value = |name| header(&copy.headers, name);
+        let is_shown = |(name, _): &&(String, String)| {
             ![TOPIC_HEADER, KEY_HEADER, VIA_HEADER, ENDPOINT_HEADER, STABLE_ID_HEADER].contains(&&**name)
         };
-        let mut headers: Vec<(String, String)> = copy.headers.iter().filter(is_kept).cloned().collect();
+        let mut headers: Vec<(String, String)> = copy.headers.iter().filter(is_shown).cloned().collect();
         headers.extend(copy.key.clone().map(|endpoint| (ENDPOINT_HEADER.to_owned(), endpoint)));
         headers.sort();
         Message {
-            id: named(ORIGINAL_HEADER).and_then(|id| id.parse().ok()).map_or(copy.id, MessageId),
-            topic: named(TOPIC_HEADER).map_or_else(|| copy.topic.clone(), Into::into),
-            key: named(KEY_HEADER).map(str::to_owned),
+            id: header_value(ORIGINAL_HEADER).and_then(|id| id.parse().ok()).map_or(copy.id, MessageId),
+            topic: header_value(TOPIC_HEADER).map_or_else(|| copy.topic.clone(), Into::into),
+            key: header_value(KEY_HEADER).map(str::to_owned),
             payload: copy.payload.clone(),
             headers,
             created_at_ms: copy.created_at_ms,
@@ -184,11 +187,11 @@ mod tests {
 
     #[test]
     fn a_handler_sees_the_originals_id_topic_and_key() {
-        let seen = EndpointCopy::restore(&copy("acme", Some("order-7"), &[(ENDPOINT_HEADER, "ep_2")]));
+        let restored = EndpointCopy::restore(&copy("acme", Some("order-7"), &[(ENDPOINT_HEADER, "ep_2")]));
 
-        assert_eq!((seen.id.to_string().as_str(), &*seen.topic), (ID, "orders.created"));
-        assert_eq!(seen.key.as_deref(), Some("order-7"));
-        assert_eq!(header(&seen.headers, ENDPOINT_HEADER), Some("ep_1"));
+        assert_eq!((restored.id.to_string().as_str(), &*restored.topic), (ID, "orders.created"));
+        assert_eq!(restored.key.as_deref(), Some("order-7"));
+        assert_eq!(header(&restored.headers, ENDPOINT_HEADER), Some("ep_1"));
         assert_eq!(EndpointCopy::restore(&copy("acme", None, &[])).key, None);
     }
 }

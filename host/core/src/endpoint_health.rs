@@ -1,7 +1,14 @@
-//! Decides when a customer endpoint is disabled, and how many of a plugin's slots failing endpoints may hold.
+//! Decides when a customer endpoint is disabled, and how many of a plugin's slots failing endpoints
+//! may use.
 //!
-//! That share is enforced after the claim, so claims stay as they are. A copy beyond it is released with a delay and
-//! keeps its key's slot, which bounds the wasted claims.
+//! - [`EndpointAttempt`] decides whether an attempt marks its endpoint as failing, as recovered or
+//!   as disabled. [`FailingEndpoints`] tells it how long this relay has seen the endpoint fail.
+//! - [`EndpointCalls`] limits the calls to failing endpoints, so that they leave slots for healthy
+//!   ones.
+//!
+//! That limit is enforced after the claim, so the claim's SQL doesn't need to know about it. A copy
+//! over the limit is released with a delay. It keeps its key's slot, which bounds the wasted
+//! claims.
 
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
@@ -14,20 +21,21 @@ use crate::{Blame, Claim, Draft, KEY_FAILURES_MAX, Outcome, TenantSource};
 /// The topic of the message that tells the application about an endpoint that was disabled automatically.
 pub const ENDPOINT_DISABLED_TOPIC: &str = "outboxd.endpoint.disabled";
 
-/// The fewest and the most attempts of one message that show a lasting failure. Twelve span minutes with the default
-/// backoff.
-const LASTING_FAILURES: (u32, u32) = (3, 12);
+/// An endpoint's failure is *persistent* if one message has had enough attempts. The number depends
+/// on `disable_after`, within these bounds. Twelve attempts span minutes with the default backoff.
+const PERSISTENT_ATTEMPTS_MIN: u32 = 3;
+const PERSISTENT_ATTEMPTS_MAX: u32 = 12;
 
-/// So do failures of any messages for this long.
-const LASTING: Duration = Duration::from_secs(600);
+/// An endpoint's failure is also persistent if its calls have kept failing for this long.
+const PERSISTENT_AFTER: Duration = Duration::from_secs(600);
 
 /// A plugin counts as busy for this long after half of its slots were in use.
 const BUSY_FOR: Duration = Duration::from_secs(10);
 
-/// What came of a call's last request to its endpoint.
+/// The result of a call's last request to its endpoint.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Contact {
-    /// The plugin sent nothing to it.
+    /// The plugin sent nothing to the endpoint.
     #[default]
     None,
     /// The request was refused by the host, failed or timed out.
@@ -61,8 +69,9 @@ impl DisableCause {
         }
     }
 
-    /// Builds the message for the application. It names its tenant like any other, so that it can be delivered to the
-    /// tenant's remaining endpoints. It omits the URL, which may contain a token.
+    /// Builds the message that tells the application about the disabled endpoint. It names its
+    /// tenant as any other message does, so that it can be delivered to the tenant's remaining
+    /// endpoints. It omits the URL, which may contain a token.
     pub fn notification(self, endpoint: &str, tenant: &str, source: &TenantSource) -> Draft {
         let headers = match source {
             TenantSource::Header(name) => BTreeMap::from([(name.clone(), tenant.to_owned())]),
@@ -113,32 +122,37 @@ impl EndpointAttempt<'_> {
             _ => {}
         }
         let Some(failing_for) = self.failing_for else { return Some(HealthChange::StartsFailing) };
-        // An endpoint that last failed weeks ago, and has had no message since, must survive a short outage.
-        // Delays double, so a short period needs fewer failures.
+        // `failing_for` alone is not enough. An endpoint that failed once weeks ago, and has had no
+        // message since, must survive a short outage now. So the failure must also be persistent.
         let disable_after = disable_after?;
-        let lasting = disable_after.as_secs().max(1).ilog2().clamp(LASTING_FAILURES.0, LASTING_FAILURES.1);
-        let is_lasting =
-            seen_failing >= disable_after.min(LASTING) || self.claim.attempt.0 >= lasting.min(max_attempts);
-        (is_lasting && failing_for >= disable_after).then_some(HealthChange::Disable(DisableCause::Failing))
+        // Backoff delays double, so the attempts that span `disable_after` grow with its logarithm.
+        let attempts_needed =
+            disable_after.as_secs().max(1).ilog2().clamp(PERSISTENT_ATTEMPTS_MIN, PERSISTENT_ATTEMPTS_MAX);
+        let is_persistent = seen_failing >= disable_after.min(PERSISTENT_AFTER)
+            || self.claim.attempt.0 >= attempts_needed.min(max_attempts);
+        (is_persistent && failing_for >= disable_after).then_some(HealthChange::Disable(DisableCause::Failing))
     }
 }
 
-/// Since when one relay has kept calling each failing endpoint. The row alone can't tell an endpoint that has failed for
-/// weeks from one that failed once, weeks ago.
+/// Tracks how long this relay has been calling each failing endpoint. The endpoint's row only says
+/// when it started to fail. That doesn't distinguish an endpoint that has failed for weeks from one
+/// that failed once, weeks ago.
 #[derive(Debug, Default)]
 pub struct FailingEndpoints {
-    /// The first and the last call, and a hash of the last error.
+    /// By endpoint ID: the times of the first and the last call, and a hash of the last error.
     calls: BTreeMap<String, (Instant, Instant, u64)>,
     next_cleanup: Option<Instant>,
 }
 
 impl FailingEndpoints {
-    /// Notes a call, and returns for how long the endpoint has been called since its last success, without a long gap.
+    /// Notes a call, and returns how long the endpoint has been called without a success and
+    /// without a long gap between calls. `failing_for` is from the endpoint's row, and is `None` if
+    /// it is healthy.
     pub fn called(&mut self, id: &str, failing_for: Option<Duration>, now: Instant) -> Duration {
         const GAP_MAX: Duration = Duration::from_secs(2 * 3600);
         if self.next_cleanup.is_none_or(|next| now >= next) {
             self.calls.retain(|_, (_, last, _)| now < *last + GAP_MAX);
-            self.next_cleanup = Some(now + LASTING);
+            self.next_cleanup = Some(now + PERSISTENT_AFTER);
         }
         let Some(failing_for) = failing_for else {
             self.calls.remove(id);
@@ -156,13 +170,13 @@ impl FailingEndpoints {
     }
 }
 
-/// How likely a call is to waste its slot.
+/// The health of an endpoint, which says how likely a call to it is to waste its slot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum EndpointStanding {
     Healthy,
     /// The endpoint's last attempt got no response, or a slow error.
     Failing,
-    /// Its circuit breaker is open, so the call is a probe.
+    /// The endpoint's circuit breaker is open, so the call is a probe.
     Probing,
 }
 
@@ -172,7 +186,8 @@ impl EndpointStanding {
         EndpointStanding::after(key_failures.max(u32::from(failing_for.is_some())))
     }
 
-    /// A prompt error wastes no slot, and is not among a key's failures.
+    /// Derives the standing from the failures in a row of the endpoint's key. Those don't include
+    /// fast error responses, which waste no slot.
     pub fn after(key_failures: u32) -> EndpointStanding {
         match key_failures {
             KEY_FAILURES_MAX.. => EndpointStanding::Probing,
@@ -192,8 +207,11 @@ pub struct EndpointCalls {
 }
 
 impl EndpointCalls {
-    /// Counts a call if it may start. Endpoints that are not healthy share half of the plugin's slots, and at least one.
-    /// Probes get only an eighth while the plugin is busy, since a hundred of them would fill that half for good.
+    /// Returns whether a call may start, and counts it if so.
+    ///
+    /// Endpoints that are not healthy share half of the plugin's slots, and at least one. While the
+    /// plugin is busy, probes get only an eighth, since the probes of a hundred dead endpoints
+    /// would otherwise fill that half permanently.
     pub fn start(&mut self, standing: EndpointStanding, slots: usize, now: Instant) -> bool {
         let (half, eighth) = ((slots / 2).max(1), (slots / 8).max(1));
         let unhealthy = self.failing + self.probing;
@@ -256,7 +274,7 @@ mod tests {
     }
 
     #[test]
-    fn an_endpoint_is_disabled_by_a_410_or_by_failures_that_last() {
+    fn an_endpoint_is_disabled_by_a_410_or_by_persistent_failures() {
         let retry = &Outcome::Retry { error: "failed".into(), after: None };
         let disable = |cause| Some(HealthChange::Disable(cause));
 
@@ -269,16 +287,22 @@ mod tests {
 
     #[test]
     fn an_endpoint_counts_as_seen_failing_only_while_it_is_called_without_a_long_gap() {
-        let (mut failing, now) = (FailingEndpoints::default(), crate::failure::moment());
+        let (mut failing, now) = (FailingEndpoints::default(), crate::failure::test_start());
         let mut called = |after, failing_for| failing.called("ep_1", failing_for, now + after);
 
-        assert_eq!([called(Duration::ZERO, Some(DAY)), called(LASTING, Some(DAY))], [Duration::ZERO, LASTING]);
+        assert_eq!(
+            [called(Duration::ZERO, Some(DAY)), called(PERSISTENT_AFTER, Some(DAY))],
+            [Duration::ZERO, PERSISTENT_AFTER]
+        );
         assert_eq!(called(DAY, Some(DAY * 2)), Duration::ZERO);
-        assert_eq!([called(DAY + LASTING, None), called(DAY + LASTING * 2, Some(DAY))], [Duration::ZERO; 2]);
+        assert_eq!(
+            [called(DAY + PERSISTENT_AFTER, None), called(DAY + PERSISTENT_AFTER * 2, Some(DAY))],
+            [Duration::ZERO; 2]
+        );
     }
 
     #[test]
-    fn a_success_ends_the_period_and_our_own_failures_do_not_count() {
+    fn a_success_recovers_an_endpoint_and_our_own_failures_do_not_count() {
         let fault = |blame| Outcome::Fault { reason: Reason::Trap, error: "trap".into(), blame };
 
         assert_eq!(change(&Outcome::Success, Contact::Status(204), 1, Some(9)), Some(HealthChange::Recovers));
@@ -290,7 +314,7 @@ mod tests {
 
     #[test]
     fn failing_endpoints_get_half_of_the_slots_and_probes_an_eighth_of_a_busy_plugin() {
-        let now = crate::failure::moment();
+        let now = crate::failure::test_start();
         let started = |calls: &mut EndpointCalls, standing| (0..64).filter(|_| calls.start(standing, 64, now)).count();
         let mut busy = EndpointCalls::default();
 
@@ -309,7 +333,7 @@ mod tests {
     }
 
     #[test]
-    fn a_standing_can_count_failures_that_the_key_does_not() {
+    fn an_endpoint_whose_row_says_failing_is_not_healthy_even_without_key_failures() {
         let standings = [None, Some(Duration::ZERO)].map(|failing_for| EndpointStanding::of(0, failing_for));
 
         assert_eq!(standings, [EndpointStanding::Healthy, EndpointStanding::Failing]);

@@ -1,6 +1,8 @@
-//! What a customer's webhook endpoint may contain. The SQL routines apply the same rules with the same errors.
+//! Validates the fields of a customer's webhook endpoint. The SQL routines apply the same rules,
+//! with the same errors.
 //!
-//! No error quotes a value, since URLs and headers can hold credentials. MySQL limits each to 128 characters.
+//! No error quotes a value, since URLs and headers can hold credentials. Errors are kept short,
+//! because MySQL limits them to 128 characters.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -25,8 +27,9 @@ pub const SECRET_PREFIX: &str = "whsec_";
 pub const GRACE_DEFAULT: Duration = Duration::from_secs(24 * 3600);
 const GRACE_MAX: Duration = Duration::from_secs(30 * 24 * 3600);
 
-/// The headers that the message or the connection determines. So do all `webhook-*` and `proxy-*` ones. An attempt would
-/// leave them out, so they are refused here.
+/// The headers that an endpoint may not set, because the message or the connection determines them.
+/// The same goes for all `webhook-*` and `proxy-*` headers. An attempt would silently leave them
+/// out, so they are rejected here.
 pub const RESERVED_HEADERS: [&str; 13] = [
     "host",
     "content-length",
@@ -65,6 +68,7 @@ pub fn check_url(url: &str) -> Result<(), String> {
     let authority = rest.split(['/', '?']).next().unwrap_or_default();
     let (host, port) = match authority.rsplit_once(':') {
         Some((host, port)) if !authority.ends_with(']') => (host, port),
+        // There is no port, so use one that passes the check below.
         _ => (authority, "1"),
     };
     let is_host = match host.strip_prefix('[').and_then(|host| host.strip_suffix(']')) {
@@ -80,7 +84,8 @@ pub fn check_url(url: &str) -> Result<(), String> {
 
 pub fn check_topics(topics: &[String]) -> Result<(), String> {
     require(
-        (1..=100).contains(&topics.len()) && topics.iter().all(|one| is_name(one) && TopicPattern::parse(one).is_ok()),
+        (1..=100).contains(&topics.len())
+            && topics.iter().all(|topic| is_name(topic) && TopicPattern::parse(topic).is_ok()),
         "topics: list 1 to 100 patterns of 1 to 255 bytes, with \"*\" only at the end, as in \"orders.*\"",
     )
 }
@@ -122,11 +127,11 @@ fn is_name(text: &str) -> bool {
     text.len() <= 255 && consists_of(text, |byte| !byte.is_ascii_control())
 }
 
-/// False for an empty string.
+/// Returns whether `text` is not empty and has only allowed bytes.
 fn consists_of(text: &str, is_allowed: impl Fn(u8) -> bool) -> bool {
     !text.is_empty() && text.bytes().all(is_allowed)
 }
 
-fn require(holds: bool, problem: &str) -> Result<(), String> {
-    if holds { Ok(()) } else { Err(format!("invalid endpoint {problem}")) }
+fn require(condition: bool, problem: &str) -> Result<(), String> {
+    if condition { Ok(()) } else { Err(format!("invalid endpoint {problem}")) }
 }

@@ -1,4 +1,7 @@
-//! Event types within one topic, so that a key's events keep their order and recipients can still choose among them.
+//! Event types: a header that distinguishes kinds of messages within one topic.
+//!
+//! Ordering only holds within a topic. Publishing all of a key's events to one topic keeps their
+//! order, and the type still lets each recipient choose which of them it gets.
 
 use crate::endpoint_rules::TEST_TOPIC;
 use crate::{ENDPOINT_DISABLED_TOPIC, Lineage, TopicPattern};
@@ -8,24 +11,25 @@ use crate::{ENDPOINT_DISABLED_TOPIC, Lineage, TopicPattern};
 pub struct EventTypes {
     /// The header that has a message's type.
     pub header: String,
-    /// The types that it subscribes to. Empty means all.
+    /// The types that the plugin subscribes to. Empty means all.
     pub wanted: Vec<TopicPattern>,
 }
 
 impl EventTypes {
-    /// Returns the type of a message that was published to `topic`. No producer could give one to outboxd's own events, so theirs
-    /// is their topic.
+    /// Returns the type of a message that was published to `topic`. The messages that outboxd
+    /// itself publishes have no producer that could set the header, so their type is their topic.
     pub fn of<'a>(&self, topic: &'a str, headers: &'a [(String, String)]) -> Option<&'a str> {
         let header = |name: &str| headers.iter().find(|(known, _)| known == name).map(|(_, value)| value.as_str());
-        let is_own = || {
+        let is_published_by_outboxd = || {
             [TEST_TOPIC, ENDPOINT_DISABLED_TOPIC].contains(&topic)
                 || Lineage::is_from_tick(header)
                 || Lineage::dead_letter_of(header).is_some()
         };
-        header(&self.header).filter(|value| !value.is_empty()).or_else(|| is_own().then_some(topic))
+        header(&self.header).filter(|value| !value.is_empty()).or_else(|| is_published_by_outboxd().then_some(topic))
     }
 
-    /// Returns whether the subscriber gets a copy. It gets one of a message without a type, which then becomes its dead letter.
+    /// Returns whether the subscriber gets a copy of a message. It also gets a copy of a message
+    /// without a type, and that copy is then dead-lettered.
     pub fn wants(&self, topic: &str, headers: &[(String, String)]) -> bool {
         let is_listed = |event_type| self.wanted.iter().any(|pattern| pattern.matches(event_type));
         self.wanted.is_empty() || self.of(topic, headers).is_none_or(is_listed)
@@ -37,7 +41,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_subscriber_gets_its_types_and_whatever_has_none() {
+    fn a_subscriber_gets_its_types_and_messages_without_a_type() {
         let types = EventTypes { header: "type".into(), wanted: vec![TopicPattern::parse("orders.p*").unwrap()] };
         let wants = |name: &str, value: &str| types.wants("orders", &[(name.into(), value.into())]);
 

@@ -16,19 +16,21 @@ pub(crate) const DEAD_LETTER_HEADER: &str = "outboxd-dead-letter";
 const HOPS_HEADER: &str = "outboxd-hops";
 const TRACE_HEADER: &str = "traceparent";
 
-/// The longest topic and the longest key of a handler's message: every database indexes those. Bytes.
+/// The longest topic or key of a handler's message. Every database can index a value of this size.
+/// Bytes.
 const NAME_BYTES_MAX: usize = 255;
-/// The names and values of a handler's message's headers together. Bytes.
+/// The maximum total size of the header names and values of a handler's message. Bytes.
 const HEADERS_BYTES_MAX: usize = 64 << 10;
 
-/// A message that shares the fate of another one's success. The store gives it its id.
+/// A message that is published only if another message is delivered. The store assigns its ID.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum FollowUp {
-    /// The delivered message once more, for a subscriber: the same key, payload, headers, age and expiry.
+    /// A copy of the delivered message for a subscriber, with the same key, payload, headers, age
+    /// and expiry.
     Copy { topic: String },
-    /// The same for a customer endpoint, with another key and further headers.
+    /// A copy for a customer endpoint, which has a different key and additional headers.
     EndpointCopy(EndpointCopy),
-    /// A message of a handler.
+    /// A message that the handler has published.
     New(Draft),
 }
 
@@ -60,7 +62,8 @@ impl Draft {
         }
     }
 
-    /// Refuses a message that a table would not take, or no relay deliver; the error names the wrong field.
+    /// Checks that the table can store the message and a relay can deliver it. The error names the
+    /// invalid field.
     pub fn check(&self, payload_bytes_max: u64) -> Result<(), String> {
         if self.topic.is_empty() {
             return Err("the topic is empty".into());
@@ -88,14 +91,14 @@ impl Draft {
         parsed.map(drop).map_err(|error| format!("the payload is not JSON: {error}"))
     }
 
-    /// Adds the headers that tie the message to its cause, whatever the handler wrote there. The error says that the
-    /// chain of messages would have more than `hops_max` hops.
+    /// Sets the headers that link this message to `cause`, the message whose handler publishes it.
+    /// They replace any values that the handler has set. Fails if the chain of messages would have
+    /// more than `hops_max` hops.
     pub fn caused_by(mut self, cause: &Message, hops_max: u32) -> Result<Draft, String> {
-        let before = cause.headers.iter().find(|(name, _)| name == HOPS_HEADER);
-        let before: u32 = before.and_then(|(_, hops)| hops.parse().ok()).unwrap_or(0);
-        if before >= hops_max {
+        let hops: u32 = cause.header(HOPS_HEADER).and_then(|hops| hops.parse().ok()).unwrap_or(0);
+        if hops >= hops_max {
             return Err(format!(
-                "this message follows {before} others in a chain, which may be a loop; end the loop, or raise limits.hops"
+                "this message follows {hops} others in a chain, which may be a loop; end the loop, or raise limits.hops"
             ));
         }
         self.headers.remove(ORIGINAL_HEADER);
@@ -107,7 +110,7 @@ impl Draft {
         self.headers.remove(DEAD_LETTER_HEADER);
         self.headers.extend(cause.headers.iter().find(|(name, _)| name == DEAD_LETTER_HEADER).cloned());
         self.headers.insert(Draft::CAUSE_HEADER.into(), cause.shown_id().to_string());
-        self.headers.insert(HOPS_HEADER.into(), (before + 1).to_string());
+        self.headers.insert(HOPS_HEADER.into(), (hops + 1).to_string());
         let is_trace = |name: &String| name.eq_ignore_ascii_case(TRACE_HEADER);
         if !self.headers.keys().any(is_trace) {
             self.headers.extend(cause.headers.iter().find(|(name, _)| is_trace(name)).cloned());
@@ -144,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn a_wrong_field_is_named() {
+    fn the_error_names_the_invalid_field() {
         assert_eq!(draft().check(2), Ok(()));
         for (wrong, words) in [
             (Draft { topic: String::new(), ..draft() }, "topic is empty"),
@@ -161,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn a_handler_cannot_forge_its_hops_and_the_trace_goes_on() {
+    fn a_handler_cannot_forge_its_hops_and_the_trace_continues() {
         let forged =
             Draft { headers: pairs(&[(HOPS_HEADER, "0"), (ORIGINAL_HEADER, "x"), (STABLE_ID_HEADER, "x")]), ..draft() };
         let cause = cause(&[(HOPS_HEADER, "2"), ("other", "x"), (TRACE_HEADER, "00-1")]);

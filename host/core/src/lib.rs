@@ -25,6 +25,8 @@ pub mod failure;
 mod follow_up;
 #[doc(hidden)]
 pub mod in_doubt;
+mod key_pause;
+mod key_slots;
 mod limits;
 mod lineage;
 mod message;
@@ -35,7 +37,6 @@ mod outcome;
 pub mod pacing;
 mod policy;
 mod rate;
-mod rest;
 #[doc(hidden)]
 pub mod retention;
 mod routing;
@@ -48,7 +49,6 @@ mod topic;
 #[doc(hidden)]
 pub mod transcript;
 mod transition;
-mod turns;
 mod url_credentials;
 
 pub use backoff::{Backoff, Jitter};
@@ -69,6 +69,8 @@ pub use endpoint_health::{
 pub use event_types::EventTypes;
 pub use failure::{Admission, Health};
 pub use follow_up::{Draft, FollowUp};
+pub use key_pause::{Called, KEY_FAILURES_MAX, KeyPause, KeyPauseCause, Target, decide_key_pause};
+pub use key_slots::{Arranged, Key, KeyMessage};
 pub use limits::{
     ERROR_BYTES_MAX, HEADERS_BYTES_MAX, HISTORY_ENTRIES_MAX, LAPSED_ERROR, MAX_LAPSES_DEFAULT,
     PAYLOAD_BYTES_MAX_DEFAULT, TOPIC_LABELS_MAX,
@@ -84,16 +86,17 @@ pub use order::{OnDead, Order};
 pub use outcome::{Blame, Outcome, Reason};
 pub use policy::RetryPolicy;
 pub use rate::{Bucket, Rate};
-pub use rest::{Called, KEY_FAILURES_MAX, Rest, RestCause, Target, rest};
 pub use routing::Routing;
 pub use subscription::{Spreading, Subscription};
 pub use table::{TableName, backquoted, quoted};
 pub use text::{escape_controls, one_line, safe_text};
 pub use topic::TopicPattern;
 pub use transition::{State, Transition};
-pub use turns::{Arranged, Key, KeyMessage};
 #[doc(hidden)]
 pub use url_credentials::{ends_with_word, masked_request_line, query_parameters, request_line_with};
 pub use url_credentials::{
     is_credential_name, is_credential_parameter, query_names, request_line, url_credentials, url_password,
 };
+
+/// The earlier names of these items, which released programs use.
+pub use key_pause::{KeyPause as Rest, KeyPauseCause as RestCause, decide_key_pause as rest};

@@ -1,4 +1,7 @@
-//! Where a message comes from. This module alone knows how that is stored, apart from the SQL that has to search for it.
+//! A message's lineage: whether it is a copy or a follow-up, and of which message.
+//!
+//! Lineage is stored in the topic and in headers. Only this module knows the format, apart from the
+//! SQL that has to search for it.
 //!
 //! | Message | Topic | Key | Headers |
 //! |---|---|---|---|
@@ -21,11 +24,13 @@ pub const TOPIC_HEADER: &str = "outboxd-topic";
 pub(crate) const KEY_HEADER: &str = "outboxd-key";
 /// The header of an endpoint copy that holds the ID of the subscriber's copy that it was made from, if any.
 pub(crate) const VIA_HEADER: &str = "outboxd-via";
-/// The header of a follow-up that holds the ID of the first message of its series.
+/// The header of a follow-up that holds the ID of the first message of its *series*: a chain of
+/// follow-ups with the same topic and key, such as a reminder that schedules the next one.
 pub(crate) const SERIES_HEADER: &str = "outboxd-series";
-/// The header of a subscriber's copy that holds the ID which its handler sees. A copy that is made again gets the same.
+/// The header of a subscriber's copy that holds its *stable ID*, the ID that its handler sees. If
+/// the copy is made again, as after a failover, it gets a new row ID but the same stable ID.
 pub(crate) const STABLE_ID_HEADER: &str = "outboxd-stable-id";
-/// The header that holds the time of a tick.
+/// The header that holds the time of a schedule's tick.
 pub const SCHEDULED_AT_HEADER: &str = "outboxd-scheduled-at";
 /// The end of the topic of a plugin's endpoint copies.
 pub const COPY_TOPIC_SUFFIX: &str = "/@endpoints";
@@ -42,13 +47,13 @@ pub struct Original<'a> {
 }
 
 impl Original<'_> {
-    /// Returns `None` if a producer has written something else into the header.
+    /// Parses the ID. Returns `None` if a producer has written something else into the header.
     pub fn message_id(&self) -> Option<MessageId> {
         self.id.parse().ok().map(MessageId)
     }
 }
 
-/// A topic that has the form of one for copies.
+/// A topic in the format that is used for copies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CopyTopic<'a> {
     Subscriber { name: &'a str, original: &'a str },
@@ -171,18 +176,19 @@ impl<'a> Lineage<'a> {
         header(SCHEDULED_AT_HEADER).is_some()
     }
 
-    /// Returns a text that finds all copies in a search.
+    /// Returns a string to search for in order to find all copies.
     pub fn text_of_copies() -> &'static str {
         ORIGINAL_HEADER
     }
 
-    /// Returns a text that finds all dead-letter events in a search.
+    /// Returns a string to search for in order to find all dead-letter events.
     #[doc(hidden)]
     pub fn text_of_dead_letter_events() -> &'static str {
         DEAD_LETTER_HEADER
     }
 
-    /// Returns the dead letter that an event or its copy is about. A handler's follow-up inherits the header, but is no event.
+    /// Returns the ID of the dead letter that a dead-letter event or its copy is about. Returns
+    /// `None` for a follow-up of an event, although that inherits the header.
     #[doc(hidden)]
     pub fn dead_letter_of(header: impl Fn(&str) -> Option<&'a str>) -> Option<MessageId> {
         header(DEAD_LETTER_HEADER).filter(|_| header(Draft::CAUSE_HEADER).is_none())?.parse().ok().map(MessageId)
@@ -196,12 +202,13 @@ impl<'a> Lineage<'a> {
 
 #[doc(hidden)]
 impl MessageId {
-    /// Returns whether it has the form of a copy's stable ID.
+    /// Returns whether this could be a copy's stable ID, which is a version 8 UUID.
     pub fn may_be_stable(self) -> bool {
         self.0.get_version_num() == 8
     }
 
-    /// Returns the time that an ID of outboxd begins with. Milliseconds since the epoch.
+    /// Returns the timestamp in the first 48 bits of an ID that outboxd has generated. Milliseconds
+    /// since the epoch.
     pub fn time_ms(self) -> i64 {
         (self.0.as_u128() >> 80) as i64
     }
@@ -214,7 +221,8 @@ impl Message {
         Lineage::stable_id(&self.topic, |name| self.header(name)).unwrap_or(self.id)
     }
 
-    /// Returns the headers that handlers see. One that passed a stable ID on would give it to another message.
+    /// Returns the headers that handlers see. The stable ID is hidden, because a handler that
+    /// passes its headers on would give that ID to another message.
     pub fn shown_headers(&self) -> impl Iterator<Item = &(String, String)> {
         self.headers.iter().filter(|(name, _)| name != STABLE_ID_HEADER)
     }
@@ -223,7 +231,9 @@ impl Message {
 /// The messages whose cancellation also applies to this one.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Ancestors {
+    /// The message that this one is a copy of.
     pub original: Option<MessageId>,
+    /// The subscriber's copy that this endpoint copy was made from.
     pub via: Option<MessageId>,
     /// The first message of a series of follow-ups with one topic and key. A cancel by that key ends the series.
     pub series: Option<MessageId>,
@@ -242,12 +252,14 @@ impl Ancestors {
     }
 }
 
-/// Returns the series that a follow-up of `cause` belongs to, if it has the topic and key that the handler saw.
+/// Returns the ID of the series that a follow-up of `cause` with this topic and key belongs to. It
+/// only belongs to one if it has a key, and has the same topic and key as `cause` or as the
+/// original that `cause` is a copy of.
 pub(crate) fn series(cause: &Message, topic: &str, key: Option<&str>) -> Option<String> {
     let own_id = cause.id.to_string();
-    let seen =
-        [Some(Original { id: &own_id, topic: &cause.topic, key: cause.key.as_deref() }), Lineage::of(cause).original()];
-    let previous = seen.into_iter().flatten().find(|seen| seen.topic == topic && key.is_some() && seen.key == key)?;
+    let itself = Original { id: &own_id, topic: &cause.topic, key: cause.key.as_deref() };
+    let mut candidates = [Some(itself), Lineage::of(cause).original()].into_iter().flatten();
+    let previous = candidates.find(|candidate| candidate.topic == topic && key.is_some() && candidate.key == key)?;
     Some(cause.header(SERIES_HEADER).unwrap_or(previous.id).into())
 }
 

@@ -3,13 +3,13 @@
 use std::path::Path;
 
 /// Network file systems. Locks and shared memory don't work on them, and remote changes produce no events.
-const SHARED: [&str; 11] =
+const NETWORK_FILE_SYSTEMS: [&str; 11] =
     ["nfs", "nfs4", "cifs", "smb3", "smbfs", "9p", "afs", "ceph", "glusterfs", "fuse.sshfs", "fuse.glusterfs"];
 
 /// Returns the type of network file system that `folder` is on, or `None` if it is local. `mounts` is the content of
 /// `/proc/self/mountinfo`, and `folder` must be canonical.
 pub fn network_share<'a>(mounts: &'a str, folder: &Path) -> Option<&'a str> {
-    file_system(mounts, folder).filter(|kind| SHARED.contains(kind))
+    file_system(mounts, folder).filter(|kind| NETWORK_FILE_SYSTEMS.contains(kind))
 }
 
 /// Returns the file system type of the longest mount point above `folder`. Of two mounts on one point, the later wins.
@@ -17,11 +17,11 @@ fn file_system<'a>(mounts: &'a str, folder: &Path) -> Option<&'a str> {
     let mut found: Option<(usize, &str)> = None;
     for line in mounts.lines() {
         let mut fields = line.split(' ');
-        let Some(point) = fields.nth(4) else { continue };
-        let point = point.replace("\\040", " ");
+        let Some(mount_point) = fields.nth(4) else { continue };
+        let mount_point = mount_point.replace("\\040", " ");
         let Some(kind) = fields.skip_while(|field| *field != "-").nth(1) else { continue };
-        if folder.starts_with(&point) && found.is_none_or(|(length, _)| point.len() >= length) {
-            found = Some((point.len(), kind));
+        if folder.starts_with(&mount_point) && found.is_none_or(|(length, _)| mount_point.len() >= length) {
+            found = Some((mount_point.len(), kind));
         }
     }
     found.map(|(_, kind)| kind)
@@ -39,7 +39,7 @@ mod tests {
 ";
 
     #[test]
-    fn the_longest_mount_point_above_tells_the_file_system() {
+    fn the_longest_matching_mount_point_determines_the_file_system() {
         for (folder, kind) in [
             ("/", "ext4"),
             ("/srv", "ext4"),
@@ -55,7 +55,7 @@ mod tests {
     }
 
     #[test]
-    fn only_network_shares_are_named() {
+    fn only_network_file_systems_are_reported() {
         assert_eq!(network_share(MOUNTS, Path::new("/srv/share/shop")), Some("nfs4"));
         assert_eq!(network_share(MOUNTS, Path::new("/srv")), None);
     }

@@ -27,18 +27,24 @@ pub enum OnDead {
 }
 
 impl Order {
-    /// Adjusts a transition for a key that is paused for `rest`. A message that keeps its slot is delayed by the pause.
-    /// One that gives up its slot is held later, like any other message of the key.
-    pub fn after_rest(self, transition: Transition, rest: Duration) -> Transition {
-        if self.frees_key(&transition) { transition } else { transition.after_rest(rest) }
+    /// Adjusts a transition for a key that is paused for the time `pause`. If the message keeps its
+    /// key's slot, its delay is extended to the end of the pause. If it gives up the slot, nothing
+    /// changes: it is held when it becomes due, like any other message of the key.
+    pub fn after_rest(self, transition: Transition, pause: Duration) -> Transition {
+        if self.frees_key(&transition) { transition } else { transition.after_rest(pause) }
     }
 
     /// Returns whether this transition lets the key's next message start.
     ///
-    /// In an ordered topic, a message that waits for a retry keeps its key. An expired message frees the key even if
-    /// dead letters block, because its producer has declared that it may be missed. So does one whose endpoint is missing
-    /// or disabled, or enabling it would not resume delivery. In an unordered topic every finished message frees the
-    /// key, since it may date from when the topic was ordered.
+    /// In an ordered topic, a message that waits for a retry blocks its key. With
+    /// [`OnDead::Block`], so does a dead letter, with two exceptions:
+    ///
+    /// - It expired. Its producer has declared that it may be missed.
+    /// - Its endpoint is missing or disabled. Otherwise enabling the endpoint would not resume
+    ///   delivery.
+    ///
+    /// In an unordered topic, every finished message frees its key, since it may date from when the
+    /// topic was ordered.
     pub fn frees_key(self, transition: &Transition) -> bool {
         let on_dead = match self {
             Order::None | Order::Limited { .. } => OnDead::Skip,
@@ -57,10 +63,11 @@ impl Order {
 /// Whether an ordered topic has earlier unfinished messages of a key. A dead letter that blocks its key is unfinished.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum KeyBacklog {
-    /// It has none of any key.
+    /// The topic has no such messages for any key.
     Empty,
+    /// The topic has such messages, but only for other keys.
     OtherKeys,
-    /// It has some, or too many messages to tell.
+    /// The topic has such messages for this key, or too many messages to check.
     MayHaveKey,
 }
 
@@ -76,45 +83,45 @@ mod tests {
     }
 
     #[test]
-    fn a_delivered_message_frees_its_key_and_one_that_comes_again_keeps_it() {
+    fn a_delivered_message_frees_its_key_and_a_retried_or_released_one_keeps_it() {
         let (after, reason) = (Duration::ZERO, Reason::Retry);
-        let again = Transition::Pending { after, reason, error: "later".into() };
+        let retry = Transition::Pending { after, reason, error: "later".into() };
         let released = Transition::Released { after, reason, error: "stop".into() };
         for order in [BLOCK, SKIP] {
             assert!(order.frees_key(&Transition::Delivered));
-            assert!(!order.frees_key(&again) && !order.frees_key(&released));
+            assert!(!order.frees_key(&retry) && !order.frees_key(&released));
         }
     }
 
     #[test]
-    fn a_dead_message_keeps_its_key_where_the_dead_block_unless_it_expired() {
+    fn a_blocking_dead_letter_keeps_its_key_unless_it_expired() {
         assert!(!BLOCK.frees_key(&dead(Reason::Cancelled)));
         assert!(BLOCK.frees_key(&dead(Reason::Expired)));
         assert!(SKIP.frees_key(&dead(Reason::Cancelled)));
     }
 
     #[test]
-    fn where_keys_are_limited_a_message_that_waits_for_a_retry_frees_its_turn_and_one_given_back_keeps_it() {
+    fn in_a_limited_topic_a_retry_frees_its_slot_and_a_released_message_keeps_it() {
         let limited = Order::Limited { per_key: 2 };
         let (after, reason) = (Duration::ZERO, Reason::Retry);
-        let again = Transition::Pending { after, reason, error: "later".into() };
+        let retry = Transition::Pending { after, reason, error: "later".into() };
         let released = Transition::Released { after, reason, error: "stop".into() };
 
-        assert!(limited.frees_key(&again) && !limited.frees_key(&released));
+        assert!(limited.frees_key(&retry) && !limited.frees_key(&released));
         assert!(limited.frees_key(&Transition::Delivered) && limited.frees_key(&dead(Reason::Cancelled)));
     }
 
     #[test]
-    fn a_message_that_keeps_its_turn_waits_as_long_as_its_key_rests_and_one_that_loses_it_as_long_as_it_would() {
+    fn a_keys_pause_only_delays_a_message_that_keeps_its_slot() {
         let (short, long) = (Duration::from_secs(1), Duration::from_secs(60));
-        let again = |after| Transition::Pending { after, reason: Reason::Retry, error: "later".into() };
+        let retry = |after| Transition::Pending { after, reason: Reason::Retry, error: "later".into() };
 
-        assert_eq!(BLOCK.after_rest(again(short), long), again(long));
-        assert_eq!(Order::Limited { per_key: 1 }.after_rest(again(short), long), again(short));
+        assert_eq!(BLOCK.after_rest(retry(short), long), retry(long));
+        assert_eq!(Order::Limited { per_key: 1 }.after_rest(retry(short), long), retry(short));
     }
 
     #[test]
-    fn without_order_any_end_frees_the_key() {
+    fn without_ordering_every_finished_message_frees_its_key() {
         assert!(Order::None.frees_key(&Transition::Delivered));
         assert!(Order::None.frees_key(&dead(Reason::Cancelled)));
     }

@@ -28,12 +28,12 @@ impl Rate {
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Bucket {
     rate: Rate,
-    calls: f64,
+    tokens: f64,
 }
 
 impl Bucket {
     pub fn full(rate: Rate) -> Self {
-        Bucket { rate, calls: rate.burst() as f64 }
+        Bucket { rate, tokens: rate.burst() as f64 }
     }
 
     pub fn rate(&self) -> Rate {
@@ -42,22 +42,22 @@ impl Bucket {
 
     /// Adds the tokens that accrued during `elapsed`.
     pub fn fill(&mut self, elapsed: Duration) {
-        self.calls = (self.calls + elapsed.as_secs_f64() * self.rate.0).min(self.rate.burst() as f64);
+        self.tokens = (self.tokens + elapsed.as_secs_f64() * self.rate.0).min(self.rate.burst() as f64);
     }
 
-    /// Returns how many calls may start now.
+    /// Returns the number of whole tokens, which is how many calls may start now.
     pub fn whole(&self) -> usize {
-        self.calls.max(0.0) as usize
+        self.tokens.max(0.0) as usize
     }
 
     /// Takes a token for a call that starts.
     pub fn take(&mut self) {
-        self.calls -= 1.0;
+        self.tokens -= 1.0;
     }
 
     /// Returns the time until a call may start, rounded up to milliseconds.
     pub fn until_next(&self) -> Duration {
-        let missing = (1.0 - self.calls).max(0.0);
+        let missing = (1.0 - self.tokens).max(0.0);
         Duration::from_millis((missing / self.rate.0 * 1000.0).ceil() as u64)
     }
 }
@@ -70,25 +70,25 @@ mod tests {
 
     proptest! {
         #[test]
-        fn no_more_calls_begin_than_the_rate_and_a_burst_allow(
+        fn no_more_calls_start_than_the_rate_and_a_burst_allow(
             calls in 0.1..500.0f64, steps in prop::collection::vec((0u64..2000, 0usize..100), 1..50),
         ) {
             let rate = Rate::per_second(calls).unwrap();
             let mut bucket = Bucket::full(rate);
-            let (mut seconds, mut begun) = (0.0, 0usize);
+            let (mut seconds, mut started) = (0.0, 0usize);
             for (ms, wanted) in steps {
                 seconds += ms as f64 / 1000.0;
                 bucket.fill(Duration::from_millis(ms));
                 for _ in 0..wanted.min(bucket.whole()) {
                     bucket.take();
-                    begun += 1;
+                    started += 1;
                 }
-                prop_assert!(begun as f64 <= rate.burst() as f64 + calls * seconds + 1e-6);
+                prop_assert!(started as f64 <= rate.burst() as f64 + calls * seconds + 1e-6);
             }
         }
 
         #[test]
-        fn a_call_may_begin_after_the_wait_for_it(calls in 0.1..500.0f64) {
+        fn a_call_may_start_once_until_next_has_passed(calls in 0.1..500.0f64) {
             let mut bucket = Bucket::full(Rate::per_second(calls).unwrap());
             while bucket.whole() > 0 {
                 bucket.take();
@@ -101,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn a_quiet_time_saves_no_more_than_a_burst() {
+    fn an_idle_bucket_holds_no_more_than_a_burst() {
         let mut bucket = Bucket::full(Rate::per_second(100.0).unwrap());
         bucket.fill(Duration::from_secs(3600));
 

@@ -17,12 +17,16 @@ pub struct TopicRetention {
 pub struct Periods(pub BTreeMap<TopicPattern, Option<Duration>>);
 
 impl Periods {
-    /// Returns the period of the topic's own rule, or else of the longest prefix.
+    /// Returns how long a topic's messages are kept. A rule for the exact topic wins, and otherwise
+    /// the longest matching prefix. Returns `None` for forever, and if no rule matches.
     pub fn of(&self, topic: &str) -> Option<Duration> {
         let matching = self.0.iter().filter(|(pattern, _)| pattern.matches(topic));
-        *matching.max_by_key(|(pattern, _)| (pattern.stem().len(), matches!(pattern, TopicPattern::Exact(_))))?.1
+        let (_, period) =
+            matching.max_by_key(|(pattern, _)| (pattern.stem().len(), matches!(pattern, TopicPattern::Exact(_))))?;
+        *period
     }
 
+    /// Returns the different finite periods among the rules.
     pub fn distinct(&self) -> BTreeSet<Duration> {
         self.0.values().flatten().copied().collect()
     }

@@ -6,7 +6,7 @@ use crate::{Subscription, TenantSource, TopicPattern};
 #[derive(Clone, Debug, Default)]
 pub struct Routing {
     pub plugin: String,
-    /// The topics that it owns, including those of its copies.
+    /// The topics that the plugin owns, including the topics of its copies.
     pub topics: Vec<TopicPattern>,
     pub subscriptions: Vec<Subscription>,
     /// Where a message names its tenant, if the plugin delivers to endpoints.
@@ -22,7 +22,7 @@ impl Routing {
         self.subscriptions.iter().any(|subscription| subscription.matches(topic))
     }
 
-    /// Whether `topic` is that of the plugin's copies of a topic that it subscribes to.
+    /// Returns whether `topic` holds the copies that the plugin gets from one of its subscriptions.
     pub fn has_copies_in(&self, topic: &str) -> bool {
         self.subscriptions.iter().any(|subscription| subscription.original(&self.plugin, topic).is_some())
     }

@@ -1,8 +1,14 @@
-//! Divides a named limit among relays. Each of them reads the limit's row, calls [`Ledger::renew`], and writes it back unless
-//! another relay has changed it.
+//! Divides a shared limit (`[limits.NAME]` in outboxd.toml) among relays.
 //!
-//! A rate is handed out as start times, and a concurrency as slots that expire. So there is no counter that a crash could
-//! leak. All times are microseconds on the database's clock.
+//! The limit has one row in the database, which holds a [`Ledger`]. Several times a second, each
+//! relay with work reads the row, calls [`Ledger::renew`], and writes it back unless another relay
+//! has changed it meanwhile.
+//!
+//! A rate limit is handed out as *start times*, each of which allows one call to start. A
+//! concurrency limit is handed out as slots that expire. So there is no counter that a crashed
+//! relay could fail to decrement. All times are microseconds on the database's clock.
+//!
+//! Relays that have work for the same plugins are *peers*: it doesn't matter which of them does it.
 
 use std::time::Duration;
 
@@ -14,14 +20,16 @@ use crate::Rate;
 pub const RENEW_EVERY: Duration = Duration::from_millis(250);
 /// Start times are handed out this far ahead, which covers the time until the next renewal.
 const HORIZON_US: i64 = 450_000;
-/// A start time this close goes to whoever asks, because the relay whose turn it is may not ask in time.
-const LAST_CALL_US: i64 = 100_000;
-/// A relay that has been silent for this long keeps its slots, but gets no more.
-const SILENT_US: i64 = 1_000_000;
+/// A start time that is this close goes to whichever relay asks, because the relay that has waited
+/// longest may not ask in time.
+const IMMINENT_US: i64 = 100_000;
+/// A relay that hasn't renewed its share for this long is *silent*. It keeps its slots until they
+/// expire, but gets no more.
+const SILENT_AFTER_US: i64 = 1_000_000;
 /// Passing a slot to another relay leaves it idle for a moment, so that happens at most this often.
 const HANDOVER_EVERY_US: i64 = 1_000_000;
 
-/// `[limits.NAME]` of outboxd.toml.
+/// The settings of one `[limits.NAME]` in outboxd.toml.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct SharedLimit {
     pub rate: Option<Rate>,
@@ -34,19 +42,22 @@ pub struct SharedLimit {
 pub struct Ledger {
     /// The latest start time that was handed out.
     last_start_us: i64,
+    /// When a relay without slots was last moved to the front of `relays`.
     handed_over_us: i64,
-    /// If the slots don't divide evenly, the first relays get the rest.
-    relays: Vec<Entry>,
+    /// In order of priority: if the slots don't divide evenly, the first relays get the remainder.
+    relays: Vec<RelayEntry>,
 }
 
+/// One relay's share of the limit, and what it last asked for.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
-struct Entry {
+struct RelayEntry {
     relay: u64,
     slots: usize,
     wanted_slots: usize,
+    /// The relay wants start times, and has or will soon have a free slot to use them.
     wants_starts: bool,
-    /// When it last got start times.
+    /// When the relay last got start times.
     served_us: i64,
     plugins: Vec<String>,
     renewed_us: i64,
@@ -55,14 +66,18 @@ struct Entry {
 
 /// What a relay asks for. With the default, it gives up its share.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Wanted {
-    /// Its calls in flight, which keep their slots.
+pub struct ShareRequest {
+    /// The relay's calls in flight, which keep their slots.
     pub running: usize,
+    /// How many slots the relay wants in total.
     pub slots: usize,
+    /// How many more start times it wants.
     pub starts: usize,
-    /// Whether it has started a call since its last renewal, and so is likely to free a slot before the next.
-    pub is_moving: bool,
-    /// Its plugins with work, each with the outboxes that have it. Relays with the same ones can stand in for each other.
+    /// Whether the relay has started a call since its last renewal. If so, it is likely to free a
+    /// slot before the next one.
+    pub has_started_calls: bool,
+    /// The relay's plugins that have due messages. Each string also identifies the outboxes that
+    /// those are in. Relays with equal lists are peers.
     pub plugins: Vec<String>,
 }
 
@@ -70,20 +85,28 @@ pub struct Wanted {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Share {
     pub slots: usize,
-    /// The time from the read until each start.
+    /// The start times, as delays from when the row was read.
     pub starts: Vec<Duration>,
 }
 
 impl Ledger {
-    /// Replaces the share of `relay`, whose slots then last for `lease`.
-    pub fn renew(&mut self, limit: SharedLimit, relay: u64, wanted: &Wanted, lease: Duration, now_us: i64) -> Share {
-        let leaves = wanted.slots == 0;
-        self.relays.retain(|entry| entry.expires_us > now_us && !(leaves && entry.relay == relay));
-        if leaves {
+    /// Computes a new share for `relay`, and records it in the ledger. Its slots expire after
+    /// `lease`.
+    pub fn renew(
+        &mut self,
+        limit: SharedLimit,
+        relay: u64,
+        wanted: &ShareRequest,
+        lease: Duration,
+        now_us: i64,
+    ) -> Share {
+        let is_leaving = wanted.slots == 0;
+        self.relays.retain(|entry| entry.expires_us > now_us && !(is_leaving && entry.relay == relay));
+        if is_leaving {
             return Share::default();
         }
         let mut index = self.relays.iter().position(|entry| entry.relay == relay).unwrap_or_else(|| {
-            self.relays.push(Entry { relay, ..Entry::default() });
+            self.relays.push(RelayEntry { relay, ..RelayEntry::default() });
             self.relays.len() - 1
         });
         let own = &mut self.relays[index];
@@ -93,36 +116,42 @@ impl Ledger {
         own.expires_us = now_us.saturating_add(microseconds(lease));
         let slots = limit.concurrency.map_or(usize::MAX, |concurrency| {
             if self.is_starved(index, concurrency, now_us) {
+                // Move the relay to the front, so that it gets the next slot that becomes free.
                 self.relays[..=index].rotate_right(1);
                 self.handed_over_us = now_us;
                 index = 0;
             }
             let taken = self.others(index).map(|entry| entry.slots).fold(0, usize::saturating_add);
             let share = self.fair_share(index, concurrency, now_us);
-            let share = if limit.rate.is_some() { self.concentrated_share(index, concurrency, now_us) } else { share };
+            let share = if limit.rate.is_some() { self.pooled_share(index, concurrency, now_us) } else { share };
             share.min(concurrency.saturating_sub(taken))
         });
         let own = &mut self.relays[index];
         own.slots = slots.min(wanted.slots).max(wanted.running);
-        own.wants_starts = wanted.starts > 0 && (slots > wanted.running || (slots > 0 && wanted.is_moving));
+        own.wants_starts = wanted.starts > 0 && (slots > wanted.running || (slots > 0 && wanted.has_started_calls));
         let starts = limit.rate.map(|rate| self.take_starts(index, rate, limit.concurrency, wanted.starts, now_us));
         Share { slots, starts: starts.unwrap_or_default() }
     }
 
-    fn others(&self, index: usize) -> impl Iterator<Item = &Entry> {
+    fn others(&self, index: usize) -> impl Iterator<Item = &RelayEntry> {
         self.relays[..index].iter().chain(&self.relays[index + 1..])
     }
 
-    /// Deals the slots one by one to the relays that want more.
+    /// Returns a relay's fair share of the slots. They are dealt out in rounds, in which each relay
+    /// that wants more gets one.
     fn fair_share(&self, index: usize, concurrency: usize, now_us: i64) -> usize {
-        let wanted = |entry: &Entry| if entry.is_silent(now_us) { entry.slots } else { entry.wanted_slots };
-        let round = |round| (0..self.relays.len()).filter(move |other| wanted(&self.relays[*other]) > round);
-        (0..self.relays[index].wanted_slots).flat_map(round).take(concurrency).filter(|dealt| *dealt == index).count()
+        let wanted = |entry: &RelayEntry| if entry.is_silent(now_us) { entry.slots } else { entry.wanted_slots };
+        let receivers_in = |round| (0..self.relays.len()).filter(move |other| wanted(&self.relays[*other]) > round);
+        let receivers = (0..self.relays[index].wanted_slots).flat_map(receivers_in);
+        receivers.take(concurrency).filter(|receiver| *receiver == index).count()
     }
 
-    /// Pools the fair shares of the relays with the same plugins, and serves the first one first. A relay's start times follow
-    /// each other at the full rate, which a fifth of the slots couldn't keep up with.
-    fn concentrated_share(&self, index: usize, concurrency: usize, now_us: i64) -> usize {
+    /// Returns a relay's slots if the limit also has a rate. Peers pool their fair shares, and the
+    /// first of them takes all that it wants before the next gets any.
+    ///
+    /// A relay's start times follow each other at the full rate, and it couldn't keep up with them
+    /// if it had only a small part of the slots.
+    fn pooled_share(&self, index: usize, concurrency: usize, now_us: i64) -> usize {
         let is_peer = |other: &usize| {
             self.relays[*other].plugins == self.relays[index].plugins && !self.relays[*other].is_silent(now_us)
         };
@@ -133,7 +162,8 @@ impl Ledger {
         left.min(self.relays[index].wanted_slots)
     }
 
-    /// Returns whether a relay gets no slot, although no relay with one does its work.
+    /// Returns whether a relay should be moved to the front. That is the case if it would get no
+    /// slot, and has work for a plugin that no relay with a slot is running.
     fn is_starved(&self, index: usize, concurrency: usize, now_us: i64) -> bool {
         let own = &self.relays[index];
         let is_served = |plugin| self.others(index).any(|other| other.slots > 0 && other.plugins.contains(plugin));
@@ -144,8 +174,11 @@ impl Ledger {
             && !own.plugins.iter().all(is_served)
     }
 
-    /// Relays take turns. If slots are limited too, those with the same plugins instead split each period by their slots, since a
-    /// relay with a few of them would let most of a whole turn lapse.
+    /// Hands out up to `wanted` start times to a relay, as delays from now.
+    ///
+    /// The relay that has waited longest gets the next ones. If the limit also has a concurrency,
+    /// peers instead split each period's start times in proportion to their slots. A relay with
+    /// only a few slots could not use a whole period's start times before they expire.
     fn take_starts(
         &mut self,
         index: usize,
@@ -162,13 +195,13 @@ impl Ledger {
         let waiting = self.others(index).filter(|other| other.wants_starts && !other.is_silent(now_us));
         let (peers, others): (Vec<_>, Vec<_>) =
             waiting.partition(|other| concurrency.is_some() && other.plugins == own.plugins);
-        let is_behind = others.iter().any(|other| other.served_us < own.served_us);
-        if !own.wants_starts || (first_in_us > LAST_CALL_US && is_behind) {
+        let another_has_waited_longer = others.iter().any(|other| other.served_us < own.served_us);
+        if !own.wants_starts || (first_in_us > IMMINENT_US && another_has_waited_longer) {
             return Vec::new();
         }
-        let slots = peers.iter().fold(own.slots as f64, |slots, peer| slots + peer.slots as f64);
-        let part = RENEW_EVERY.div_duration_f64(rate.interval()) * own.slots as f64 / slots;
-        let count = if peers.is_empty() { wanted } else { wanted.min(part.ceil() as usize) };
+        let group_slots = peers.iter().fold(own.slots as f64, |slots, peer| slots + peer.slots as f64);
+        let starts_per_renewal = RENEW_EVERY.div_duration_f64(rate.interval()) * own.slots as f64 / group_slots;
+        let count = if peers.is_empty() { wanted } else { wanted.min(starts_per_renewal.ceil() as usize) };
         let starts = Vec::from_iter((first_in_us..HORIZON_US).step_by(interval_us as usize).take(count));
         if let Some(last) = starts.last() {
             self.last_start_us = now_us + last;
@@ -178,9 +211,9 @@ impl Ledger {
     }
 }
 
-impl Entry {
+impl RelayEntry {
     fn is_silent(&self, now_us: i64) -> bool {
-        now_us.saturating_sub(self.renewed_us) > SILENT_US
+        now_us.saturating_sub(self.renewed_us) > SILENT_AFTER_US
     }
 }
 

@@ -5,22 +5,26 @@ use std::fmt;
 use crate::lineage::SEPARATOR;
 use crate::{CopyTopic, FollowUp, OnDead, Order, TopicPattern};
 
-/// The topics that a plugin wants copies of. A pattern without a slash matches no topic that has one: `*` would
-/// otherwise copy the copies.
+/// A pattern of the topics that a plugin wants copies of.
+///
+/// The topic of a copy is `SUBSCRIBER/TOPIC`. A pattern without a slash therefore matches no topic
+/// with a slash, or `*` would copy the copies.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Subscription(pub TopicPattern);
 
 impl Subscription {
     pub fn matches(&self, topic: &str) -> bool {
-        self.0.matches(topic) && self.reaches(topic)
+        self.0.matches(topic) && self.passes_slash_rule(topic)
     }
 
-    /// Whether it matches a topic that has an owner.
+    /// Returns whether the subscription matches any of the topics in `owned`, a pattern that some
+    /// plugin owns.
     pub fn overlaps(&self, owned: &TopicPattern) -> bool {
-        self.0.overlaps(owned) && self.reaches(owned.stem())
+        self.0.overlaps(owned) && self.passes_slash_rule(owned.stem())
     }
 
-    /// The topics of the copies for `plugin`, which owns them.
+    /// Returns the pattern of the topics in which `plugin` gets its copies. The plugin owns those
+    /// topics.
     pub fn copies(&self, plugin: &str) -> TopicPattern {
         match &self.0 {
             TopicPattern::Exact(topic) => TopicPattern::Exact(topic_of_copy(plugin, topic)),
@@ -28,7 +32,8 @@ impl Subscription {
         }
     }
 
-    /// The topic of the original, if `topic` is that of a copy for `plugin` by this subscription.
+    /// Returns the original topic, if `topic` holds copies that this subscription makes for
+    /// `plugin`.
     pub fn original<'a>(&self, plugin: &str, topic: &'a str) -> Option<&'a str> {
         match CopyTopic::parse(topic)? {
             CopyTopic::Subscriber { name, original } if name == plugin && self.0.matches(original) => Some(original),
@@ -36,7 +41,8 @@ impl Subscription {
         }
     }
 
-    fn reaches(&self, topic: &str) -> bool {
+    /// Returns false if `topic` has a slash and the pattern has none.
+    fn passes_slash_rule(&self, topic: &str) -> bool {
         self.0.stem().contains(SEPARATOR) || !topic.contains(SEPARATOR)
     }
 }
@@ -51,7 +57,8 @@ pub(crate) fn topic_of_copy(plugin: &str, topic: &str) -> String {
     CopyTopic::Subscriber { name: plugin, original: topic }.to_string()
 }
 
-/// The copies to make of a topic's messages, and the order in which a key's messages are copied.
+/// The fan-out of one topic: the copies to make of each message, and the order in which a key's
+/// messages are copied.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Spreading {
     pub copies: Vec<FollowUp>,
@@ -77,27 +84,30 @@ impl Spreading {
 mod tests {
     use super::*;
 
-    fn to(text: &str) -> Subscription {
+    fn subscription(text: &str) -> Subscription {
         Subscription(TopicPattern::parse(text).unwrap())
     }
 
     #[test]
     fn a_copy_is_not_copied_again() {
-        assert!(to("*").matches("orders") && !to("*").matches("mail/orders"));
-        assert!(!to("*").overlaps(&to("orders.*").copies("mail")));
-        assert!(to("shop/*").matches("shop/orders") && to("shop/*").overlaps(&to("orders").copies("shop")));
-        assert_eq!(to("orders.*").original("mail", "mail/orders.paid"), Some("orders.paid"));
-        assert_eq!(to("orders.*").original("mail", "mail/bounces"), None);
+        assert!(subscription("*").matches("orders") && !subscription("*").matches("mail/orders"));
+        assert!(!subscription("*").overlaps(&subscription("orders.*").copies("mail")));
+        assert!(
+            subscription("shop/*").matches("shop/orders")
+                && subscription("shop/*").overlaps(&subscription("orders").copies("shop"))
+        );
+        assert_eq!(subscription("orders.*").original("mail", "mail/orders.paid"), Some("orders.paid"));
+        assert_eq!(subscription("orders.*").original("mail", "mail/bounces"), None);
     }
 
     #[test]
     fn each_subscriber_gets_one_copy_in_the_strictest_order() {
         let [block, skip] = [OnDead::Block, OnDead::Skip].map(|on_dead| Order::ByKey { on_dead });
 
-        let spreading = Spreading::to([("b", skip), ("a", Order::None), ("b", block)], "t");
+        let fan_out = Spreading::to([("b", skip), ("a", Order::None), ("b", block)], "t");
 
-        assert_eq!(spreading.copies, ["a/t", "b/t"].map(|topic| FollowUp::Copy { topic: topic.into() }));
-        assert_eq!(spreading.order, block);
+        assert_eq!(fan_out.copies, ["a/t", "b/t"].map(|topic| FollowUp::Copy { topic: topic.into() }));
+        assert_eq!(fan_out.order, block);
         assert_eq!(Spreading::to([("a", Order::Limited { per_key: 2 })], "t").order, Order::None);
     }
 }

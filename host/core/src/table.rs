@@ -27,9 +27,9 @@ impl Default for TableName {
 impl TableName {
     /// Reads `table` or `schema.table`, each bare or in double quotes.
     pub fn parse(text: &str) -> Result<Self, String> {
-        let (first, rest) = part(text, text)?;
+        let (first, rest) = parse_identifier(text, text)?;
         let Some(rest) = rest else { return Ok(TableName { schema: None, table: first }) };
-        let (table, rest) = part(rest, text)?;
+        let (table, rest) = parse_identifier(rest, text)?;
         if rest.is_some() {
             return Err(format!("table {text:?} has more than two parts; write schema.table"));
         }
@@ -87,11 +87,12 @@ impl TableName {
 
 impl fmt::Display for TableName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let written = |part: &str| if part.chars().all(bare) { part.to_string() } else { quoted(part) };
+        let format_part =
+            |part: &str| if part.chars().all(is_allowed_unquoted) { part.to_string() } else { quoted(part) };
         if let Some(schema) = &self.schema {
-            write!(f, "{}.", written(schema))?;
+            write!(f, "{}.", format_part(schema))?;
         }
-        f.write_str(&written(&self.table))
+        f.write_str(&format_part(&self.table))
     }
 }
 
@@ -112,15 +113,17 @@ pub fn backquoted(name: &str) -> String {
 }
 
 /// Parses one identifier from the start of `rest`, and returns it with the text after its dot.
-fn part<'a>(rest: &'a str, full_name: &str) -> Result<(String, Option<&'a str>), String> {
+fn parse_identifier<'a>(rest: &'a str, full_name: &str) -> Result<(String, Option<&'a str>), String> {
     let (name, after) = match rest.strip_prefix('"') {
-        Some(inside) => quoted_part(inside).ok_or_else(|| format!("table {full_name:?} has an open double quote"))?,
+        Some(inside) => {
+            parse_quoted_identifier(inside).ok_or_else(|| format!("table {full_name:?} has an open double quote"))?
+        }
         None => {
             let end = rest.find('.').unwrap_or(rest.len());
             (rest[..end].to_string(), &rest[end..])
         }
     };
-    if !rest.starts_with('"') && !name.chars().all(bare) {
+    if !rest.starts_with('"') && !name.chars().all(is_allowed_unquoted) {
         return Err(format!(
             "table {full_name:?}: a name with characters other than letters, digits, \"_\", \"$\" and \"-\" must be in double quotes"
         ));
@@ -146,7 +149,7 @@ fn part<'a>(rest: &'a str, full_name: &str) -> Result<(String, Option<&'a str>),
 }
 
 /// The text up to the closing quote, with doubled quotes made single, and the text after it.
-fn quoted_part(inside: &str) -> Option<(String, &str)> {
+fn parse_quoted_identifier(inside: &str) -> Option<(String, &str)> {
     let mut name = String::new();
     let mut chars = inside.char_indices().peekable();
     while let Some((at, char)) = chars.next() {
@@ -161,7 +164,7 @@ fn quoted_part(inside: &str) -> Option<(String, &str)> {
     None
 }
 
-fn bare(char: char) -> bool {
+fn is_allowed_unquoted(char: char) -> bool {
     char.is_alphanumeric() || matches!(char, '_' | '$' | '-')
 }
 
@@ -179,9 +182,9 @@ mod tests {
     proptest! {
         #[test]
         fn every_name_survives_quoting(schema in "[^\0]{1,15}", table in "[^\0]{1,15}") {
-            let written = format!("{}.{}", quoted(&schema), quoted(&table));
+            let text = format!("{}.{}", quoted(&schema), quoted(&table));
 
-            let name = TableName::parse(&written).unwrap();
+            let name = TableName::parse(&text).unwrap();
 
             prop_assert_eq!(name.schema(), Some(schema.as_str()));
             prop_assert_eq!(name.table(), table.as_str());
@@ -198,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn long_names_that_begin_alike_stay_apart() {
+    fn long_names_with_the_same_start_get_different_derived_names() {
         let [a, b] = ["a", "b"].map(|end| TableName::parse(&format!("{}{end}", "x".repeat(62))).unwrap());
 
         assert_ne!(a.derived("control"), b.derived("control"));

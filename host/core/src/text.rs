@@ -5,8 +5,8 @@ use std::borrow::Cow;
 /// Removes NUL, escapes control characters except line feed and tab, and truncates to `bytes_max` at a character
 /// boundary. Otherwise an error message could make a settle fail, forge a log line or control a terminal.
 pub fn safe_text(text: &str, bytes_max: usize) -> String {
-    const CUT: &str = "…";
-    if text.len() + CUT.len() <= bytes_max && text.bytes().all(|byte| matches!(byte, b' '..=b'~')) {
+    const ELLIPSIS: &str = "…";
+    if text.len() + ELLIPSIS.len() <= bytes_max && text.bytes().all(|byte| matches!(byte, b' '..=b'~')) {
         return text.into();
     }
     let mut safe = String::with_capacity(text.len().min(bytes_max));
@@ -17,9 +17,9 @@ pub fn safe_text(text: &str, bytes_max: usize) -> String {
         } else {
             safe.push(char);
         }
-        if safe.len() + CUT.len() > bytes_max {
+        if safe.len() + ELLIPSIS.len() > bytes_max {
             safe.truncate(start);
-            safe.push_str(CUT);
+            safe.push_str(ELLIPSIS);
             break;
         }
     }
@@ -82,7 +82,7 @@ mod tests {
     }
 
     #[test]
-    fn a_long_text_is_cut_and_says_so() {
+    fn a_long_string_is_truncated_with_an_ellipsis() {
         assert_eq!(safe_text(&"x".repeat(100), 10), format!("{}…", "x".repeat(7)));
     }
 }

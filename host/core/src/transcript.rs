@@ -1,23 +1,28 @@
 //! The record of an attempt: everything that its plugin sent, and what came back.
 //!
-//! It is stored inside the attempt's entry of the history, whose unknown fields released relays ignore. Every delivered
-//! message pays for it, so fields with their default are left out. All text is already redacted.
+//! It is stored inside the attempt's entry of the message's history, where older relays ignore it.
+//! Every delivered message has one, so it has to be small, and fields with their default value are
+//! left out. All strings are already redacted.
+//!
+//! The setting `record` chooses between a *summary* and a *full* record, which adds each request's
+//! headers and body as its [`Content`].
 
 use serde::{Deserialize, Serialize};
 
-/// Ends a text of which only the start was kept.
+/// Marks the end of a truncated string.
 const ELLIPSIS: char = '…';
 
-/// What a record keeps of each response at least, unless it has too many.
+/// A record keeps at least this much of each response, unless it has too many responses to fit.
 pub const RESPONSE_BYTES_MIN: usize = 256;
 
+/// The exchanges of one attempt.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Transcript {
     /// In the order in which they started.
     #[serde(skip_serializing_if = "is_default")]
     pub exchanges: Vec<Exchange>,
-    /// The number of exchanges that are missing before the last one.
+    /// How many exchanges were dropped to save space. They came just before the last one.
     #[serde(skip_serializing_if = "is_default")]
     pub exchanges_omitted: usize,
 }
@@ -28,21 +33,24 @@ pub struct Transcript {
 pub struct Exchange {
     /// A method and a URL, a broker's destination, or an email's recipients.
     pub to: String,
-    /// Half of the [`checksum`] of a body that isn't the payload, to check a replay. A body with a secret has none, because a few
-    /// checksums would be enough to guess a password.
+    /// 16 bits of the [`checksum`] of the request's body, to check whether a replay sends the same
+    /// body. It is omitted if the body is the payload. It is also omitted if the body contains a
+    /// secret, because a few checksums would be enough to guess a password.
     #[serde(skip_serializing_if = "is_default")]
     pub sent: Option<u16>,
     #[serde(skip_serializing_if = "is_default")]
     pub broker: Option<String>,
-    /// It went to the customer's endpoint.
+    /// Whether the request went to the customer's endpoint.
     #[serde(skip_serializing_if = "is_default")]
     pub endpoint: bool,
-    /// The number of the checkpoint that it followed.
+    /// The number of the last checkpoint before this exchange.
     #[serde(skip_serializing_if = "is_default")]
     pub step: u32,
-    /// The handler made it before it read its checkpoint, so it repeats it whichever step it resumes from.
+    /// Whether the handler made the exchange before it read its checkpoint. If so, it repeats the
+    /// exchange whichever step it resumes from.
     #[serde(skip_serializing_if = "is_default")]
     pub prelude: bool,
+    /// The duration in milliseconds.
     #[serde(skip_serializing_if = "is_default")]
     pub ms: u64,
     #[serde(skip_serializing_if = "is_default")]
@@ -51,22 +59,25 @@ pub struct Exchange {
     pub failure: Option<Box<Failure>>,
     #[serde(skip_serializing_if = "is_default")]
     pub response: Option<String>,
-    /// Numbers the first masks in the response. Within a record, the same number stands for the same value.
+    /// A number for each of the first redacted values in the response. Within a record, equal
+    /// values get the same number.
     #[serde(skip_serializing_if = "is_default")]
     pub masks: Vec<u8>,
-    /// Some or all of the response's body is missing.
+    /// Whether the response was truncated or dropped.
     #[serde(skip_serializing_if = "is_default")]
     pub cut: bool,
-    /// Stored instead of a status and a response that the entry has too.
+    /// Whether `status` and `response` were left out because the history entry has the same ones.
+    /// See [`Transcript::compact`].
     #[serde(skip_serializing_if = "is_default")]
     pub same: bool,
-    /// Only in a summary, for a whole response that another exchange follows. Its headers may decide what is sent next.
+    /// The response's headers in a summary. They are only kept for a complete response that another
+    /// exchange follows, because they may decide what is sent next.
     #[serde(skip_serializing_if = "is_default")]
     pub response_headers: Headers,
     /// Only in a full record.
     #[serde(skip_serializing_if = "is_default")]
     pub content: Option<Box<Content>>,
-    /// The content had to be dropped.
+    /// Whether `content` was dropped to save space.
     #[serde(skip_serializing_if = "is_default")]
     pub content_cut: bool,
 }
@@ -79,6 +90,7 @@ pub struct Failure {
     pub error: String,
 }
 
+/// The details of an exchange that only a full record has.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Content {
@@ -95,27 +107,29 @@ pub struct Content {
     pub body_bytes: u64,
     #[serde(skip_serializing_if = "is_default")]
     pub body_cut: bool,
-    /// Stored instead of a body that equals the payload. A repair may change the payload, so this is its [`checksum`].
+    /// Set instead of `body` if the body equals the message's payload. It is the payload's
+    /// [`checksum`], because an operator may change the payload later.
     #[serde(skip_serializing_if = "is_default")]
     pub payload: Option<u32>,
     #[serde(skip_serializing_if = "is_default")]
     pub response_headers: Headers,
 }
 
-/// Names with their values. As a JSON object, a response's `result: delivered` would pass for a delivery, because relays search a
-/// history on SQLite as text.
+/// Header names and values. They are stored as pairs and not as a JSON object, because on SQLite
+/// relays search the history as text. In an object, a response header `result: delivered` would
+/// look like a delivery.
 pub type Headers = Vec<(String, String)>;
 
 fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }
 
-/// FNV-1a.
+/// Returns the 32-bit FNV-1a hash.
 pub fn checksum(bytes: &[u8]) -> u32 {
     bytes.iter().fold(0x811c_9dc5, |hash, byte| (hash ^ u32::from(*byte)).wrapping_mul(0x0100_0193))
 }
 
-/// Shortens a text as [`crate::safe_text`] does, and returns whether it had to.
+/// Truncates a string as [`crate::safe_text`] does, and returns whether it was too long.
 pub fn truncate(text: &mut String, bytes_max: usize) -> bool {
     let room = bytes_max.saturating_sub(ELLIPSIS.len_utf8());
     let is_too_long = text.len() > room;
@@ -131,18 +145,19 @@ impl Transcript {
         is_default(self)
     }
 
-    /// Returns at least the size of its JSON.
+    /// Returns an upper bound on the size of the record's JSON.
     pub fn bytes(&self) -> usize {
         self.exchanges.iter().map(Exchange::bytes).sum()
     }
 
-    /// Shortens it to `bytes_max`: first the bodies, then the headers, and at last whole exchanges. The last exchange usually
-    /// explains a failure, so it loses last.
+    /// Shrinks the record to `bytes_max`. It first truncates bodies, then drops headers and
+    /// responses, and finally drops whole exchanges. Each step reaches the last exchange last,
+    /// because that one usually explains a failure.
     pub fn fit(&mut self, bytes_max: usize) {
         let steps: [fn(&mut Exchange); 6] = [
-            |exchange| exchange.cut_body(2 << 10),
+            |exchange| exchange.truncate_body(2 << 10),
             |exchange| exchange.cut_response(2 << 10),
-            |exchange| exchange.cut_body(RESPONSE_BYTES_MIN),
+            |exchange| exchange.truncate_body(RESPONSE_BYTES_MIN),
             Exchange::drop_content,
             |exchange| exchange.cut_response(RESPONSE_BYTES_MIN),
             Exchange::drop_response,
@@ -164,7 +179,8 @@ impl Transcript {
         }
     }
 
-    /// Leaves out what the released fields of its entry already say.
+    /// Saves space by leaving out the `status` and `response` that the history entry already has in
+    /// its own fields. If that applies to the only exchange, its `endpoint` flag is left out too.
     pub fn compact(&mut self, status: Option<u16>, response: Option<&str>) {
         for exchange in self.exchanges.iter_mut().filter(|_| status.is_some()) {
             if exchange.status == status && exchange.response.as_deref() == response {
@@ -178,7 +194,8 @@ impl Transcript {
         }
     }
 
-    /// Undoes [`Self::compact`]. The status in the entry of an endpoint's copy is always that of the endpoint.
+    /// Undoes [`Self::compact`]. The `endpoint` flag can be restored because, for an endpoint's
+    /// copy, the status in the history entry is always the endpoint's.
     pub fn expand(&mut self, status: Option<u16>, response: Option<&str>, is_for_endpoint: bool) {
         if let [only] = &mut self.exchanges[..] {
             only.endpoint |= only.same && is_for_endpoint;
@@ -210,18 +227,20 @@ impl Exchange {
         self.cut |= self.response.as_mut().is_some_and(|text| truncate(text, bytes_max));
     }
 
-    fn cut_body(&mut self, bytes_max: usize) {
+    fn truncate_body(&mut self, bytes_max: usize) {
         if let Some(content) = &mut self.content {
             content.body_cut |= content.body.as_mut().is_some_and(|text| truncate(text, bytes_max));
         }
     }
 
+    /// Returns an upper bound on the size of the exchange's JSON.
     fn bytes(&self) -> usize {
-        /// Covers the names and the numbers of an exchange, or of its content.
+        /// An allowance for the field names and numbers of an exchange, or of its content.
         const FIXED_BYTES: usize = 160;
         const SHORT_LINE_BYTES: usize = 100;
         let masks = 4 * self.masks.len();
-        // A delivered webhook has only its request line, in which no escape is longer than two bytes.
+        // A fast path for a delivered webhook, which has only its request line. No character of
+        // that takes more than two bytes in JSON.
         if let Exchange { to, broker: None, failure: None, response: None, content: None, .. } = self
             && to.len() <= SHORT_LINE_BYTES
             && self.response_headers.is_empty()
@@ -229,22 +248,23 @@ impl Exchange {
             return FIXED_BYTES + 2 * to.len() + masks;
         }
         let failure = self.failure.iter().flat_map(|failure| [&failure.kind, &failure.error]);
-        let texts = failure.chain([&self.to]).chain(&self.broker).chain(&self.response);
+        let strings = failure.chain([&self.to]).chain(&self.broker).chain(&self.response);
         let header_bytes = |headers: &Headers| json_bytes(headers.iter().flat_map(|(name, value)| [name, value]));
         let content = self.content.as_deref().map_or(0, |Content { key, id, headers, body, .. }| {
             FIXED_BYTES + header_bytes(headers) + json_bytes(key.iter().chain(id).chain(body))
         });
-        FIXED_BYTES + json_bytes(texts) + header_bytes(self.response_headers()) + masks + content
+        FIXED_BYTES + json_bytes(strings) + header_bytes(self.response_headers()) + masks + content
     }
 }
 
-fn json_bytes<'a>(texts: impl Iterator<Item = &'a String>) -> usize {
+/// Returns the size of these strings in JSON, including their quotes and separators.
+fn json_bytes<'a>(strings: impl Iterator<Item = &'a String>) -> usize {
     let escaped = |byte| match byte {
         b'"' | b'\\' | b'\n' | b'\r' | b'\t' => 2,
         ..0x20 => 6,
         _ => 1,
     };
-    texts.map(|text| 4 + text.bytes().map(escaped).sum::<usize>()).sum()
+    strings.map(|text| 4 + text.bytes().map(escaped).sum::<usize>()).sum()
 }
 
 #[cfg(test)]
@@ -255,8 +275,8 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_record_fits_its_bound_and_marks_what_it_lost(
-            texts in prop::collection::vec(("[a\"é\\x01]{1,3}", 0..2000_usize), 1..8),
+        fn a_record_fits_its_limit_and_marks_what_was_dropped(
+            strings in prop::collection::vec(("[a\"é\\x01]{1,3}", 0..2000_usize), 1..8),
             bytes_max in 400..30_000_usize,
         ) {
             let exchange = |(index, (piece, count)): (usize, &(String, usize))| {
@@ -264,19 +284,19 @@ mod tests {
                 let content = Some(Box::new(Content { body: text.clone(), ..Content::default() }));
                 Exchange { to: index.to_string(), response: text, content, ..Exchange::default() }
             };
-            let whole = Vec::from_iter(texts.iter().enumerate().map(exchange));
-            let mut record = Transcript { exchanges: whole.clone(), exchanges_omitted: 0 };
+            let original = Vec::from_iter(strings.iter().enumerate().map(exchange));
+            let mut record = Transcript { exchanges: original.clone(), exchanges_omitted: 0 };
 
             record.fit(bytes_max);
 
             prop_assert!(serde_json::to_string(&record).unwrap().len() <= bytes_max);
-            prop_assert_eq!(record.exchanges.len() + record.exchanges_omitted, whole.len());
-            prop_assert_eq!(&record.exchanges.last().unwrap().to, &whole.last().unwrap().to);
-            for kept in &record.exchanges {
-                let before = &whole[kept.to.parse::<usize>().unwrap()];
-                prop_assert_eq!(kept.cut, kept.response != before.response);
-                let is_marked = kept.content.as_ref().map_or(kept.content_cut, |content| content.body_cut);
-                prop_assert_eq!(is_marked, kept.content != before.content);
+            prop_assert_eq!(record.exchanges.len() + record.exchanges_omitted, original.len());
+            prop_assert_eq!(&record.exchanges.last().unwrap().to, &original.last().unwrap().to);
+            for remaining in &record.exchanges {
+                let before = &original[remaining.to.parse::<usize>().unwrap()];
+                prop_assert_eq!(remaining.cut, remaining.response != before.response);
+                let is_marked = remaining.content.as_ref().map_or(remaining.content_cut, |content| content.body_cut);
+                prop_assert_eq!(is_marked, remaining.content != before.content);
             }
         }
     }

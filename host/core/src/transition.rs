@@ -77,9 +77,9 @@ pub enum Transition {
 
 impl Transition {
     /// Extends the delay so that it lasts at least as long as the key's pause.
-    pub fn after_rest(mut self, rest: Duration) -> Transition {
+    pub fn after_rest(mut self, pause: Duration) -> Transition {
         if let Transition::Pending { after, .. } | Transition::Released { after, .. } = &mut self {
-            *after = rest.max(*after);
+            *after = pause.max(*after);
         }
         self
     }
@@ -110,12 +110,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_retry_waits_until_the_key_has_rested_and_an_end_stays_an_end() {
+    fn a_keys_pause_extends_a_retrys_delay_and_leaves_a_delivery_unchanged() {
         let (short, long) = (Duration::from_secs(1), Duration::from_secs(60));
-        let again = |after| Transition::Pending { after, reason: Reason::Retry, error: "later".into() };
+        let retry = |after| Transition::Pending { after, reason: Reason::Retry, error: "later".into() };
 
-        assert_eq!(again(short).after_rest(long), again(long));
-        assert_eq!(again(long).after_rest(short), again(long));
+        assert_eq!(retry(short).after_rest(long), retry(long));
+        assert_eq!(retry(long).after_rest(short), retry(long));
         assert_eq!(Transition::Delivered.after_rest(long), Transition::Delivered);
     }
 }

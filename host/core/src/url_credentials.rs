@@ -1,6 +1,7 @@
 //! Finds the parts of a URL that may be credentials.
 //!
-//! The URL may be malformed, since errors quote exactly those, so no URL parser is used.
+//! It doesn't use a URL parser, because it must also work on malformed URLs, which errors often
+//! quote.
 
 /// The longest request line in a message's history. Bytes.
 const REQUEST_BYTES_MAX: usize = 200;
@@ -49,7 +50,8 @@ fn split_userinfo(rest: &str) -> (&str, &str) {
     rest[..end].rfind('@').map_or(("", rest), |at| (&rest[..at], &rest[at + 1..]))
 }
 
-/// Splits a query or fragment into names and values. A parameter without a plausible name is all value.
+/// Splits a query or fragment into names and values. If a parameter has no name, or its name looks
+/// like a token, the whole parameter counts as the value.
 fn parameters(text: &str) -> impl Iterator<Item = (&str, &str)> {
     let is_named = |(name, _): &(&str, &str)| name.len() < TOKEN_BYTES_MIN || is_words(name);
     text.split_terminator('&').map(move |pair| pair.split_once('=').filter(is_named).unwrap_or(("", pair)))
@@ -96,12 +98,14 @@ pub fn is_credential_name(name: &str) -> bool {
         "authorization",
         "cookie",
     ];
-    // Each header of each request is checked, and most end with another letter.
+    // Compare the last letter first, for speed. This runs for each header of each request, and most
+    // names end with a different letter.
     let last = name.bytes().rfind(|byte| !b"-_".contains(byte)).map(|byte| byte.to_ascii_lowercase());
     ENDINGS.iter().any(|word| word.bytes().next_back() == last && ends_with_word(name, word))
 }
 
-/// The same for a query parameter. Names such as `key` and `sig` are credentials there, but not in a JSON document.
+/// Like [`is_credential_name`], for a query parameter. Names such as `key` and `sig` are
+/// credentials there, but not in a JSON document.
 pub fn is_credential_parameter(name: &str) -> bool {
     is_credential_name(name)
         || ["key", "sig", "code", "auth", "pass"].iter().any(|word| name.eq_ignore_ascii_case(word))
@@ -115,7 +119,8 @@ pub fn url_password(url: &str) -> Option<&str> {
     [password, user].into_iter().find(|text| !text.is_empty())
 }
 
-/// Returns the values in a URL that must not appear in other text either. Placeholders such as `{key}` are left out.
+/// Returns the values in a URL that may be credentials, so that they can be redacted from other
+/// text too. Placeholders such as `{key}` are left out.
 pub fn url_credentials(url: &str) -> Vec<&str> {
     let parts = Parts::of(url);
     let user = parts.userinfo.split_once(':').map(|(user, _)| user).filter(|user| is_token(user));
@@ -147,7 +152,8 @@ pub fn request_line(method: &str, url: &str) -> String {
     line
 }
 
-/// Like [`request_line`], but of any length, and with the segments and query values that are readable.
+/// Like [`request_line`], but doesn't truncate the line, and shows the path segments and query
+/// values for which `is_readable` returns true.
 #[doc(hidden)]
 pub fn request_line_with(method: &str, url: &str, is_readable: &dyn Fn(&str) -> bool) -> String {
     let parts = Parts::of(url);
@@ -156,7 +162,7 @@ pub fn request_line_with(method: &str, url: &str, is_readable: &dyn Fn(&str) -> 
         line.extend(["/", if !is_token(segment) || is_readable(segment) { segment } else { "***" }]);
     }
     for (index, (name, value)) in parameters(parts.query).enumerate() {
-        // No record keeps more of a line.
+        // No record stores more than 1 KiB of a line, so later values needn't be checked.
         let value = if line.len() < 1 << 10 && !is_credential_name(name) && is_readable(value) { value } else { "***" };
         line.extend([if index == 0 { "?" } else { "&" }, name, if name.is_empty() { "" } else { "=" }, value]);
     }
@@ -164,7 +170,7 @@ pub fn request_line_with(method: &str, url: &str, is_readable: &dyn Fn(&str) -> 
     line
 }
 
-/// Turns the request line of a record into that of [`request_line`].
+/// Masks a line from [`request_line_with`] completely, as [`request_line`] would have written it.
 #[doc(hidden)]
 pub fn masked_request_line(line: &str) -> String {
     line.split_once(' ').map_or_else(|| line.into(), |(method, url)| request_line(method, url))

@@ -1,5 +1,5 @@
-//! The admin address of `outboxd run`. It serves health and metrics from the first moment, however long the database is
-//! unavailable.
+//! The admin server of `outboxd run`. It serves health and metrics from the start, even while the
+//! database is unavailable. The admin UI and the API are added once the relay is running.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -22,11 +22,11 @@ use tracing::info;
 
 use super::delivery::Delivery;
 use super::loading::Loading;
-use super::options::plugin_options_beside;
+use super::options::plugin_options_with_databases;
 use super::outbox::OpenOutbox;
 use super::tasks::Tasks;
 use outboxd_config::Config;
-use outboxd_config::database_name::whole_name;
+use outboxd_config::database_name::canonical_name;
 
 /// The tokens of the admin address. A reload replaces their values.
 #[derive(Clone)]
@@ -36,7 +36,7 @@ pub struct Tokens {
 }
 
 impl Tokens {
-    pub fn of(config: &Config) -> Tokens {
+    pub fn from_config(config: &Config) -> Tokens {
         let shared = |token: &Option<SecretString>| Arc::new(ArcSwapOption::from_pointee(token.clone()));
         Tokens { admin: shared(&config.admin_token), read_only: shared(&config.admin_read_only_token) }
     }
@@ -49,7 +49,7 @@ pub struct AdminServer {
 }
 
 impl AdminServer {
-    /// Listens at `address`.
+    /// Listens at `address`, and serves only health and metrics for now.
     pub async fn open(
         address: SocketAddr,
         config: &Config,
@@ -68,14 +68,14 @@ impl AdminServer {
         Ok(AdminServer { address, metrics, router })
     }
 
-    /// Prepares the sources of the admin UI and the API.
-    pub fn sources(&self, config: &Config, delivery: &Delivery, tokens: Tokens) -> AdminSources {
+    /// Builds the state that the admin UI and the API need for every outbox.
+    pub fn shared_state(&self, config: &Config, delivery: &Delivery, tokens: Tokens) -> SharedAdminState {
         let plugins = delivery.plugins.clone();
-        AdminSources {
+        SharedAdminState {
             tokens,
             environment: config.environment.clone(),
             metrics: self.metrics.clone(),
-            candidates: Arc::new(Candidates::new(plugin_options_beside(
+            candidates: Arc::new(Candidates::new(plugin_options_with_databases(
                 config,
                 vec![self.address],
                 &delivery.databases,
@@ -86,14 +86,15 @@ impl AdminServer {
         }
     }
 
-    /// Serves the admin UI and the API too.
-    pub fn show(&self, config: &Config, router: Router, loading: Loading) {
+    /// Replaces the startup routes by `router`, which includes the admin UI and the API.
+    pub fn enable_routes(&self, config: &Config, router: Router, loading: Loading) {
         let router = router.layer(from_fn_with_state(loading, wait_for_plugins));
         self.router.store(Arc::new(config.admin_prefix.mount(router)));
     }
 }
 
-/// Adds the plugins' conditions to those of `/readyz`.
+/// A middleware that makes `/readyz` fail while the relay is still starting, or a required plugin
+/// is not live.
 async fn wait_for_plugins(
     State(loading): State<Loading>,
     request: Request,
@@ -105,8 +106,8 @@ async fn wait_for_plugins(
     Ok(next.run(request).await)
 }
 
-/// What the admin UI and the API show for every outbox.
-pub struct AdminSources {
+/// The part of the admin server's state that is the same for every outbox.
+pub struct SharedAdminState {
     tokens: Tokens,
     environment: Option<String>,
     metrics: PrometheusHandle,
@@ -116,9 +117,9 @@ pub struct AdminSources {
     brokers: Brokers,
 }
 
-impl AdminSources {
-    /// Adds the outboxes of a relay with `[outboxes]`.
-    pub fn of_all(&self, outboxes: Outboxes) -> FleetAdmin {
+impl SharedAdminState {
+    /// Completes the state for a relay with `[outboxes]`.
+    pub fn for_fleet(&self, outboxes: Outboxes) -> FleetAdmin {
         FleetAdmin {
             token: self.tokens.admin.clone(),
             read_only_token: self.tokens.read_only.clone(),
@@ -132,14 +133,14 @@ impl AdminSources {
         }
     }
 
-    /// Adds the sources of one outbox. `database` is its URL.
-    pub fn of(&self, outbox: &OpenOutbox, database: &str, table: &str) -> Admin {
+    /// Completes the state for one outbox. `database` is its URL.
+    pub fn for_outbox(&self, outbox: &OpenOutbox, database: &str, table: &str) -> Admin {
         Admin {
             token: self.tokens.admin.clone(),
             read_only_token: self.tokens.read_only.clone(),
             relay: RelayInfo {
                 version: env!("CARGO_PKG_VERSION"),
-                database: whole_name(database),
+                database: canonical_name(database),
                 table: table.into(),
                 environment: self.environment.clone(),
             },

@@ -1,4 +1,5 @@
-//! The released entry points, which require no plugin.
+//! The released entry points, which take a `Config`. They call the current ones with no required
+//! plugins, no shared limits and no retention by topic.
 
 use metrics_exporter_prometheus::PrometheusHandle;
 use outboxd_config::{Config, Settings};
@@ -11,8 +12,9 @@ use crate::{Daemon, RequiredPlugins};
 type LoadConfig = Box<dyn Fn() -> anyhow::Result<Config> + Send + Sync>;
 
 impl Daemon {
-    /// Starts everything but the delivery loop, and waits for as long as a single `database` is unavailable. Returns
-    /// `None` if `shutdown` comes first. Each SIGHUP calls `load`.
+    /// Starts everything except the delivery loop. With a single `database`, it waits until that is
+    /// available. Returns `None` if `shutdown` comes first. Each SIGHUP calls `load` to read the
+    /// configuration again.
     pub async fn start(
         config: Config,
         options: &StoreOptions,
@@ -20,8 +22,8 @@ impl Daemon {
         metrics: PrometheusHandle,
         shutdown: &CancellationToken,
     ) -> anyhow::Result<Option<Daemon>> {
-        let load = Box::new(move || load().map(complete));
-        Daemon::open(complete(config), options, RequiredPlugins::None, load, metrics, shutdown).await
+        let load = Box::new(move || load().map(with_default_settings));
+        Daemon::open(with_default_settings(config), options, RequiredPlugins::None, load, metrics, shutdown).await
     }
 }
 
@@ -31,14 +33,14 @@ pub async fn run_once(
     options: &StoreOptions,
     shutdown: &CancellationToken,
 ) -> anyhow::Result<Stopped> {
-    crate::once::deliver_once(&complete(config.clone()), options, RequiredPlugins::None, shutdown).await
+    crate::once::deliver_once(&with_default_settings(config.clone()), options, RequiredPlugins::None, shutdown).await
 }
 
 /// Delivers what is due in every outbox, and prints a summary on stderr.
 pub async fn run_all_once(config: &Config, shutdown: &CancellationToken) -> anyhow::Result<Stopped> {
-    crate::fleet::deliver_all_once(&complete(config.clone()), RequiredPlugins::None, shutdown).await
+    crate::fleet::deliver_all_once(&with_default_settings(config.clone()), RequiredPlugins::None, shutdown).await
 }
 
-fn complete(config: Config) -> Settings {
+fn with_default_settings(config: Config) -> Settings {
     Settings { config, topic_retention: Default::default(), limits: Default::default() }
 }

@@ -1,4 +1,5 @@
-//! Builds what all outboxes of a relay deliver to: the plugins, with their metrics and traces.
+//! Builds the part of a relay that all its outboxes share: the plugins, the dispatcher that calls
+//! them, the brokers and the traces.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -16,7 +17,7 @@ use outboxd_store::Store;
 use tracing::warn;
 
 use super::loading::{Loading, RequiredPlugins};
-use super::options::{plugin_options_beside, relay_options};
+use super::options::{plugin_options_with_databases, relay_options};
 use super::shared_limits::SharedLimits;
 use super::tasks::Tasks;
 use crate::process::proxy;
@@ -26,27 +27,30 @@ use outboxd_relay::traces::{CollectorTls, Traces};
 
 /// Longest time that spans may take to reach their collector once the relay has stopped. Later ones are lost.
 #[cfg(feature = "otel")]
-const TRACES_END: Duration = Duration::from_secs(1);
+const TRACES_FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The memory that automatic concurrency may fill with instances, if that of the machine is unknown. Bytes.
+/// The bytes of memory that automatic concurrency may use for plugin instances, if the machine's
+/// memory size is unknown.
 const MEMORY_BUDGET_DEFAULT: u64 = 1 << 30;
 
 pub struct Delivery {
     pub plugins: Arc<PluginHost>,
     pub loading: Loading,
     pub dispatcher: Arc<Dispatcher>,
-    /// The dispatcher, for those who only look up routes.
+    /// The same dispatcher, for code that only looks up routes.
     pub handlers: Arc<dyn Handlers>,
     pub brokers: Brokers,
-    /// The addresses of all outboxes, which plugins cannot reach.
+    /// The addresses of all outboxes' databases. Plugins are not allowed to connect to them.
     pub databases: SeenAddresses,
     #[cfg(feature = "otel")]
     traces: Option<Traces>,
 }
 
 impl Delivery {
-    /// Starts loading the plugins, and keeps them from reaching `admin_address`. `store` is the only
-    /// outbox. With several, a plugin is not rejected for a privilege that one of them lacks.
+    /// Starts loading the plugins, and keeps them from connecting to `admin_address`.
+    ///
+    /// `store` is set if the relay has a single outbox. A plugin is then rejected if it needs a
+    /// database privilege that is missing. With several outboxes, that check is skipped.
     pub fn prepare(
         config: &Config,
         store: Option<&Store>,
@@ -62,15 +66,15 @@ impl Delivery {
                 entry.to_string()
             );
         }
-        config.secret_files.secrets.iter().for_each(|(name, secret)| crate::rotation::warn_of_spaces(name, secret));
+        config.secret_files.secrets.iter().for_each(|(name, secret)| crate::rotation::warn_about_white_space(name, secret));
         let databases = store.map(|store| store.seen_addresses.clone()).unwrap_or_default();
         databases.add(store.iter().flat_map(|store| store.addresses.iter().copied()));
-        let options = plugin_options_beside(config, admin_address.into_iter().collect(), &databases);
+        let options = plugin_options_with_databases(config, admin_address.into_iter().collect(), &databases);
         let options = PluginOptions { missing_insert: store.map(missing_insert), ..options };
         let brokers = options.sandbox.brokers.clone();
         brokers.connect();
         let plugins = PluginHost::start(options).map_err(WrongSettings::one)?;
-        plugins.holds().send_modify(|holds| holds.is_enabled = config.environment.is_some());
+        plugins.override_guard().send_modify(|holds| holds.is_enabled = config.environment.is_some());
 
         let relay = relay_options(config);
         if relay.concurrency < config.relay.concurrency {
@@ -106,28 +110,29 @@ impl Delivery {
         SharedLimits::new(self.dispatcher.clone(), self.databases.clone(), single, tasks)
     }
 
-    /// Sends the spans that are left to their collector.
+    /// Sends the remaining spans to the collector.
     pub async fn finish_traces(&mut self) {
         #[cfg(feature = "otel")]
         if let Some(traces) = self.traces.take() {
-            traces.finish(TRACES_END).await;
+            traces.finish(TRACES_FLUSH_TIMEOUT).await;
         }
     }
 }
 
-/// The collector's certificate is verified like a target's.
+/// Starts exporting traces, if a collector is configured. Its certificate is verified like a
+/// target's.
 #[cfg(feature = "otel")]
 fn start_traces(config: &Config) -> Result<Option<Traces>, String> {
     let Some(collector) = &config.traces else { return Ok(None) };
-    warn_unless("otlp", &["OTEL_TRACES_EXPORTER"]);
-    warn_unless("http/protobuf", &["OTEL_EXPORTER_OTLP_TRACES_PROTOCOL", "OTEL_EXPORTER_OTLP_PROTOCOL"]);
+    warn_if_unsupported("otlp", &["OTEL_TRACES_EXPORTER"]);
+    warn_if_unsupported("http/protobuf", &["OTEL_EXPORTER_OTLP_TRACES_PROTOCOL", "OTEL_EXPORTER_OTLP_PROTOCOL"]);
     let config = outboxd_egress::client_config(&config.roots)?;
     Traces::start_with_tls(collector, CollectorTls { config, describe: outboxd_egress::describe_tls_error }).map(Some)
 }
 
 /// Warns if the first of these variables that is set asks for something other than `supported`.
 #[cfg(feature = "otel")]
-fn warn_unless(supported: &str, variables: &[&str]) {
+fn warn_if_unsupported(supported: &str, variables: &[&str]) {
     let value = |name| std::env::var(name).ok().filter(|value| !value.is_empty());
     if let Some((name, value)) = variables.iter().find_map(|name| Some((name, value(name)?)))
         && !value.trim().eq_ignore_ascii_case(supported)
@@ -136,7 +141,8 @@ fn warn_unless(supported: &str, variables: &[&str]) {
     }
 }
 
-/// A database that does not answer refuses no plugin: a missing right then fails the attempts that need it.
+/// Returns the check for the privilege to insert messages. If the database doesn't respond, the
+/// check passes, and a missing privilege later fails the attempts that need it.
 fn missing_insert(store: &Store) -> MissingInsert {
     let outbox = store.outbox.clone();
     Arc::new(move || {

@@ -1,4 +1,7 @@
-//! Keeps the list of outboxes that one entry of `[outboxes]` stands for.
+//! Tracks the outboxes of one entry of `[outboxes]`.
+//!
+//! An entry is a fixed outbox, a query that discovers outboxes by name, or a Citus cluster, in
+//! which each shard is an outbox.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -14,17 +17,19 @@ use outboxd_config::{Changes, Config, DISCOVERY_ROWS_MAX, DISCOVERY_TIMEOUT, Lis
 /// The longest delay before a failed query is repeated, while the entry has no outbox yet.
 const RETRY_AFTER: Duration = Duration::from_secs(2);
 
+/// Lists the outboxes of one entry, and reports how the list changes.
 pub struct Watcher {
     source: OutboxSource,
-    /// Leads to the database that runs the query.
+    /// The connection options of the database that runs the discovery query.
     control: StoreOptions,
+    /// The current outboxes, each with its placement if it is a Citus shard.
     names: BTreeMap<String, Option<Placement>>,
     problems: Vec<String>,
     has_failed: bool,
 }
 
 impl Watcher {
-    /// `adjust` can change how the database that runs the query is connected to.
+    /// `adjust` can change the connection options of the database that runs the discovery query.
     pub fn new(
         config: &Config,
         source: &OutboxSource,
@@ -41,7 +46,7 @@ impl Watcher {
 
     /// Lists the outboxes as they are now. Each error and each rejected row is a line that names the entry.
     pub async fn list(&self) -> Result<Listing, String> {
-        let (listing, asked) = match &self.source {
+        let (listing, queried) = match &self.source {
             OutboxSource::Fixed(outbox) => return Ok(Listing { outboxes: vec![(**outbox).clone()], rejected: vec![] }),
             OutboxSource::Discovered(discovery) => {
                 let rows = query_names(&self.control, &discovery.query, DISCOVERY_ROWS_MAX + 1).await;
@@ -51,21 +56,21 @@ impl Watcher {
                 (citus::shards(&self.control).await.map(|shards| cluster.listing(shards)), &cluster.coordinator)
             }
         };
-        let line = |why: &str| redact::text(&format!("discovery of {}: {why}", self.source.name())).into_owned();
+        let describe = |why: &str| redact::text(&format!("discovery of {}: {why}", self.source.name())).into_owned();
         let listing = listing.unwrap_or_else(|error| Err(error.to_string()));
-        let listing = listing.map_err(|why| line(&format!("{why} ({})", asked.described())))?;
-        Ok(Listing { rejected: listing.rejected.iter().map(|why| line(why)).collect(), ..listing })
+        let listing = listing.map_err(|why| describe(&format!("{why} ({})", queried.described())))?;
+        Ok(Listing { rejected: listing.rejected.iter().map(|why| describe(why)).collect(), ..listing })
     }
 
     /// Lists the outboxes again and returns what has changed. A failure changes nothing. Each problem is logged when it
     /// appears.
     pub async fn refresh(&mut self) -> Changes {
-        // An empty result more often means a wrong database or a missing privilege than that every outbox is gone.
-        // Shards that were rejected must stop in any case.
+        // An empty result counts as a failure, because it more often means a wrong database or a
+        // missing privilege than that every outbox is gone. Citus is the exception: shards that
+        // were rejected must stop even if none is left.
         let is_citus = matches!(self.source, OutboxSource::Citus(_));
-        let listed = self.list().await.and_then(|listing| match listing.outboxes.is_empty() && !is_citus {
-            true => Err(listing.rejected.join("; ")),
-            false => Ok(listing),
+        let listed = self.list().await.and_then(|listing| {
+            if listing.outboxes.is_empty() && !is_citus { Err(listing.rejected.join("; ")) } else { Ok(listing) }
         });
         if self.has_failed && listed.is_ok() {
             info!("discovery of {} works again", self.source.name());

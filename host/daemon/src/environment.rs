@@ -1,4 +1,9 @@
-//! Keeps a relay from delivering or changing anything in another environment's outbox.
+//! Keeps a relay from delivering or changing anything in another environment's outbox, such as a
+//! copy of production.
+//!
+//! An outbox's *stamp* is the name of its environment, which is stored in its database. The
+//! outboxes that one entry of `[outboxes]` discovers are *siblings*. One that has no stamp inherits
+//! that of its siblings, so that a newly created outbox is protected too.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,37 +16,46 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 use tracing::info;
 
-/// A tenant without a stamp waits for its siblings' stamps until none has been read for this long, since a database may hang.
+/// An outbox without a stamp waits for its siblings' stamps to be read. A database may hang, so it
+/// stops waiting when no stamp has been read for this long.
 const SIBLING_WAIT_MAX: Duration = Duration::from_secs(2);
 
-/// The stamps of the discovered outboxes, by name. One that has not been read yet is `None`.
+/// The owner of each outbox according to its stamp, by outbox name. It is `None` until the stamp
+/// has been read.
 #[derive(Clone, Default)]
-pub struct Tenants(watch::Sender<BTreeMap<String, Option<Owner>>>);
+pub struct SiblingStamps(watch::Sender<BTreeMap<String, Option<Owner>>>);
 
-impl Tenants {
-    /// Call it before any of the added outboxes is opened.
+impl SiblingStamps {
+    /// Adds and removes outboxes. Call it before any of the added ones is opened, so that their
+    /// siblings know to wait for them.
     pub fn update(&self, added: &[OutboxConfig], removed: &[String]) {
-        self.0.send_if_modified(|tenants| {
-            removed.iter().for_each(|name| drop(tenants.remove(name)));
-            tenants.extend(added.iter().map(|outbox| (outbox.name.clone(), None)));
+        self.0.send_if_modified(|stamps| {
+            removed.iter().for_each(|name| drop(stamps.remove(name)));
+            stamps.extend(added.iter().map(|outbox| (outbox.name.clone(), None)));
             false
         });
     }
 
-    /// Notes that nobody has to wait for this outbox, whether or not it could be opened.
-    pub fn tried(&self, name: &str) {
-        self.0.send_if_modified(|tenants| {
-            tenants.get_mut(name).filter(|owner| owner.is_none()).map(|owner| *owner = Some(Owner::Nobody)).is_some()
+    /// Stops the siblings from waiting for this outbox, whether or not it could be opened. An
+    /// unread stamp then counts as no stamp.
+    pub fn mark_attempted(&self, name: &str) {
+        self.0.send_if_modified(|stamps| match stamps.get_mut(name) {
+            Some(owner) if owner.is_none() => {
+                *owner = Some(Owner::Nobody);
+                true
+            }
+            _ => false,
         });
     }
 
-    fn note(&self, name: &str, owner: &Owner) {
-        self.0.send_if_modified(|tenants| {
-            tenants.get_mut(name).is_some_and(|known| known.replace(owner.clone()).is_none())
+    /// Stores an outbox's owner. Waiting siblings are only woken the first time.
+    fn record(&self, name: &str, owner: &Owner) {
+        self.0.send_if_modified(|stamps| {
+            stamps.get_mut(name).is_some_and(|known| known.replace(owner.clone()).is_none())
         });
     }
 
-    fn siblings(&self, name: &str) -> Vec<Option<Owner>> {
+    fn siblings_of(&self, name: &str) -> Vec<Option<Owner>> {
         let entry = name.split('/').next();
         self.0
             .borrow()
@@ -51,11 +65,13 @@ impl Tenants {
             .collect()
     }
 
+    /// Waits until all siblings' stamps have been read, or one of them is this relay's.
     async fn wait_for_siblings(&self, name: &str) {
         let mut changes = self.0.subscribe();
-        let is_open = |siblings: Vec<Option<Owner>>| siblings.contains(&None) && !siblings.contains(&Some(Owner::Us));
-        while is_open(self.siblings(name)) && timeout(SIBLING_WAIT_MAX, changes.changed()).await.is_ok() {
-            // Thousands may be waiting, and each would look at all others after each read.
+        let is_undecided = |siblings: Vec<Option<Owner>>| siblings.contains(&None) && !siblings.contains(&Some(Owner::Us));
+        while is_undecided(self.siblings_of(name)) && timeout(SIBLING_WAIT_MAX, changes.changed()).await.is_ok() {
+            // Thousands of outboxes may be waiting. Without this delay, each would scan all the
+            // others every time a stamp is read.
             tokio::time::sleep(SIBLING_WAIT_MAX / 10).await;
         }
     }
@@ -63,49 +79,54 @@ impl Tenants {
 
 /// Checks the stamp of one outbox.
 #[derive(Clone)]
-pub struct StampGuard {
+pub struct EnvironmentGuard {
     store: Arc<dyn OutboxAdmin>,
     environment: Option<String>,
-    /// The outbox's name among its siblings.
-    tenant: Option<(String, Tenants)>,
+    /// The outbox's name and the shared stamps, if it can inherit a stamp from its siblings.
+    siblings: Option<(String, SiblingStamps)>,
 }
 
-impl StampGuard {
-    pub fn new(store: Arc<dyn OutboxAdmin>, config: &Config) -> StampGuard {
-        StampGuard { store, environment: config.environment.clone(), tenant: None }
+impl EnvironmentGuard {
+    pub fn new(store: Arc<dyn OutboxAdmin>, config: &Config) -> EnvironmentGuard {
+        EnvironmentGuard { store, environment: config.environment.clone(), siblings: None }
     }
 
-    /// Makes a discovered outbox without a stamp follow its siblings, if the relay has an environment.
-    pub fn among(self, tenants: &Tenants, outbox: &OutboxConfig) -> StampGuard {
+    /// Makes a discovered outbox without a stamp inherit that of its siblings, if the relay has an
+    /// environment.
+    pub fn with_siblings(self, stamps: &SiblingStamps, outbox: &OutboxConfig) -> EnvironmentGuard {
         let has_siblings = outbox.discovered_as.is_some() && self.environment.is_some();
-        StampGuard { tenant: has_siblings.then(|| (outbox.name.clone(), tenants.clone())), ..self }
+        EnvironmentGuard { siblings: has_siblings.then(|| (outbox.name.clone(), stamps.clone())), ..self }
     }
 
-    /// The outbox may not exist yet, so any other error is left to the migration.
+    /// Fails if the relay has an environment and the outbox is stamped with another. Errors of the
+    /// query are ignored, because the outbox may not exist yet. The migration reports them.
     pub async fn check_before_migrating(&self) -> Result<(), StoreError> {
         if self.environment.is_some()
-            && let Ok(Owner::Other(stamp)) = self.read().await
+            && let Ok(Owner::Other(stamp)) = self.read_owner().await
         {
             return Err(refusal(&stamp, self.environment.as_deref()));
         }
         Ok(())
     }
 
+    /// Fails if the outbox belongs to another environment. An outbox without a stamp first waits
+    /// for its siblings' stamps.
     pub async fn check_at_start(&self) -> Result<(), StoreError> {
-        if let Some((name, tenants)) = &self.tenant
-            && self.read().await? == Owner::Nobody
+        if let Some((name, stamps)) = &self.siblings
+            && self.read_owner().await? == Owner::Nobody
         {
-            tenants.wait_for_siblings(name).await;
+            stamps.wait_for_siblings(name).await;
         }
-        self.refusal().await?.map_or(Ok(()), Err)
+        self.environment_error().await?.map_or(Ok(()), Err)
     }
 
-    /// Returns the error if the outbox belongs to another environment.
-    pub async fn refusal(&self) -> Result<Option<StoreError>, StoreError> {
-        let mut owner = self.read().await?;
-        if let (Owner::Nobody, Some((name, tenants))) = (&owner, &self.tenant) {
-            owner = Owner::inherited(tenants.siblings(name).iter().flatten());
-            // If this fails, its siblings' stamps still protect it.
+    /// Returns `Ok(Some(error))` if the outbox belongs to another environment. If it inherits this
+    /// relay's environment from its siblings, it is stamped.
+    pub async fn environment_error(&self) -> Result<Option<StoreError>, StoreError> {
+        let mut owner = self.read_owner().await?;
+        if let (Owner::Nobody, Some((name, stamps))) = (&owner, &self.siblings) {
+            owner = Owner::inherited(stamps.siblings_of(name).iter().flatten());
+            // If stamping fails, the siblings' stamps still protect the outbox.
             if owner == Owner::Us && self.store.stamp(self.environment.as_deref()).await.is_ok() {
                 info!("the outbox was stamped with the environment of its siblings");
             }
@@ -114,9 +135,9 @@ impl StampGuard {
         Ok(Some(refusal(&stamp, self.environment.as_deref())))
     }
 
-    async fn read(&self) -> Result<Owner, StoreError> {
+    async fn read_owner(&self) -> Result<Owner, StoreError> {
         let owner = Owner::read(&*self.store, self.environment.as_deref()).await?;
-        self.tenant.iter().for_each(|(name, tenants)| tenants.note(name, &owner));
+        self.siblings.iter().for_each(|(name, stamps)| stamps.record(name, &owner));
         Ok(owner)
     }
 }

@@ -1,4 +1,8 @@
-//! Makes a relay forget the errors of erased messages. An erasure may run anywhere, so the relay learns of it from the audit log.
+//! Removes the errors of erased messages from a relay's memory, since an error may quote a
+//! message's data.
+//!
+//! An erasure can be run from the CLI or through any relay, so each relay learns about it by
+//! polling the audit log.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,41 +16,44 @@ use outboxd_relay::maintenance::Cadence;
 use outboxd_relay::metrics::Recent;
 use outboxd_store::{Intervention, OutboxAdmin, StoreError};
 
-const EVERY: Duration = Duration::from_secs(10);
+const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The wait after the database has reported a missing table or privilege.
-const MISSING_FOR: Duration = Duration::from_secs(300);
+const BROKEN_RETRY_DELAY: Duration = Duration::from_secs(300);
 
 /// The newest entries of the audit log that are read each time.
-const ENTRIES: u32 = 100;
+const AUDIT_ENTRIES_MAX: u32 = 100;
 
 /// How far the database's clock may be behind this host's.
-const SKEW_MS_MAX: i64 = 60_000;
+const CLOCK_SKEW_MS_MAX: i64 = 60_000;
 
 /// Where a relay keeps errors in memory.
 #[derive(Clone)]
-pub struct KeptErrors {
+pub struct CachedErrors {
     pub recent: Arc<Recent>,
     pub plugins: Arc<PluginHost>,
 }
 
-impl KeptErrors {
+impl CachedErrors {
+    /// Checks the audit log for erasures until the task is stopped.
     pub async fn follow_erasures(self, store: Arc<dyn OutboxAdmin>, mut cadence: Cadence) {
-        // A relay without errors has nothing to forget, and sends no statement.
-        let mut clean_at_ms = now_ms();
+        // Until an attempt has failed there is nothing to forget, so no query is needed. Erasures
+        // from before that time don't matter either.
+        let mut no_errors_at_ms = now_ms();
         let mut is_running = true;
         while self.recent.failures().is_empty() {
             if !is_running {
                 return;
             }
-            clean_at_ms = now_ms();
-            is_running = cadence.next(EVERY, true).await;
+            no_errors_at_ms = now_ms();
+            is_running = cadence.next(CHECK_INTERVAL, true).await;
         }
-        let mut known = Vec::new();
+        let mut seen_erasures = Vec::new();
         let mut outage = cadence.outage("erasures", "looking for erased messages");
-        // A relay that stops checks once more, because its last counts may bring an erased error back.
-        while is_running || self.recent.refusal.environment.borrow().is_none() {
-            let checked = self.check(&*store, clean_at_ms - SKEW_MS_MAX, &mut known).await;
+        // A relay that is stopping checks once more, because writing its last counts may store an
+        // erased error again. It skips that check if the outbox belongs to another environment.
+        while is_running || self.recent.stop_reasons.environment.borrow().is_none() {
+            let checked = self.check_audit_log(&*store, no_errors_at_ms - CLOCK_SKEW_MS_MAX, &mut seen_erasures).await;
             // Schema 4 has no audit log.
             if !checked.as_ref().is_err_and(StoreError::is_missing_object) {
                 outage.track(&checked);
@@ -54,37 +61,40 @@ impl KeptErrors {
             if !is_running {
                 return;
             }
-            let wait = if matches!(checked, Err(StoreError::Broken(_))) { MISSING_FOR } else { EVERY };
+            let wait = if matches!(checked, Err(StoreError::Broken(_))) { BROKEN_RETRY_DELAY } else { CHECK_INTERVAL };
             is_running = cadence.next(wait, checked.is_ok()).await;
         }
     }
 
-    /// An entry changes when its erasure ends, and then counts as new again.
-    async fn check(
+    /// Forgets the erased errors if the audit log has an erasure that is not in `seen_erasures`. An
+    /// entry is updated when its erasure finishes, and then counts as new again.
+    async fn check_audit_log(
         &self,
         store: &dyn OutboxAdmin,
         since_ms: i64,
-        known: &mut Vec<Intervention>,
+        seen_erasures: &mut Vec<Intervention>,
     ) -> Result<(), StoreError> {
-        let mut erasures = store.interventions(ENTRIES).await?;
+        let mut erasures = store.interventions(AUDIT_ENTRIES_MAX).await?;
         erasures.retain(|entry| is_erasure(entry) && entry.at_ms >= since_ms);
-        let has_new = erasures.iter().any(|entry| !known.contains(entry));
+        let has_new = erasures.iter().any(|entry| !seen_erasures.contains(entry));
         if has_new {
-            self.forget(store).await?;
+            self.forget_erased(store).await?;
         }
-        *known = erasures;
+        *seen_erasures = erasures;
         Ok(())
     }
 
-    async fn forget(&self, store: &dyn OutboxAdmin) -> Result<(), StoreError> {
+    async fn forget_erased(&self, store: &dyn OutboxAdmin) -> Result<(), StoreError> {
         self.plugins.forget_last_errors();
 
-        // The erasure has missed the counts that this relay had not written yet.
+        // The erasure could not clean the counts that this relay had not written yet. Write them,
+        // and then remove the erased text from the causes, in memory and in the database.
         self.recent.tallying.share(store).await;
         let live = LiveCauses::load(store).await?;
-        self.recent.tallying.rename_causes(|cause| Some(format!("{} (erased)", live.remainder(cause)?)));
+        self.recent.tallying.rename_causes(|cause| Some(format!("{} (erased)", live.reason_if_erased(cause)?)));
         let renamed = live.erase_others(store).await;
 
+        // Forget the recent failures whose messages no longer exist.
         let mut ids =
             Vec::from_iter(self.recent.failures().iter().filter_map(|failure| failure.id.parse().ok().map(MessageId)));
         let remaining = store.statuses(&ids).await?;

@@ -1,11 +1,17 @@
-//! Records in an outbox which plugins have run in the relay's environment, so that a leftover override holds back only new
-//! ones. Messages can't tell, since they are copied and purged.
+//! Records in an outbox which plugins have run in the relay's environment.
+//!
+//! An override (`[plugin.NAME]` in `outboxd.toml`) that matches no plugin may mean that its plugin
+//! was renamed, and would now run with the wrong settings. The plugin host therefore holds back a
+//! plugin that has those settings, unless it is *known* to have run here before.
+//!
+//! The messages can't show which plugins have run, because they are purged, and copied between
+//! environments.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use outboxd_plugin::Holds;
+use outboxd_plugin::OverrideGuard;
 use outboxd_relay::maintenance::Cadence;
 use outboxd_store::{OutboxAdmin, Period, StoreError};
 use tokio::sync::watch;
@@ -18,15 +24,17 @@ const RETRY_AFTER: Duration = Duration::from_secs(5);
 pub struct KnownPlugins {
     store: Arc<dyn OutboxAdmin>,
     environment: String,
-    holds: watch::Sender<Holds>,
-    /// `None` until the outbox's record has been read.
+    /// The plugin host's state, with the known plugins and those that are held back.
+    holds: watch::Sender<OverrideGuard>,
+    /// The plugins that the outbox has recorded. `None` until they have been read.
     recorded: Option<BTreeSet<String>>,
-    logged: BTreeMap<String, String>,
+    /// The held-back plugins that have been logged, each with its error.
+    logged_errors: BTreeMap<String, String>,
 }
 
 impl KnownPlugins {
-    pub fn new(store: Arc<dyn OutboxAdmin>, environment: String, holds: watch::Sender<Holds>) -> KnownPlugins {
-        KnownPlugins { store, environment, holds, recorded: None, logged: BTreeMap::new() }
+    pub fn new(store: Arc<dyn OutboxAdmin>, environment: String, holds: watch::Sender<OverrideGuard>) -> KnownPlugins {
+        KnownPlugins { store, environment, holds, recorded: None, logged_errors: BTreeMap::new() }
     }
 
     /// Syncs after each scan of the folder, and after each activation.
@@ -43,29 +51,33 @@ impl KnownPlugins {
         }
     }
 
-    /// Reads the record once, adds the plugins that are newly known, and logs those that are newly held.
+    /// Reads the record if it has not been read yet, adds the newly known plugins to it, and logs
+    /// those that are newly held back.
     pub async fn sync(&mut self) -> Result<(), StoreError> {
         if self.recorded.is_none() {
-            self.recorded = Some(self.read().await?);
+            self.recorded = Some(self.read_recorded().await?);
         }
         let recorded = self.recorded.get_or_insert_default();
-        let new = &self.holds.borrow().known - recorded;
-        for plugin in new {
+        let newly_known = &self.holds.borrow().known - recorded;
+        for plugin in newly_known {
             self.store.deploys()?.add_loaded_plugin(&self.environment, Some(&plugin)).await?;
             recorded.insert(plugin);
         }
         let held = self.holds.borrow().errors();
-        for (plugin, error) in held.iter().filter(|(plugin, _)| !self.logged.contains_key(*plugin)) {
+        for (plugin, error) in held.iter().filter(|(plugin, _)| !self.logged_errors.contains_key(*plugin)) {
             warn!(%plugin, "plugin {plugin} is held back: {error}");
-            // Without any record, the next start could take it for a plugin that ran before an upgrade.
+            // Write a record without a plugin. If there were none, the next start could assume an
+            // upgrade, and trust this plugin.
             self.store.deploys()?.add_loaded_plugin(&self.environment, None).await?;
         }
-        self.logged = held;
+        self.logged_errors = held;
         Ok(())
     }
 
-    async fn read(&self) -> Result<BTreeSet<String>, StoreError> {
+    async fn read_recorded(&self) -> Result<BTreeSet<String>, StoreError> {
         let recorded = self.store.deploys()?.loaded_plugins(&self.environment).await?;
+        // Deliveries without a record come from a version of outboxd that kept none. The plugins
+        // that are there now then count as known.
         let is_upgrade = recorded.is_none() && has_delivered(&*self.store).await?;
         let recorded = BTreeSet::from_iter(recorded.unwrap_or_default());
         self.holds.send_if_modified(|holds| {
@@ -80,7 +92,8 @@ impl KnownPlugins {
     }
 }
 
-/// The rollups outlast a purge, but schema 4 has none.
+/// Returns whether any relay has delivered from this outbox. The rollups show that even after a
+/// purge. Schema 4 has no rollups, so it also looks for a delivered message.
 async fn has_delivered(store: &dyn OutboxAdmin) -> Result<bool, StoreError> {
     let rollups = store.tallies(Period::Day).await.map(|rollups| rollups.rows).unwrap_or_default();
     Ok(rollups.iter().any(|(_, rollup)| rollup.delivered + rollup.failed > 0)

@@ -1,5 +1,8 @@
-//! A running relay, assembled from a configuration: the store, the plugins, the delivery loop, the admin server and
-//! the background tasks.
+//! A running relay, assembled from a configuration: the store, the plugins, the delivery loop, the
+//! admin server and the background tasks.
+//!
+//! A relay has either a single `database`, which it opens at startup, or several `[outboxes]`,
+//! which `fleet` opens and closes while it runs.
 
 mod admin_server;
 mod compat;
@@ -40,7 +43,7 @@ use tracing::info;
 
 use self::admin_server::{AdminServer, Tokens};
 use self::delivery::Delivery;
-use self::environment::StampGuard;
+use self::environment::EnvironmentGuard;
 use self::fleet::Supervisor;
 use self::outbox::OpenOutbox;
 use self::reload::{LoadSettings, Reload};
@@ -61,11 +64,12 @@ pub struct Daemon {
     delivery: Delivery,
     outboxes: Outboxes,
     tasks: Tasks,
-    announcement: String,
+    startup_message: String,
 }
 
 enum Outboxes {
-    /// The plugins can use the outbox only while it is kept open.
+    /// A single `database`. `_open` is only held, because the plugins lose access to the outbox
+    /// when it is dropped.
     One {
         relay: Box<Relay>,
         _open: Box<OpenOutbox>,
@@ -74,8 +78,9 @@ enum Outboxes {
 }
 
 impl Daemon {
-    /// Starts everything but the delivery loop, and waits for as long as a single `database` is unavailable. Returns
-    /// `None` if `shutdown` comes first. Each SIGHUP calls `load`.
+    /// Starts everything except the delivery loop. With a single `database`, it waits until that is
+    /// available. Returns `None` if `shutdown` comes first. Each SIGHUP calls `load` to read the
+    /// configuration again.
     #[doc(hidden)]
     pub async fn open(
         Settings { config, limits, topic_retention }: Settings,
@@ -87,7 +92,7 @@ impl Daemon {
     ) -> anyhow::Result<Option<Daemon>> {
         // Until this line, SIGHUP ends the process, as it does by default.
         let hangup = signal(SignalKind::hangup())?;
-        process::panics::report_from_now_on();
+        process::panics::install_hook();
         let tasks = Tasks::default();
         tasks.start(systemd::alive_until);
         // Bind the address first, so that an error shows at once and the SSRF protection knows the port.
@@ -95,40 +100,41 @@ impl Daemon {
             Some(address) => Some(AdminServer::open(address, &config, metrics.clone(), &tasks).await?),
             None => None,
         };
-        // Several outboxes are opened later, each by itself.
-        let store = match config.outboxes.is_empty() {
-            true => match open::open_when_reachable(&config, options, shutdown).await? {
+        // With `[outboxes]`, the supervisor opens each outbox later, independently of the others.
+        let store = if config.outboxes.is_empty() {
+            match open::open_when_reachable(&config, options, shutdown).await? {
                 None => return Ok(None),
                 store => store,
-            },
-            false => None,
+            }
+        } else {
+            None
         };
         let admin_address = server.as_ref().map(|server| server.address);
         let delivery = Delivery::prepare(&config, store.as_ref(), admin_address, required)?;
         let mut shared_limits = delivery.shared_limits(store.as_ref(), &tasks);
         shared_limits.apply(&config, &limits);
-        delivery.loading.first_live().await;
+        delivery.loading.wait_for_first_plugin().await;
 
-        let tokens = Tokens::of(&config);
+        let tokens = Tokens::from_config(&config);
         let retention = retention::LiveRetention::new(config.retention, topic_retention);
-        let admin = server.as_ref().map(|server| server.sources(&config, &delivery, tokens.clone()));
+        let admin = server.as_ref().map(|server| server.shared_state(&config, &delivery, tokens.clone()));
         let (outboxes, router, sources) = match store {
             Some(store) => {
-                let guard = StampGuard::new(store.admin.clone(), &config);
+                let guard = EnvironmentGuard::new(store.admin.clone(), &config);
                 let outbox =
                     OpenOutbox::new(None, store, guard, &delivery.plugins, delivery.dispatcher.clone(), &config).await;
-                outbox.maintain(&tasks, retention.clone(), Gauges::Own);
+                outbox.start_maintenance(&tasks, retention.clone(), Gauges::Own);
                 let handlers = delivery.handlers.clone();
-                outbox.start_changing(&tasks, move |store, cadence| {
+                outbox.start_writing_task(&tasks, move |store, cadence| {
                     Scheduler::default().run(store, handlers.clone(), cadence.end)
                 });
                 let settings = Arc::new((config.clone(), options.clone()));
                 let relay = outbox.relay(identity).woken_by(delivery.plugins.activations());
-                let relay = outbox.rechecking(relay, move || {
+                let relay = outbox.with_schema_recheck(relay, move || {
                     let settings = settings.clone();
-                    async move { open::prepare(&settings.0, &settings.1).await }
+                    async move { open::prepare_schema(&settings.0, &settings.1).await }
                 });
-                let admin = admin.map(|admin| admin.of(&outbox, &config.database, &config.table));
+                let admin = admin.map(|admin| admin.for_outbox(&outbox, &config.database, &config.table));
                 (
                     Outboxes::One { relay: Box::new(relay), _open: Box::new(outbox) },
                     admin.map(outboxd_admin::router),
@@ -141,7 +147,7 @@ impl Daemon {
             }
         };
         if let Some((server, router)) = server.zip(router) {
-            server.show(&config, router, delivery.loading.clone());
+            server.enable_routes(&config, router, delivery.loading.clone());
         }
         let plugins = delivery.plugins.clone();
         tasks.start(|end| async move { plugins.watch(end).await });
@@ -150,18 +156,18 @@ impl Daemon {
         });
         tasks.start(|end| metrics::upkeep_until(metrics, end));
         tasks.start(|end| outboxd_relay::metrics::export_limits_until(delivery.dispatcher.clone(), end));
-        let announcement = announcement(&config);
+        let startup_message = startup_message(&config);
         let reload =
             Reload { load, config, retention, tokens, sources, plugins: delivery.plugins.clone(), shared_limits };
-        tasks.start(|end| reload.at_each(hangup, end));
-        Ok(Some(Daemon { delivery, outboxes, tasks, announcement }))
+        tasks.start(|end| reload.run(hangup, end));
+        Ok(Some(Daemon { delivery, outboxes, tasks, startup_message }))
     }
 
     /// Delivers until `shutdown`, then stops the background tasks.
     pub async fn run(mut self, shutdown: CancellationToken) -> Stopped {
         let announce = async {
-            if shutdown.run_until_cancelled(self.delivery.loading.started()).await.is_some() {
-                info!("{}", self.announcement);
+            if shutdown.run_until_cancelled(self.delivery.loading.wait_for_startup()).await.is_some() {
+                info!("{}", self.startup_message);
                 systemd::ready();
             }
         };
@@ -173,13 +179,13 @@ impl Daemon {
         };
         let ((), stopped) = tokio::join!(announce, deliver);
         self.delivery.finish_traces().await;
-        self.tasks.end().await;
+        self.tasks.stop().await;
         info!("stopped");
         stopped
     }
 }
 
-fn announcement(config: &Config) -> String {
+fn startup_message(config: &Config) -> String {
     let from = match config.outboxes.iter().map(|source| source.name()).collect::<Vec<_>>().join(", ") {
         names if names.is_empty() => format!("{} ({})", without_password(&config.database), config.database_from),
         names => format!("the outboxes {names}"),

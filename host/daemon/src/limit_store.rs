@@ -1,7 +1,7 @@
-//! Reaches the outbox that stores a shared limit.
+//! Gives access to the outbox that stores the state of a shared limit (`[limits]`).
 //!
-//! With several outboxes it connects by itself: this relay may not serve that outbox, or may stop serving it while the calls
-//! of others still need their share.
+//! With several outboxes, this opens its own connection. The relay may not serve that outbox, or
+//! may stop serving it while calls for other outboxes still need the limit.
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use outboxd_core::connection::SeenAddresses;
 use outboxd_store::{Notify, OutboxAdmin, OutboxLimits, Store, StoreError, StoreOptions, StoredLimit};
 use tokio::sync::OnceCell;
 
-use crate::environment::StampGuard;
+use crate::environment::EnvironmentGuard;
 use crate::options::outbox_options;
 
 pub enum LimitStore {
@@ -20,7 +20,7 @@ pub enum LimitStore {
     Named(Box<NamedOutbox>),
 }
 
-/// It is opened when a limit first has work.
+/// An outbox of `[outboxes]`. It is opened when a limit is first used.
 pub struct NamedOutbox {
     config: Config,
     outbox: OutboxConfig,
@@ -52,7 +52,7 @@ impl NamedOutbox {
             outbox_options(&self.config, &self.outbox).map_err(|error| StoreError::Broken(format!("{error:#}")))?;
         let options = StoreOptions { notify: Notify::PollOnly, seen_addresses: self.databases.clone(), ..options };
         let store = Store::connect(&options).await?.admin;
-        StampGuard::new(store.clone(), &self.config).check_at_start().await?;
+        EnvironmentGuard::new(store.clone(), &self.config).check_at_start().await?;
         Ok(store)
     }
 }

@@ -1,4 +1,7 @@
-//! The first load of the plugins, which runs beside delivery, and what a relay requires of it.
+//! Tracks the first load of the plugins, and checks `--require-plugins`.
+//!
+//! Plugins load in the background, so that those that are *live* can deliver while others still
+//! compile.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,7 +11,7 @@ use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
 
 /// How long loading plugins may keep a relay from reporting that it has started.
-const START_WITHIN: Duration = Duration::from_secs(5);
+const STARTUP_WAIT_MAX: Duration = Duration::from_secs(5);
 
 /// The most plugins that an error names.
 const NAMES_MAX: usize = 10;
@@ -24,9 +27,9 @@ pub enum RequiredPlugins {
 pub struct Loading {
     plugins: Arc<PluginHost>,
     required: RequiredPlugins,
-    start_by: Instant,
+    startup_deadline: Instant,
     /// Cancelled when every plugin is live or rejected.
-    ended: CancellationToken,
+    finished: CancellationToken,
 }
 
 impl Loading {
@@ -34,35 +37,35 @@ impl Loading {
         let loading = Loading {
             plugins: plugins.clone(),
             required,
-            start_by: Instant::now() + START_WITHIN,
-            ended: CancellationToken::new(),
+            startup_deadline: Instant::now() + STARTUP_WAIT_MAX,
+            finished: CancellationToken::new(),
         };
-        let end = loading.ended.clone().drop_guard();
+        let finish_guard = loading.finished.clone().drop_guard();
         tokio::spawn(async move {
             plugins.scan_once().await;
-            drop(end);
+            drop(finish_guard);
         });
         loading
     }
 
     /// Waits until more than `count` plugins are live, and returns how many are. Returns `None` when loading has ended.
-    pub async fn more_live_than(&self, count: usize) -> Option<usize> {
-        self.ended.run_until_cancelled(self.plugins.more_live_than(count)).await
+    pub async fn wait_for_more_live_than(&self, count: usize) -> Option<usize> {
+        self.finished.run_until_cancelled(self.plugins.more_live_than(count)).await
     }
 
     /// Waits until every plugin is live or rejected.
-    pub async fn ended(&self) {
-        self.ended.cancelled().await;
+    pub async fn wait_until_finished(&self) {
+        self.finished.cancelled().await;
     }
 
-    /// Waits a few seconds at most for a plugin to deliver to.
-    pub async fn first_live(&self) {
-        timeout_at(self.start_by, self.more_live_than(0)).await.ok();
+    /// Waits until a plugin is live or loading has finished, but not past the startup deadline.
+    pub async fn wait_for_first_plugin(&self) {
+        timeout_at(self.startup_deadline, self.wait_for_more_live_than(0)).await.ok();
     }
 
-    /// Waits a few seconds at most for all plugins.
-    pub async fn started(&self) {
-        if timeout_at(self.start_by, self.ended()).await.is_err() {
+    /// Waits until loading has finished, but not past the startup deadline.
+    pub async fn wait_for_startup(&self) {
+        if timeout_at(self.startup_deadline, self.wait_until_finished()).await.is_err() {
             tracing::info!("some plugins are still loading; their topics wait while the others are delivered");
         }
     }
@@ -70,10 +73,11 @@ impl Loading {
     /// Fails while the relay is starting, or a required plugin has no live version.
     pub fn check_ready(&self) -> Result<(), String> {
         self.check_required()?;
-        let has_started = self.ended.is_cancelled() || Instant::now() >= self.start_by;
+        let has_started = self.finished.is_cancelled() || Instant::now() >= self.startup_deadline;
         if has_started { Ok(()) } else { Err("the relay is starting; it loads plugins".into()) }
     }
 
+    /// Fails if `--require-plugins` is set, and there is no plugin or one has no live version.
     pub fn check_required(&self) -> Result<(), String> {
         if self.required == RequiredPlugins::None {
             return Ok(());

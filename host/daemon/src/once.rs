@@ -1,4 +1,4 @@
-//! `outboxd run --once`: delivers what is due and ends.
+//! `outboxd run --once`: delivers what is due, and exits.
 
 use std::collections::HashSet;
 use std::convert::identity;
@@ -17,7 +17,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
 use super::delivery::Delivery;
-use super::environment::StampGuard;
+use super::environment::EnvironmentGuard;
 use super::loading::{Loading, RequiredPlugins};
 use super::open::open;
 use super::outbox::OpenOutbox;
@@ -25,7 +25,8 @@ use super::tasks::Tasks;
 use crate::process::logging;
 use outboxd_config::Settings;
 
-/// Delivers what is due and says on stderr what came of it. A database that is unavailable is an error.
+/// Delivers what is due, and prints a summary on stderr. A database that is unavailable is an
+/// error.
 pub async fn deliver_once(
     Settings { config, limits, .. }: &Settings,
     options: &StoreOptions,
@@ -36,11 +37,11 @@ pub async fn deliver_once(
     let mut delivery = Delivery::prepare(config, Some(&store), None, required)?;
     let tasks = Tasks::default();
     delivery.shared_limits(Some(&store), &tasks).apply(config, limits);
-    let guard = StampGuard::new(store.admin.clone(), config);
+    let guard = EnvironmentGuard::new(store.admin.clone(), config);
     let outbox = OpenOutbox::new(None, store, guard, &delivery.plugins, delivery.dispatcher.clone(), config).await;
     let (handlers, relay) = (delivery.handlers.clone(), outbox.relay(identity));
     let delivered = deliver_due(&outbox, &relay, &*handlers, &delivery.loading, |_| true, shutdown).await;
-    tasks.end().await;
+    tasks.stop().await;
     delivery.finish_traces().await;
     let (stopped, scheduled) = delivered?;
     logging::say(&format!("outboxd: {}", outbox.recent.summary()));
@@ -48,30 +49,32 @@ pub async fn deliver_once(
     delivery.loading.check_required().map(|()| stopped).map_err(anyhow::Error::msg)
 }
 
-/// Publishes the schedules' latest ticks, and delivers what is due in one outbox. The inner error is that of the
-/// schedules, which must not keep other messages from being delivered.
+/// Publishes the latest ticks of the schedules that `should_publish` selects, and delivers what is
+/// due in one outbox. A failure to publish is returned as the inner result, because it must not
+/// keep other messages from being delivered.
 pub(super) async fn deliver_due(
     outbox: &OpenOutbox,
     relay: &Relay,
     handlers: &dyn Handlers,
     loading: &Loading,
-    is_own: impl Fn(&Schedule) -> bool,
+    should_publish: impl Fn(&Schedule) -> bool,
     shutdown: &CancellationToken,
 ) -> anyhow::Result<(Stopped, anyhow::Result<()>)> {
     let admin = &*outbox.store.admin;
-    let mut live = 0;
-    // The plugins that are live don't wait for the others.
-    while let Some(Some(count)) = shutdown.run_until_cancelled(loading.more_live_than(live)).await {
-        live = count;
+    let mut live_plugins = 0;
+    // While plugins are loading, deliver each time another becomes live, so that a slow one doesn't
+    // delay the others.
+    while let Some(Some(count)) = shutdown.run_until_cancelled(loading.wait_for_more_live_than(live_plugins)).await {
+        live_plugins = count;
         let stopped = relay.run_once(shutdown.clone()).await.context("cannot deliver")?.stopped;
         if stopped != Stopped::Drained {
             return Ok((stopped, Ok(())));
         }
     }
     outbox.record_plugins().await;
-    let schedules = Vec::from_iter(handlers.schedules().into_iter().filter(is_own));
+    let schedules = Vec::from_iter(handlers.schedules().into_iter().filter(should_publish));
     let scheduled = Scheduler::of(outbox.name.clone()).publish_due(admin, &schedules).await;
-    let stopped = deliver(relay, handlers, admin, shutdown).await.context("cannot deliver")?;
+    let stopped = deliver_until_idle(relay, handlers, admin, shutdown).await.context("cannot deliver")?;
     outbox.recent.tallying.share(admin).await;
     match admin.bounded_stats().await {
         Ok(topics) => metrics::tell_unrouted(&topics, handlers, &mut HashSet::new()),
@@ -80,34 +83,36 @@ pub(super) async fn deliver_due(
     Ok((stopped, scheduled.map(drop).context("cannot publish scheduled messages")))
 }
 
-/// Delivers until nothing is due, and waits for messages that only `per_key_rate` holds back. Keys that rest for
-/// another reason are left: their target or their plugin asked for the pause.
-async fn deliver(
+/// Delivers until nothing is due. It waits for messages that only `per_key_rate` delays. It doesn't
+/// wait for keys that are paused for another reason, since their target or their plugin asked for
+/// the pause.
+async fn deliver_until_idle(
     relay: &Relay,
     handlers: &dyn Handlers,
     admin: &dyn OutboxAdmin,
     shutdown: &CancellationToken,
 ) -> Result<Stopped, StoreError> {
-    // A message that was spaced before a run may be due after it, so the last run is the first that found nothing to do
-    // while nothing was spaced.
-    let mut nothing_is_spaced = false;
+    // A message that is rate-limited before a run may become due during it. So the loop only ends
+    // after a run that found nothing to do, and before which no message was rate-limited.
+    let mut none_was_rate_limited = false;
     loop {
-        // Each call releases only some of the messages if there are very many.
-        let let_go = release_held::unorder(admin, handlers, shutdown).await?;
+        // Release the held messages of topics that are no longer ordered. If there are very many,
+        // each call releases only some.
+        let released = release_held::unorder(admin, handlers, shutdown).await?;
         cancellations::complete(admin, shutdown).await?;
         let run = relay.run_once(shutdown.clone()).await?;
-        if shutdown.is_cancelled() || (nothing_is_spaced && let_go == 0 && !run.has_claimed) {
+        if shutdown.is_cancelled() || (none_was_rate_limited && released == 0 && !run.has_claimed) {
             return Ok(run.stopped);
         }
         let may_start = |topic: &str| {
             handlers.route(topic).is_some_and(|route| !matches!(route.admission, Admission::Parked { .. }))
         };
-        let spaced = admin.spaced().await?.into_iter().filter(|spaced| may_start(&spaced.topic));
-        let first = spaced.min_by_key(|spaced| spaced.wait);
-        nothing_is_spaced = first.is_none();
-        if let Some(first) = first {
-            info!("waiting {:.1?} until a key of topic {:?} is no longer paused", first.wait, first.topic);
-            shutdown.run_until_cancelled(sleep(first.wait)).await;
+        let rate_limited = admin.spaced().await?.into_iter().filter(|waiting| may_start(&waiting.topic));
+        let soonest = rate_limited.min_by_key(|waiting| waiting.wait);
+        none_was_rate_limited = soonest.is_none();
+        if let Some(soonest) = soonest {
+            info!("waiting {:.1?} until a key of topic {:?} is no longer paused", soonest.wait, soonest.topic);
+            shutdown.run_until_cancelled(sleep(soonest.wait)).await;
         }
     }
 }

@@ -6,23 +6,24 @@ use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
-use crate::environment::StampGuard;
-use outboxd_config::database_name::whole_name;
+use crate::environment::EnvironmentGuard;
+use outboxd_config::database_name::canonical_name;
 use outboxd_config::{Config, MigrateMode};
 
 /// Opens the outbox for a relay. The table is created or updated first, unless `migrate` is "off".
 pub async fn open(config: &Config, options: &StoreOptions) -> Result<Store, StoreError> {
     if config.environment.is_some() {
-        let before = Store::connect(&StoreOptions { notify: Notify::PollOnly, ..options.clone() }).await?;
-        StampGuard::new(before.admin, config).check_before_migrating().await?;
+        let unmigrated_store = Store::connect(&StoreOptions { notify: Notify::PollOnly, ..options.clone() }).await?;
+        EnvironmentGuard::new(unmigrated_store.admin, config).check_before_migrating().await?;
     }
-    prepare(config, options).await?;
+    prepare_schema(config, options).await?;
     let store = Store::connect(options).await?;
-    StampGuard::new(store.admin.clone(), config).check_at_start().await?;
+    EnvironmentGuard::new(store.admin.clone(), config).check_at_start().await?;
     Ok(store)
 }
 
-pub async fn prepare(config: &Config, options: &StoreOptions) -> Result<(), StoreError> {
+/// Migrates the outbox, or only checks its version if `migrate` is "off".
+pub async fn prepare_schema(config: &Config, options: &StoreOptions) -> Result<(), StoreError> {
     let migrated = match config.migrate {
         MigrateMode::Auto => migrate_if_possible(options).await?,
         MigrateMode::Off => outboxd_store::check_version(options).await?,
@@ -36,13 +37,14 @@ pub async fn prepare(config: &Config, options: &StoreOptions) -> Result<(), Stor
     Ok(())
 }
 
-/// Migrates. A role that may not, or a table that stays locked, stops no relay whose schema is new enough to deliver.
+/// Migrates the outbox. If that fails for lack of privileges or because the table stays locked, the
+/// relay still starts, provided that the schema is new enough to deliver.
 async fn migrate_if_possible(options: &StoreOptions) -> Result<Migrated, StoreError> {
     match outboxd_store::migrate(options).await {
         Err(error @ (StoreError::Broken(_) | StoreError::Locked(_))) => {
             match outboxd_store::check_version(options).await {
                 Ok(found) if found.from < found.to => {
-                    warn_of_old_version(options, &found, &error);
+                    warn_about_old_schema(options, &found, &error);
                     Ok(found)
                 }
                 _ => Err(error),
@@ -52,7 +54,7 @@ async fn migrate_if_possible(options: &StoreOptions) -> Result<Migrated, StoreEr
     }
 }
 
-pub fn warn_of_old_version(options: &StoreOptions, found: &Migrated, error: &StoreError) {
+pub fn warn_about_old_schema(options: &StoreOptions, found: &Migrated, error: &StoreError) {
     let (table, version) = (&options.table, found.from);
     warn!(
         "table {table} stays at version {version}, without the features of later versions: {error}; let its owner run \"outboxd migrate\""
@@ -69,9 +71,10 @@ pub async fn open_when_reachable(
     let mut outage = Outage::new("reaching the database");
     let mut unmigrated = Outage::new("opening the outbox");
     loop {
-        // A silent server keeps this waiting for up to a minute. An interrupted migration runs again at the next start.
+        // An unresponsive server can block this for up to a minute, so shutdown interrupts it. An
+        // interrupted migration runs again at the next start.
         let Some(opened) = shutdown.run_until_cancelled(open(config, options)).await else { return Ok(None) };
-        let (cause, error) = match opened {
+        let (current_outage, error) = match opened {
             Ok(store) => {
                 outage.over();
                 unmigrated.over();
@@ -83,8 +86,8 @@ pub async fn open_when_reachable(
         };
         outboxd_relay::metrics::export_database_up(false);
         crate::process::systemd::waiting();
-        let pause = cause.note(&format!("{error} ({})", described(config)));
-        if shutdown.run_until_cancelled(sleep(pause)).await.is_none() {
+        let delay = current_outage.note(&format!("{error} ({})", described(config)));
+        if shutdown.run_until_cancelled(sleep(delay)).await.is_none() {
             return Ok(None);
         }
     }
@@ -92,5 +95,5 @@ pub async fn open_when_reachable(
 
 /// Names the database and the setting that it comes from.
 pub fn described(config: &Config) -> String {
-    format!("database {}, from {}", whole_name(&config.database), config.database_from)
+    format!("database {}, from {}", canonical_name(&config.database), config.database_from)
 }

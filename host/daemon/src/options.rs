@@ -19,6 +19,7 @@ use super::rds::RdsTokens;
 use outboxd_config::database_name::passwords;
 use outboxd_config::{Config, OutboxConfig, WrongSettings};
 
+/// Returns the store's options for a configuration with a single `database`.
 pub fn store_options(config: &Config) -> anyhow::Result<StoreOptions> {
     outbox_options(config, &config.single_outbox())
 }
@@ -49,13 +50,15 @@ pub fn outbox_options(config: &Config, outbox: &OutboxConfig) -> anyhow::Result<
         url_files: [outbox.database_file.clone(), outbox.listen_database_file.clone()],
         sqlite_synchronous: config.sqlite_synchronous,
         statement_timeout: config.statement_timeout(),
-        // Shorter than the statement timeout, so that an error tells a locked row from a slow statement.
+        // This is shorter than the statement timeout, so that a locked row and a slow statement
+        // cause different errors.
         lock_timeout: StoreOptions::default().lock_timeout.min(config.statement_timeout() / 2),
         ..StoreOptions::default()
     })
 }
 
-/// Reads a database URL from its file. While the file is missing or empty, as during a rotation, the last URL stays valid.
+/// Returns a function that reads a database URL from its file. While the file is missing or empty,
+/// as during a rotation, it returns the last URL.
 fn url_reader(file: &Path, url: &str, outbox: &OutboxConfig) -> UrlReader {
     let (file, last, outbox) = (file.to_owned(), Mutex::new(url.to_owned()), outbox.clone());
     Arc::new(move || {
@@ -72,11 +75,11 @@ fn url_reader(file: &Path, url: &str, outbox: &OutboxConfig) -> UrlReader {
 
 /// Folder of compiled plugins. It is never the plugins folder: a relay must not need to write there.
 fn cache_dir() -> PathBuf {
-    let from = |name: &str| std::env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
-    let dir = from("OUTBOXD_CACHE")
-        .or_else(|| from("CACHE_DIRECTORY"))
-        .or_else(|| from("XDG_CACHE_HOME").map(|dir| dir.join("outboxd")))
-        .or_else(|| from("HOME").map(|dir| dir.join(".cache/outboxd")))
+    let from_variable = |name: &str| std::env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
+    let dir = from_variable("OUTBOXD_CACHE")
+        .or_else(|| from_variable("CACHE_DIRECTORY"))
+        .or_else(|| from_variable("XDG_CACHE_HOME").map(|dir| dir.join("outboxd")))
+        .or_else(|| from_variable("HOME").map(|dir| dir.join(".cache/outboxd")))
         .unwrap_or_else(|| Path::new("/var/cache/outboxd").into());
     dir.join("compiled")
 }
@@ -89,11 +92,12 @@ pub(super) fn relay_options(config: &Config) -> RelayOptions {
 
 /// Options of the sandbox. No plugin can reach `refused_addresses`, which are the database's and the relay's own.
 pub fn plugin_options(config: &Config, refused_addresses: Vec<SocketAddr>) -> PluginOptions {
-    plugin_options_beside(config, refused_addresses, &SeenAddresses::default())
+    plugin_options_with_databases(config, refused_addresses, &SeenAddresses::default())
 }
 
-/// The same in a running relay, whose database may move to other addresses.
-pub(super) fn plugin_options_beside(
+/// Like [`plugin_options`], but plugins also cannot reach the addresses in `database`. A running
+/// relay adds to those when its database moves.
+pub(super) fn plugin_options_with_databases(
     config: &Config,
     refused_addresses: Vec<SocketAddr>,
     database: &SeenAddresses,
@@ -112,7 +116,7 @@ pub(super) fn plugin_options_beside(
             slots: relay_options(config).calls_max(),
             secrets: config.secrets.clone(),
             credentials: config.credentials.clone(),
-            brokers: Brokers::new(broker_routes_beside(config, &refused_addresses, database)),
+            brokers: Brokers::new(broker_routes_with_databases(config, &refused_addresses, database)),
             refused_addresses,
             database_addresses: database.clone(),
             roots: config.roots.clone(),
@@ -124,12 +128,12 @@ pub(super) fn plugin_options_beside(
     }
 }
 
-/// Puts each broker behind the guard that requests pass.
+/// Returns the brokers by name, each with the SSRF protection that checks its addresses.
 pub fn broker_routes(config: &Config, refused: &[SocketAddr]) -> Vec<(String, Route)> {
-    broker_routes_beside(config, refused, &SeenAddresses::default())
+    broker_routes_with_databases(config, refused, &SeenAddresses::default())
 }
 
-fn broker_routes_beside(config: &Config, refused: &[SocketAddr], database: &SeenAddresses) -> Vec<(String, Route)> {
+fn broker_routes_with_databases(config: &Config, refused: &[SocketAddr], database: &SeenAddresses) -> Vec<(String, Route)> {
     let route = |name: String, options: BrokerOptions| {
         let private_networks = options.private_networks.clone();
         let guard = AddressGuard {
@@ -143,7 +147,8 @@ fn broker_routes_beside(config: &Config, refused: &[SocketAddr], database: &Seen
     config.brokers.iter().map(|(name, options)| (name.clone(), route(name.clone(), options.clone()))).collect()
 }
 
-/// Compiles plugins in a child process, so that a component that exhausts the compiler ends the child alone.
+/// Compiles plugins in a child process, so that a component that exhausts the compiler's resources
+/// only kills the child.
 fn compiler() -> Compiler {
     Compiler::child_of_this_program().unwrap_or_else(|error| {
         tracing::warn!("cannot find the path of this executable ({error}); plugins are compiled inside the relay");

@@ -1,4 +1,7 @@
-//! What a relay runs for one open outbox: its delivery loop and its table maintenance.
+//! What a relay runs for one open outbox: its delivery loop and its maintenance tasks.
+//!
+//! While the outbox is stamped with another environment (see `environment.rs`), the delivery loop
+//! and all tasks that write to it are stopped.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,33 +18,39 @@ use outboxd_store::{OutboxAdmin, Store, StoreError};
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
-use super::environment::StampGuard;
+use super::environment::EnvironmentGuard;
 use super::known_plugins::KnownPlugins;
 use super::plugin_pauses::PluginPauses;
 use super::plugin_store::StoreForPlugins;
 use super::tasks::Tasks;
-use crate::erasures::KeptErrors;
+use crate::erasures::CachedErrors;
 use crate::retention::LiveRetention;
 
-/// How often a relay that claims nothing reads the stamp.
-const STAMP_EVERY: Duration = Duration::from_secs(5);
+/// How often the outbox's environment is checked in the background. The delivery loop also checks
+/// it before it claims.
+const ENVIRONMENT_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
-/// How often a relay that copies nothing records its subscribers. Thousands of idle outboxes must cost little.
-const SUBSCRIBERS_EVERY: Duration = Duration::from_secs(10);
-const IDLE_SUBSCRIBERS_EVERY: Duration = Duration::from_secs(180);
+/// How often a relay records its subscribers in the database while it makes no copies.
+const SUBSCRIBERS_SYNC_INTERVAL: Duration = Duration::from_secs(10);
+/// The same for an outbox whose tasks sleep while it is idle. Thousands of idle outboxes must cost
+/// little.
+const IDLE_SUBSCRIBERS_SYNC_INTERVAL: Duration = Duration::from_secs(180);
 
 pub struct OpenOutbox {
     pub store: Store,
+    /// What this relay keeps in memory about its own attempts and problems.
     pub recent: Arc<Recent>,
+    /// The cached message counts and status of the database.
     pub snapshot: Arc<ArcSwap<Snapshot>>,
     pub name: Option<Arc<str>>,
     dispatcher: Arc<Dispatcher>,
     poll_interval: Duration,
     /// `None` if the relay has no environment.
     known_plugins: Option<KnownPlugins>,
-    guard: StampGuard,
-    errors: KeptErrors,
+    guard: EnvironmentGuard,
+    errors: CachedErrors,
     plugins: Arc<PluginHost>,
+    /// The plugin host's access to this outbox.
     attached: Arc<AttachedOutbox>,
 }
 
@@ -50,7 +59,7 @@ impl OpenOutbox {
     pub async fn new(
         name: Option<&str>,
         store: Store,
-        guard: StampGuard,
+        guard: EnvironmentGuard,
         plugins: &Arc<PluginHost>,
         dispatcher: Arc<Dispatcher>,
         config: &Config,
@@ -58,18 +67,19 @@ impl OpenOutbox {
         let recent = Arc::<Recent>::default();
         let for_plugins = StoreForPlugins::new(store.admin.clone(), recent.clone());
         let attached = plugins.attach(name.map(Into::into), Arc::new(for_plugins));
-        // The first claim needs the subscribers' order. No event is copied while this fails, and its task reports that.
+        // The first claim needs the order of the subscribers, so sync them now. If that fails, no
+        // event is copied until the background task succeeds. That task also reports the error.
         plugins.sync_subscribers(&attached).await.ok();
         let mut known_plugins = config
             .environment
             .clone()
-            .map(|environment| KnownPlugins::new(store.admin.clone(), environment, plugins.holds().clone()));
+            .map(|environment| KnownPlugins::new(store.admin.clone(), environment, plugins.override_guard().clone()));
         if let Some(known) = &mut known_plugins {
-            // Its task tries again, and reports a failure.
+            // If this fails, the background task tries again and reports the error.
             known.sync().await.ok();
         }
         OpenOutbox {
-            errors: KeptErrors { recent: recent.clone(), plugins: plugins.clone() },
+            errors: CachedErrors { recent: recent.clone(), plugins: plugins.clone() },
             store,
             recent,
             snapshot: Arc::default(),
@@ -83,7 +93,8 @@ impl OpenOutbox {
         }
     }
 
-    /// Does the work of the tasks that record plugins and subscribers, for a relay that runs once.
+    /// Records the loaded plugins and the subscribers once. It is for `run --once`, which has no
+    /// background tasks to do that.
     pub async fn record_plugins(&self) {
         if let Some(mut known) = self.known_plugins.clone()
             && let Err(error) = known.sync().await
@@ -95,7 +106,8 @@ impl OpenOutbox {
         }
     }
 
-    /// Builds the delivery loop. `label` can add labels to its metrics.
+    /// Builds the delivery loop, which checks the outbox's environment and the pauses of plugins
+    /// before it claims. `label` can add labels to its metrics.
     pub fn relay(&self, label: impl FnOnce(Metered) -> Metered) -> Relay {
         let store = Arc::new(label(Metered::around(self.store.delivery(), self.recent.clone())));
         let guard = self.guard.clone();
@@ -103,22 +115,23 @@ impl OpenOutbox {
         let relay = self.dispatcher.relay(store, self.name.clone()).reporting_to(recent.reports.clone());
         let pauses = Arc::new(PluginPauses::new(self.store.admin.clone(), self.dispatcher.clone()));
         relay.guarded_by(move || {
-            let stamp = check_stamp(guard.clone(), recent.clone());
+            let environment_check = check_environment(guard.clone(), recent.clone());
             let pauses = pauses.clone();
             async move {
-                stamp.await?;
+                environment_check.await?;
                 pauses.check().await
             }
         })
     }
 
-    /// Makes the relay wait for `prepare` after a part of the outbox was missing, and shows why it waits.
-    pub fn rechecking<F>(&self, relay: Relay, prepare: impl Fn() -> F + Send + Sync + 'static) -> Relay
+    /// After the database has reported a missing table or column, makes the relay claim nothing
+    /// until `prepare` succeeds. Its error is shown as the reason why delivery has stopped.
+    pub fn with_schema_recheck<F>(&self, relay: Relay, prepare: impl Fn() -> F + Send + Sync + 'static) -> Relay
     where
         F: Future<Output = Result<(), StoreError>> + Send + 'static,
     {
         let guard = self.guard.clone();
-        let refusal = self.recent.refusal.schema.clone();
+        let refusal = self.recent.stop_reasons.schema.clone();
         relay.rechecking(move || {
             let guard = guard.clone();
             let refusal = refusal.clone();
@@ -134,10 +147,10 @@ impl OpenOutbox {
     }
 
     /// Starts counting, purging and the other maintenance.
-    pub fn maintain(&self, tasks: &Tasks, retention: LiveRetention, gauges: Gauges) {
+    pub fn start_maintenance(&self, tasks: &Tasks, retention: LiveRetention, gauges: Gauges) {
         let OpenOutbox { store: Store { admin, outbox, .. }, recent, snapshot, .. } = self;
         let handlers: Arc<dyn Handlers> = self.dispatcher.clone();
-        let cadence = self.cadence();
+        let cadence = self.cadence_factory();
         tasks.start(|end| {
             let (recent, admin, snapshot, cadence) = (recent.clone(), admin.clone(), snapshot.clone(), cadence(end));
             async move { recent.tallying.share_until(&*admin, snapshot, cadence).await }
@@ -153,43 +166,44 @@ impl OpenOutbox {
                 cadence(end),
             )
         });
-        tasks.start(|end| watch_stamp(self.guard.clone(), recent.clone(), cadence(end)));
+        tasks.start(|end| watch_environment(self.guard.clone(), recent.clone(), cadence(end)));
         let routes = handlers.clone();
-        self.start_changing(tasks, move |store, cadence| release_held::unorder_until(store, routes.clone(), cadence));
+        self.start_writing_task(tasks, move |store, cadence| release_held::unorder_until(store, routes.clone(), cadence));
         let routes = handlers.clone();
-        self.start_changing(tasks, move |store, cadence| {
+        self.start_writing_task(tasks, move |store, cadence| {
             repaired_endpoints::resume_until(store, routes.clone(), cadence)
         });
         let LiveRetention { global, topics } = retention;
-        self.start_changing(tasks, move |store, cadence| purge::purge_until(store, global.clone(), cadence));
-        self.start_changing(tasks, move |store, cadence| purge_topics::purge_until(store, topics.clone(), cadence));
+        self.start_writing_task(tasks, move |store, cadence| purge::purge_until(store, global.clone(), cadence));
+        self.start_writing_task(tasks, move |store, cadence| purge_topics::purge_until(store, topics.clone(), cadence));
         let errors = self.errors.clone();
-        self.start_changing(tasks, move |store, cadence| errors.clone().follow_erasures(store, cadence));
+        self.start_writing_task(tasks, move |store, cadence| errors.clone().follow_erasures(store, cadence));
         let poll_interval = self.poll_interval;
-        self.start_changing(tasks, move |store, cadence| cancellations::complete_until(store, poll_interval, cadence));
-        self.start_changing(tasks, cancellations::purge_replace_keys_until);
+        self.start_writing_task(tasks, move |store, cadence| cancellations::complete_until(store, poll_interval, cadence));
+        self.start_writing_task(tasks, cancellations::purge_replace_keys_until);
         let plugins = self.plugins.clone();
         let attached = self.attached.clone();
-        self.start_changing(tasks, move |_, cadence| {
+        self.start_writing_task(tasks, move |_, cadence| {
             let plugins = plugins.clone();
             let attached = attached.clone();
-            let every = if cadence.skips_passes() { IDLE_SUBSCRIBERS_EVERY } else { SUBSCRIBERS_EVERY };
+            let interval = if cadence.skips_passes() { IDLE_SUBSCRIBERS_SYNC_INTERVAL } else { SUBSCRIBERS_SYNC_INTERVAL };
             let outage = cadence.outage("deploys", "recording the subscribers");
-            async move { plugins.sync_subscribers_until(&attached, every, outage, cadence.end).await }
+            async move { plugins.sync_subscribers_until(&attached, interval, outage, cadence.end).await }
         });
         if let Some(known) = self.known_plugins.clone() {
-            self.start_changing(tasks, move |_, cadence| known.clone().sync_until(cadence));
+            self.start_writing_task(tasks, move |_, cadence| known.clone().sync_until(cadence));
         }
     }
 
-    /// Starts a task that changes the outbox. It is stopped while the outbox belongs to another environment.
-    pub fn start_changing<F>(&self, tasks: &Tasks, task: impl Fn(Arc<dyn OutboxAdmin>, Cadence) -> F + Send + 'static)
+    /// Starts a task that writes to the outbox. The task is stopped while the outbox belongs to
+    /// another environment, and started again afterwards.
+    pub fn start_writing_task<F>(&self, tasks: &Tasks, task: impl Fn(Arc<dyn OutboxAdmin>, Cadence) -> F + Send + 'static)
     where
         F: Future<Output = ()> + Send + 'static,
     {
-        let mut refusal = self.recent.refusal.environment.subscribe();
+        let mut refusal = self.recent.stop_reasons.environment.subscribe();
         let store = self.store.admin.clone();
-        let cadence = self.cadence();
+        let cadence = self.cadence_factory();
         tasks.start(|end| async move {
             while end.run_until_cancelled(refusal.wait_for(Option::is_none)).await.is_some_and(|waited| waited.is_ok())
             {
@@ -203,8 +217,9 @@ impl OpenOutbox {
         });
     }
 
-    /// If the store reports new work by itself, a task runs only after activity.
-    fn cadence(&self) -> impl Fn(CancellationToken) -> Cadence + use<> {
+    /// Returns a function that makes a task's `Cadence`, which decides when its next pass runs. If
+    /// the store signals new work by itself, a task skips its passes while the outbox is idle.
+    fn cadence_factory(&self) -> impl Fn(CancellationToken) -> Cadence + use<> {
         let watches = self.store.outbox.watches();
         let recent = self.recent.clone();
         move |end| {
@@ -215,23 +230,25 @@ impl OpenOutbox {
     }
 }
 
-async fn check_stamp(guard: StampGuard, recent: Arc<Recent>) -> Result<(), StoreError> {
-    let refusal = guard.refusal().await?;
+/// Fails if the outbox belongs to another environment. It also stores that reason in `recent`,
+/// which stops the tasks that write, or clears it.
+async fn check_environment(guard: EnvironmentGuard, recent: Arc<Recent>) -> Result<(), StoreError> {
+    let refusal = guard.environment_error().await?;
     let why = refusal.as_ref().map(ToString::to_string);
-    if *recent.refusal.environment.borrow() != why {
+    if *recent.stop_reasons.environment.borrow() != why {
         why.iter().for_each(|why| warn!("delivery stops: {why}"));
-        recent.refusal.environment.send_replace(why);
+        recent.stop_reasons.environment.send_replace(why);
     }
     refusal.map_or(Ok(()), Err)
 }
 
-async fn watch_stamp(guard: StampGuard, recent: Arc<Recent>, mut cadence: Cadence) {
+async fn watch_environment(guard: EnvironmentGuard, recent: Arc<Recent>, mut cadence: Cadence) {
     loop {
-        let is_own = recent.refusal.environment.borrow().is_none();
-        if !cadence.next(STAMP_EVERY, is_own).await {
+        let is_own_environment = recent.stop_reasons.environment.borrow().is_none();
+        if !cadence.next(ENVIRONMENT_CHECK_INTERVAL, is_own_environment).await {
             return;
         }
-        // The delivery loop reports an outage.
-        check_stamp(guard.clone(), recent.clone()).await.ok();
+        // Errors are ignored here, because the delivery loop reports an outage.
+        check_environment(guard.clone(), recent.clone()).await.ok();
     }
 }

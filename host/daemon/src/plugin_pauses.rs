@@ -1,8 +1,9 @@
-//! Keeps a paused plugin from sending when a deploy gives it new topics.
+//! Extends a plugin's pause to the topics that a deploy has added to it. Otherwise a paused plugin
+//! would start sending again.
 
 use std::sync::Arc;
 
-use outboxd_admin::operations::pauses::follow_manifests;
+use outboxd_admin::operations::pauses::extend_to_new_topics;
 use outboxd_base::handler::Handlers;
 use outboxd_core::TopicPattern;
 use outboxd_store::{OutboxAdmin, StoreError};
@@ -13,28 +14,29 @@ pub struct PluginPauses {
     store: Arc<dyn OutboxAdmin>,
     handlers: Arc<dyn Handlers>,
     /// The topics of each plugin at the last check.
-    checked: Mutex<Vec<(String, Vec<TopicPattern>)>>,
+    checked_topics: Mutex<Vec<(String, Vec<TopicPattern>)>>,
 }
 
 impl PluginPauses {
     pub fn new(store: Arc<dyn OutboxAdmin>, handlers: Arc<dyn Handlers>) -> Self {
-        PluginPauses { store, handlers, checked: Mutex::default() }
+        PluginPauses { store, handlers, checked_topics: Mutex::default() }
     }
 
-    /// Runs no statement unless the topics have changed.
+    /// Pauses the new topics of paused plugins. It only queries the database if the plugins' topics
+    /// have changed since the last check.
     pub async fn check(&self) -> Result<(), StoreError> {
         let plugins = self.handlers.routing();
         let topics = Vec::from_iter(plugins.iter().map(|plugin| (plugin.plugin.clone(), plugin.topics.clone())));
-        if *self.checked.lock() == topics {
+        if *self.checked_topics.lock() == topics {
             return Ok(());
         }
-        match follow_manifests(&*self.store, &plugins).await {
+        match extend_to_new_topics(&*self.store, &plugins).await {
             Err(error @ (StoreError::Unavailable(_) | StoreError::Locked(_))) => return Err(error),
-            // A lasting error must not stop the other plugins.
+            // Only warn about a permanent error, because returning it would stop all plugins.
             Err(error) => warn!("cannot pause the new topics of paused plugins: {error}"),
             Ok(()) => {}
         }
-        *self.checked.lock() = topics;
+        *self.checked_topics.lock() = topics;
         Ok(())
     }
 }

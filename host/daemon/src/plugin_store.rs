@@ -1,4 +1,7 @@
-//! Connects the plugin host to an outbox's database.
+//! Gives the plugin host access to an outbox's database.
+//!
+//! The host stores two kinds of records there. A *proof* says that a plugin version has delivered a
+//! message. A *sighting* says that a relay has seen a subscriber.
 
 use std::sync::Arc;
 
@@ -14,39 +17,40 @@ use tokio::time::Instant;
 pub struct StoreForPlugins {
     admin: Arc<dyn OutboxAdmin>,
     recent: Arc<Recent>,
-    proofs: Report,
+    /// Lists a failure to record a proof among the relay's problems.
+    proof_report: Report,
 }
 
 impl StoreForPlugins {
     pub fn new(admin: Arc<dyn OutboxAdmin>, recent: Arc<Recent>) -> Self {
-        StoreForPlugins { admin, proofs: recent.reports.add_on_demand("deploys"), recent }
+        StoreForPlugins { admin, proof_report: recent.reports.add_on_demand("deploys"), recent }
     }
 }
 
 #[async_trait]
 impl PluginStore for StoreForPlugins {
     async fn proofs(&self) -> Result<Vec<String>, String> {
-        self.admin.deploys().map_err(line)?.proofs().await.map_err(line)
+        self.admin.deploys().map_err(to_text)?.proofs().await.map_err(to_text)
     }
 
     async fn add_proof(&self, plugin: &str, id: &str) -> Result<(), String> {
-        let added = self.admin.deploys().map_err(line)?.add_proof(plugin, id).await.map_err(line);
-        self.proofs.set(
+        let added = self.admin.deploys().map_err(to_text)?.add_proof(plugin, id).await.map_err(to_text);
+        self.proof_report.set(
             added.as_ref().err().map(|error| format!("recording which plugin versions have delivered fails: {error}")),
         );
         added
     }
 
     async fn sightings(&self) -> Result<(i64, Vec<String>), String> {
-        self.admin.deploys().map_err(line)?.sightings().await.map_err(line)
+        self.admin.deploys().map_err(to_text)?.sightings().await.map_err(to_text)
     }
 
     async fn change_sightings(&self, add: &[String], remove: &[String]) -> Result<(), String> {
-        self.admin.deploys().map_err(line)?.change_sightings(add, remove).await.map_err(line)
+        self.admin.deploys().map_err(to_text)?.change_sightings(add, remove).await.map_err(to_text)
     }
 
     async fn key_backlog(&self, topic: &str, key: &str, before: MessageId) -> Result<KeyBacklog, String> {
-        self.admin.deploys().map_err(line)?.key_backlog(topic, key, before).await.map_err(line)
+        self.admin.deploys().map_err(to_text)?.key_backlog(topic, key, before).await.map_err(to_text)
     }
 
     async fn discard_untried(
@@ -54,10 +58,11 @@ impl PluginStore for StoreForPlugins {
         topics: &(dyn for<'a> Fn(&'a str) -> bool + Sync),
         since: Instant,
     ) -> Result<(), String> {
-        for stats in self.admin.bounded_stats().await.map_err(line)? {
+        for stats in self.admin.bounded_stats().await.map_err(to_text)? {
             if stats.live() > 0 && topics(&stats.topic) {
-                surplus::discard(&*self.admin, &stats.topic, since).await.map_err(line)?;
-                // An idle outbox is not counted, so its metrics would keep the old numbers.
+                surplus::discard(&*self.admin, &stats.topic, since).await.map_err(to_text)?;
+                // Make the relay count again. It doesn't count an idle outbox, so the metrics would
+                // keep the old numbers.
                 self.recent.activity.note();
             }
         }
@@ -65,6 +70,6 @@ impl PluginStore for StoreForPlugins {
     }
 }
 
-fn line(error: StoreError) -> String {
+fn to_text(error: StoreError) -> String {
     error.to_string()
 }

@@ -1,6 +1,8 @@
-//! SIGHUP reads `outboxd.toml` and the plugins folder again. Secrets, credentials, logins of brokers, `[retention]`, `[limits]`
-//! and the value of `admin_token` change at once, and entries of `[outboxes]` are added and removed. A log line names the
-//! other changed keys, which need a restart. A file with a mistake changes nothing.
+//! Reloads `outboxd.toml` and the plugins folder on SIGHUP.
+//!
+//! Changes to secrets, credentials, the brokers' credentials, `[retention]`, `[limits]` and the
+//! value of `admin_token` apply at once, and entries of `[outboxes]` are added and removed. Any
+//! other changed key needs a restart, and is named in the log. An invalid file changes nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -39,11 +41,11 @@ pub struct Reload {
 
 impl Reload {
     /// Reloads at each SIGHUP, and rereads the secret files in between.
-    pub async fn at_each(mut self, mut hangup: Signal, end: CancellationToken) {
+    pub async fn run(mut self, mut hangup: Signal, end: CancellationToken) {
         let report = Reports::of_process().add("configuration");
         while let Some(waited) = end.run_until_cancelled(timeout(rotation::INTERVAL, hangup.recv())).await {
             match waited {
-                Err(_elapsed) => self.rotate().await,
+                Err(_elapsed) => self.reread_secret_files().await,
                 Ok(None) => return,
                 Ok(Some(())) => {
                     systemd::reloading();
@@ -59,7 +61,7 @@ impl Reload {
         }
     }
 
-    async fn rotate(&mut self) {
+    async fn reread_secret_files(&mut self) {
         let (mut files, tokens) = (self.config.secret_files.clone(), self.tokens.clone());
         let (secrets, credentials) = (self.config.secrets.clone(), self.config.credentials.clone());
         let rotated = tokio::task::spawn_blocking(move || {
@@ -71,45 +73,48 @@ impl Reload {
         }
     }
 
-    /// Fails if the relay now runs with other settings than the file has.
+    /// Applies the configuration file. Fails if it is invalid, or if some of its changes need a
+    /// restart.
     fn reload(&mut self) -> Result<(), String> {
-        let Settings { config: read, limits, topic_retention } = match (self.load)() {
-            Ok(read) => read,
+        let Settings { config: loaded, limits, topic_retention } = match (self.load)() {
+            Ok(loaded) => loaded,
             Err(error) => {
                 let error = format!("{error:#}").replace('\n', "; ");
                 warn!("SIGHUP: the configuration is wrong and the old one stays: {error}");
                 return Err(format!("the configuration was not reloaded: {error}"));
             }
         };
-        self.add_and_remove_outboxes(&read);
-        let restart = needs_restart(&self.config, &read);
-        if restart.is_empty() {
+        self.add_and_remove_outboxes(&loaded);
+        let restart_keys = keys_needing_restart(&self.config, &loaded);
+        if restart_keys.is_empty() {
             info!("SIGHUP: limits, credentials, secrets, admin_token and retention were reloaded");
         } else {
             warn!(
                 "SIGHUP: limits, credentials, secrets, admin_token and retention were reloaded, but a restart is needed for {}",
-                restart.join(", ")
+                restart_keys.join(", ")
             );
         }
-        self.config.secrets.replace_with(&read.secrets);
-        self.config.credentials.replace_with(&read.credentials);
-        self.config.secret_files = read.secret_files.clone();
+        self.config.secrets.replace_with(&loaded.secrets);
+        self.config.credentials.replace_with(&loaded.credentials);
+        self.config.secret_files = loaded.secret_files.clone();
         for (name, running) in &self.config.brokers {
-            // A login that is meant for other servers must not go to the old ones.
-            if let Some(read) = read.brokers.get(name).filter(|read| read.url() == running.url()) {
-                running.login.store(read.login.load_full());
+            // If the broker's URL has changed, the new credentials are for other servers. They must
+            // not be sent to the old ones.
+            if let Some(loaded) = loaded.brokers.get(name).filter(|loaded| loaded.url() == running.url()) {
+                running.login.store(loaded.login.load_full());
             }
         }
-        // A token that was required stays required: the address that it protects is still served.
-        if let (Some(_), Some(token)) = (&self.config.admin_token, &read.admin_token) {
+        // Removing the token needs a restart, because the address that it protects is still served.
+        if let (Some(_), Some(token)) = (&self.config.admin_token, &loaded.admin_token) {
             self.tokens.admin.store(Some(Arc::new(token.clone())));
         }
-        self.tokens.read_only.store(read.admin_read_only_token.clone().map(Arc::new));
-        // A relay that deletes delivered messages at once uses other statements, which it chose at its start.
-        if deletes_at_once(&self.config) == deletes_at_once(&read) {
-            self.config.retention.delivered = read.retention.delivered;
+        self.tokens.read_only.store(loaded.admin_read_only_token.clone().map(Arc::new));
+        // Switching to or from deleting delivered messages at once needs a restart, because the
+        // store chooses its statements for that at startup.
+        if deletes_at_once(&self.config) == deletes_at_once(&loaded) {
+            self.config.retention.delivered = loaded.retention.delivered;
         }
-        self.config.retention.dead = read.retention.dead;
+        self.config.retention.dead = loaded.retention.dead;
         self.retention.topics.store(Arc::new(topic_retention));
         self.retention.global.store(Arc::new(self.config.retention));
         self.shared_limits.apply(&self.config, &limits);
@@ -117,20 +122,20 @@ impl Reload {
         if let Some(sources) = &self.sources {
             sources.send_replace(self.config.outboxes.clone());
         }
-        if restart.is_empty() { Ok(()) } else { Err(format!("a restart is needed for {}", restart.join(", "))) }
+        if restart_keys.is_empty() { Ok(()) } else { Err(format!("a restart is needed for {}", restart_keys.join(", "))) }
     }
 
     /// An entry that stays keeps its old settings. Switching to or from a single `database` needs a restart.
-    fn add_and_remove_outboxes(&mut self, read: &Config) {
+    fn add_and_remove_outboxes(&mut self, loaded: &Config) {
         let running = &mut self.config.outboxes;
-        if running.is_empty() || read.outboxes.is_empty() {
+        if running.is_empty() || loaded.outboxes.is_empty() {
             return;
         }
         let has = |sources: &[OutboxSource], name: &str| sources.iter().any(|source| source.name() == name);
-        for removed in running.extract_if(.., |source| !has(&read.outboxes, source.name())) {
+        for removed in running.extract_if(.., |source| !has(&loaded.outboxes, source.name())) {
             info!("SIGHUP: outboxes.{} was removed", removed.name());
         }
-        for source in &read.outboxes {
+        for source in &loaded.outboxes {
             if !has(running, source.name()) {
                 info!("SIGHUP: outboxes.{} was added", source.name());
                 running.push(source.clone());
@@ -139,31 +144,32 @@ impl Reload {
     }
 }
 
-/// Names the changed keys that a running relay cannot take over, as `run --check` writes them.
-fn needs_restart(running: &Config, read: &Config) -> Vec<String> {
-    let (old, new) = (entries(running), entries(read));
+/// Returns the changed keys that a running relay cannot apply, named as `run --check` prints them.
+fn keys_needing_restart(running: &Config, loaded: &Config) -> Vec<String> {
+    let (old, new) = (values_by_key(running), values_by_key(loaded));
     let keys: BTreeSet<&String> = old.keys().chain(new.keys()).collect();
-    let stays = |key: &&String| match key.as_str() {
-        "retention.delivered" => deletes_at_once(running) != deletes_at_once(read),
+    let requires_restart = |key: &&String| match key.as_str() {
+        "retention.delivered" => deletes_at_once(running) != deletes_at_once(loaded),
         "retention.dead" => false,
-        // The entries have no passwords, and a URL in a file is read again anyway.
+        // Compare the URLs themselves, because the printed values have no passwords. A URL in a
+        // file is read again anyway, so only its path matters.
         "database" => match &running.database_file {
-            Some(file) => read.database_file.as_ref() != Some(file),
-            None => running.database != read.database,
+            Some(file) => loaded.database_file.as_ref() != Some(file),
+            None => running.database != loaded.database,
         },
         "listen_database" => match &running.listen_database_file {
-            Some(file) => read.listen_database_file.as_ref() != Some(file),
-            None => running.listen_database != read.listen_database,
+            Some(file) => loaded.listen_database_file.as_ref() != Some(file),
+            None => running.listen_database != loaded.listen_database,
         },
-        key => old.get(key) != new.get(key) || urls(running, key) != urls(read, key),
+        key => old.get(key) != new.get(key) || entry_urls(running, key) != entry_urls(loaded, key),
     };
-    let token = (running.admin_token.is_some() != read.admin_token.is_some()).then(|| "admin_token".to_owned());
-    let plugin = (running.secrets.overrides() != read.secrets.overrides()).then(|| "[plugin]".to_owned());
-    token.into_iter().chain(plugin).chain(keys.into_iter().filter(stays).cloned()).collect()
+    let token_key = (running.admin_token.is_some() != loaded.admin_token.is_some()).then(|| "admin_token".to_owned());
+    let plugin_key = (running.secrets.overrides() != loaded.secrets.overrides()).then(|| "[plugin]".to_owned());
+    token_key.into_iter().chain(plugin_key).chain(keys.into_iter().filter(requires_restart).cloned()).collect()
 }
 
 /// Returns the URLs of the entry `outboxes.NAME` with their passwords, unless it reads them from a file.
-fn urls<'a>(config: &'a Config, key: &str) -> Option<Vec<&'a str>> {
+fn entry_urls<'a>(config: &'a Config, key: &str) -> Option<Vec<&'a str>> {
     let source = config.outboxes.iter().find(|source| key.strip_prefix("outboxes.") == Some(source.name()))?;
     source.settings().database_file.is_none().then(|| source.urls())
 }
@@ -172,22 +178,23 @@ fn deletes_at_once(config: &Config) -> bool {
     config.retention.delivered == Some(Duration::ZERO)
 }
 
-/// Lists each value under its full key, for example `relay.lease`. Secrets are missing, as in the text that this reads.
-fn entries(config: &Config) -> BTreeMap<String, toml::Value> {
+/// Returns each value of the printed configuration under its full key, for example `relay.lease`.
+/// Secrets are not printed, so they are missing.
+fn values_by_key(config: &Config) -> BTreeMap<String, toml::Value> {
     let text = configuration(config);
     let table: toml::Table = text.parse().expect("a printed configuration is valid TOML");
-    let mut entries = BTreeMap::new();
+    let mut values = BTreeMap::new();
     for (key, value) in table {
         match value {
             toml::Value::Table(section) => {
-                entries.extend(section.into_iter().map(|(inner, value)| (format!("{key}.{inner}"), value)));
+                values.extend(section.into_iter().map(|(inner, value)| (format!("{key}.{inner}"), value)));
             }
             value => {
-                entries.insert(key, value);
+                values.insert(key, value);
             }
         }
     }
-    entries
+    values
 }
 
 #[cfg(test)]
@@ -219,21 +226,22 @@ mod tests {
         let options = PluginOptions { cache_dir: None, ..plugin_options(&config, vec![]) };
         let plugins = PluginHost::start(options).unwrap();
         let retention = LiveRetention::new(config.retention, TopicRetention::default());
-        let tokens = Tokens::of(&config);
+        let tokens = Tokens::from_config(&config);
         let settings = config.relay.settings(1 << 30);
         let dispatcher = Dispatcher::new(adapt(plugins.handlers()), settings, Arc::new(|| Jitter::new(0.5)));
         let shared_limits = SharedLimits::new(dispatcher, Default::default(), None, &Default::default());
         (Reload { load, config, retention, tokens, sources: None, plugins, shared_limits }, dir)
     }
 
-    /// Replaces the configuration by `text` and reloads it. Answers the new retention and the keys that need a restart.
+    /// Replaces the configuration by `text` and reloads it. Returns the new retention and the keys
+    /// that need a restart.
     fn reload(reload: &mut Reload, dir: &TempDir, text: &str) -> (Retention, Vec<String>) {
         let before = reload.config.clone();
         std::fs::write(dir.path().join("outboxd.toml"), text).unwrap();
-        let read = (reload.load)();
-        let restart = read.map(|read| needs_restart(&before, &read.config)).unwrap_or_default();
+        let loaded = (reload.load)();
+        let restart_keys = loaded.map(|loaded| keys_needing_restart(&before, &loaded.config)).unwrap_or_default();
         reload.reload().ok();
-        (**reload.retention.global.load(), restart)
+        (**reload.retention.global.load(), restart_keys)
     }
 
     const HOUR: Option<Duration> = Some(Duration::from_secs(3600));
@@ -264,20 +272,20 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn deleting_at_once_begins_and_ends_with_a_restart_only() {
+    async fn switching_to_or_from_immediate_deletion_needs_a_restart() {
         let (mut keeps, dir) = running("[retention]\ndelivered = \"1h\"");
         let (mut deletes, other) = running("[retention]\ndelivered = \"0s\"");
 
         let keeps = reload(&mut keeps, &dir, "[retention]\ndelivered = \"0s\"\ndead = \"1h\"");
         let deletes = reload(&mut deletes, &other, "[retention]\ndelivered = \"1h\"\ndead = \"1h\"");
 
-        let restart = vec!["retention.delivered".to_owned()];
-        assert_eq!(keeps, (Retention { delivered: HOUR, dead: HOUR }, restart.clone()));
-        assert_eq!(deletes, (Retention { delivered: Some(Duration::ZERO), dead: HOUR }, restart));
+        let restart_keys = vec!["retention.delivered".to_owned()];
+        assert_eq!(keeps, (Retention { delivered: HOUR, dead: HOUR }, restart_keys.clone()));
+        assert_eq!(deletes, (Retention { delivered: Some(Duration::ZERO), dead: HOUR }, restart_keys));
     }
 
     #[tokio::test]
-    async fn a_new_admin_token_counts_and_a_removed_one_is_still_required() {
+    async fn a_new_admin_token_applies_and_a_removed_one_is_still_required() {
         use secrecy::ExposeSecret as _;
 
         let secret = tempfile::NamedTempFile::new().unwrap();
@@ -290,9 +298,9 @@ mod tests {
         reload(&mut relay, &dir, &with_token);
         assert_eq!(token(&relay).as_deref(), Some("new"));
 
-        let (_, restart) = reload(&mut relay, &dir, "");
+        let (_, restart_keys) = reload(&mut relay, &dir, "");
         assert_eq!(token(&relay).as_deref(), Some("new"));
-        assert_eq!(restart, ["admin_token"]);
+        assert_eq!(restart_keys, ["admin_token"]);
     }
 
     #[tokio::test]
@@ -305,10 +313,10 @@ mod tests {
             "listen_database = \"postgres://b\"\nsqlite_synchronous = \"normal\"\n[relay]\ngrace = \"9s\"\n[sandbox]\nhosts = [\"https://a.example\"]\n\
              [secrets]\nKEY = {{ file = {secret:?} }}\n[plugin.shop]\nsettings.a = 1"
         );
-        let (_, restart) = reload(&mut relay, &dir, &text);
+        let (_, restart_keys) = reload(&mut relay, &dir, &text);
 
         assert_eq!(
-            restart,
+            restart_keys,
             ["[plugin]", "listen_database", "relay.grace", "sandbox.hosts", "sqlite_synchronous", "watch"]
         );
     }

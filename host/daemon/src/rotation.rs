@@ -1,7 +1,7 @@
 //! Picks up secret files that have changed, without SIGHUP.
 //!
-//! The files are polled and compared by content. That works on every file system, and with the symbolic links that
-//! Kubernetes swaps, and it costs a request nothing.
+//! The files are polled and compared by content. That works on every file system, and with the
+//! symbolic links that Kubernetes swaps. Requests never have to read a file.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,11 +18,12 @@ use outboxd_config::SecretFiles;
 
 pub const INTERVAL: Duration = Duration::from_secs(1);
 
-/// Applies the changes in `files`, and in the files of `credentials`. Blocks.
+/// Reads `files` and the files of `credentials` again, and applies what has changed. It blocks the
+/// thread.
 pub fn rotate(files: &mut SecretFiles, secrets: &Secrets, credentials: &Credentials, tokens: &Tokens) {
     for (name, secret) in &mut files.secrets {
-        if has_changed(secret) {
-            warn_of_spaces(name, secret);
+        if reread(secret) {
+            warn_about_white_space(name, secret);
             secrets.set(name, &secret.value);
             info!("secret {name:?} was reloaded from its file");
         }
@@ -33,15 +34,16 @@ pub fn rotate(files: &mut SecretFiles, secrets: &Secrets, credentials: &Credenti
         ("admin_read_only_token", &mut files.admin_read_only_token, &tokens.read_only, &tokens.admin),
     ];
     for (key, file, current, other) in admin_tokens {
-        // A token that the relay runs without is not added here.
+        // Only a token that is already in use can be rotated.
         let Some(token) = file.as_mut().filter(|_| current.load().is_some()) else { continue };
-        if was_withdrawn(token) {
-            // Any content is a change from this. Without a token, the address would be open to everyone.
+        if was_removed(token) {
+            // Forget the old value, so that any new content counts as a change. Require a random
+            // token meanwhile, because without one the address would be open to everyone.
             token.value = "".into();
             current.store(Some(Arc::new(uuid::Uuid::new_v4().to_string().into())));
             warn!("{key} is revoked, because its file is missing or empty");
         }
-        if !has_changed(token) {
+        if !reread(token) {
             continue;
         }
         if other.load_full().is_some_and(|other| other.expose_secret() == token.expose()) {
@@ -53,8 +55,9 @@ pub fn rotate(files: &mut SecretFiles, secrets: &Secrets, credentials: &Credenti
     }
 }
 
-/// The value stays as it is, since a receiver may have the same key.
-pub fn warn_of_spaces(name: &str, secret: &SecretValue) {
+/// Warns if a secret starts or ends with white space. It is not trimmed, because the receiver may
+/// use the same value.
+pub fn warn_about_white_space(name: &str, secret: &SecretValue) {
     if secret.expose().trim() != secret.expose() {
         warn!(
             "secret {name:?} starts or ends with white space, which is part of its value; if that is a mistake, remove it from the file"
@@ -62,8 +65,9 @@ pub fn warn_of_spaces(name: &str, secret: &SecretValue) {
     }
 }
 
-/// Looks twice, since a rotation may delete the file before it writes the new one.
-fn was_withdrawn(token: &SecretValue) -> bool {
+/// Returns whether a token's file is missing or empty. It checks again after a delay, since a
+/// rotation may delete the file before it writes the new one.
+fn was_removed(token: &SecretValue) -> bool {
     let Some(file) = token.file.as_ref().filter(|_| !token.expose().is_empty()) else { return false };
     let is_blank =
         || file.is_file() && input::text_file(file, SETTINGS_BYTES_MAX).is_ok_and(|text| text.trim().is_empty());
@@ -74,7 +78,9 @@ fn was_withdrawn(token: &SecretValue) -> bool {
     }
 }
 
-fn has_changed(secret: &mut SecretValue) -> bool {
+/// Reads a secret's file again, and returns whether it has changed. A new value is registered for
+/// redaction.
+fn reread(secret: &mut SecretValue) -> bool {
     let has_changed = secret.reread();
     if has_changed {
         redact::configure([secret.expose()]);

@@ -13,7 +13,7 @@ use tracing::{Instrument as _, error_span, warn};
 use crate::limit_store::LimitStore;
 use crate::tasks::Tasks;
 
-/// `None` stands for a relay's single database.
+/// The outbox that stores a limit. `None` stands for a relay's single database.
 type OutboxName = Option<String>;
 
 pub struct SharedLimits {
@@ -21,12 +21,14 @@ pub struct SharedLimits {
     databases: SeenAddresses,
     tasks: Tasks,
     stores: BTreeMap<OutboxName, Arc<LimitStore>>,
-    /// The limits that have a task. That of a removed limit stays, and runs no statement.
+    /// The limits that have a task, each with its outbox. The task of a removed limit keeps
+    /// running, but sends no queries.
     started: BTreeMap<String, OutboxName>,
 }
 
 impl SharedLimits {
-    /// End `tasks` only after the calls have drained, since that gives up the shares.
+    /// `single` is the store of a relay with a single database. Stop `tasks` only after the calls
+    /// in flight have finished, because stopping gives up this relay's share of each limit.
     pub fn new(
         dispatcher: Arc<Dispatcher>,
         databases: SeenAddresses,
@@ -43,7 +45,7 @@ impl SharedLimits {
     }
 
     pub fn apply(&mut self, config: &Config, limits: &BTreeMap<String, LimitConfig>) {
-        let mut numbers = BTreeMap::new();
+        let mut settings = BTreeMap::new();
         for (name, LimitConfig { rate, concurrency, outbox }) in limits {
             if !self.started.contains_key(name) {
                 self.start(config, name, outbox.as_ref());
@@ -51,12 +53,12 @@ impl SharedLimits {
             if self.started.get(name) != Some(&name_of(outbox.as_ref())) {
                 warn!("SIGHUP: a restart is needed for limits.{name}.outbox");
             }
-            numbers.insert(
+            settings.insert(
                 name.clone(),
                 SharedLimit { rate: rate.as_ref().map(|(rate, _)| *rate), concurrency: *concurrency },
             );
         }
-        self.dispatcher.set_limits(numbers);
+        self.dispatcher.set_limits(settings);
     }
 
     fn start(&mut self, config: &Config, name: &str, outbox: Option<&OutboxConfig>) {
@@ -66,7 +68,8 @@ impl SharedLimits {
                 .entry(outbox_name.clone())
                 .or_insert_with(|| LimitStore::named(config, outbox, self.databases.clone()).into());
         }
-        // The file has changed from several outboxes to a single database, which is not open.
+        // The store is missing if a reload has switched from several outboxes to a single database,
+        // which this relay has not opened.
         let Some(store) = self.stores.get(&outbox_name).cloned() else { return };
         self.started.insert(name.into(), outbox_name);
         let dispatcher = self.dispatcher.clone();

@@ -1,4 +1,5 @@
-//! Tasks that run beside the relay: counting, purging, watching the plugins folder, serving the admin address.
+//! A group of background tasks that are stopped together, such as counting, purging, watching the
+//! plugins folder and serving the admin address.
 
 use std::time::Duration;
 
@@ -7,9 +8,9 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tracing::Instrument as _;
 
-/// Longest time that tasks may take to end. A database that is frozen may hold one up for longer; nothing depends on
-/// its end.
-const ENDS_WITHIN: Duration = Duration::from_secs(1);
+/// How long to wait for the tasks to return. A frozen database may block one for longer, but
+/// nothing depends on its result.
+const STOP_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Default)]
 pub struct Tasks {
@@ -18,14 +19,15 @@ pub struct Tasks {
 }
 
 impl Tasks {
-    /// Starts the task that `task` makes of a token. The task returns when the token is cancelled.
+    /// Calls `task` with a cancellation token, and spawns the future. The future must return when
+    /// the token is cancelled.
     pub fn start<F: Future<Output = ()> + Send + 'static>(&self, task: impl FnOnce(CancellationToken) -> F) {
         self.tasks.spawn(task(self.end.clone()).in_current_span());
     }
 
-    pub async fn end(self) {
+    pub async fn stop(self) {
         self.end.cancel();
         self.tasks.close();
-        let _ = timeout(ENDS_WITHIN, self.tasks.wait()).await;
+        let _ = timeout(STOP_TIMEOUT, self.tasks.wait()).await;
     }
 }

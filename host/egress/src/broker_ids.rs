@@ -1,54 +1,64 @@
-//! The ids of a call's messages to brokers. NATS and Redis confirm and drop a message whose id they know, so two
-//! different messages must never share one. Pure.
+//! Assigns IDs to the messages that one call sends to brokers. It does no I/O.
+//!
+//! NATS and Redis deduplicate by ID: they confirm a message whose ID they already know, and drop
+//! it. So a retry must send a message under the same ID, and two different messages must never
+//! share one.
 
 use std::collections::BTreeSet;
 
 use outboxd_brokers::{Outgoing, SendError};
 use outboxd_core::safe_text;
 
+/// The message IDs that one call has used.
 #[derive(Default)]
 pub struct SendIds {
-    /// The idempotency key of the step, and the number of ids that were made from it.
-    key: String,
-    made: u32,
-    /// Each id that was used, with its broker.
+    /// The idempotency key that IDs are generated from. It changes after each checkpoint.
+    id_prefix: String,
+    /// The number of IDs that were generated from that key.
+    generated_count: u32,
+    /// The broker and the ID of each message so far.
     used: BTreeSet<(String, String)>,
-    /// The messages that were not confirmed. One that is sent again keeps its id: the ids of later messages
-    /// would otherwise differ from attempt to attempt.
+    /// The messages that were not confirmed, each with its broker. If the handler sends such a
+    /// message again, it keeps its ID. Otherwise the IDs of later messages would differ from
+    /// attempt to attempt.
     failed: Vec<(String, Outgoing)>,
 }
 
 impl SendIds {
-    /// Sets the id of a message: the handler's `own`, or `KEY`, `KEY-2`, `KEY-3`.
+    /// Sets `message.id` to `explicit_id`, if the handler chose an ID. Otherwise it generates the
+    /// next ID from `id_prefix`, which is the idempotency key: `KEY`, `KEY-2`, `KEY-3` and so on.
+    /// Fails if the ID is already in use.
     pub fn assign(
         &mut self,
-        key: String,
+        id_prefix: String,
         broker: &str,
-        own: Option<String>,
+        explicit_id: Option<String>,
         message: &mut Outgoing,
     ) -> Result<(), SendError> {
-        if key != self.key {
-            (self.key, self.made) = (key, 0);
+        if id_prefix != self.id_prefix {
+            (self.id_prefix, self.generated_count) = (id_prefix, 0);
         }
-        let is_repeated = |(to, earlier): &(String, Outgoing)| match &own {
-            _ if to != broker => false,
+        // A repeat of a failed message has the same ID from the handler, or else the same
+        // idempotency key and content.
+        let is_same_message = |(earlier_broker, earlier): &(String, Outgoing)| match &explicit_id {
+            _ if earlier_broker != broker => false,
             Some(id) => *id == earlier.id,
             None => {
-                earlier.id.starts_with(&self.key) && *earlier == Outgoing { id: earlier.id.clone(), ..message.clone() }
+                earlier.id.starts_with(&self.id_prefix) && *earlier == Outgoing { id: earlier.id.clone(), ..message.clone() }
             }
         };
-        if let Some(index) = self.failed.iter().position(is_repeated) {
+        if let Some(index) = self.failed.iter().position(is_same_message) {
             message.id = self.failed.remove(index).1.id;
             return Ok(());
         }
-        message.id = own.unwrap_or_else(|| {
-            self.made += 1;
-            if self.made == 1 { self.key.clone() } else { format!("{}-{}", self.key, self.made) }
+        message.id = explicit_id.unwrap_or_else(|| {
+            self.generated_count += 1;
+            if self.generated_count == 1 { self.id_prefix.clone() } else { format!("{}-{}", self.id_prefix, self.generated_count) }
         });
         self.reserve(broker, &message.id)
     }
 
-    /// Marks an id as used, unless it already is.
+    /// Marks an ID as used. Fails if this call has already used it for this broker.
     pub fn reserve(&mut self, broker: &str, id: &str) -> Result<(), SendError> {
         if self.used.insert((broker.into(), id.into())) {
             return Ok(());
@@ -64,6 +74,7 @@ impl SendIds {
         self.used.remove(&(broker.into(), id));
     }
 
+    /// Remembers a message that was not confirmed, so that it keeps its ID if it is sent again.
     pub fn note_failure(&mut self, broker: &str, message: Outgoing) {
         self.failed.push((broker.into(), message));
     }
@@ -73,16 +84,16 @@ impl SendIds {
 mod tests {
     use super::*;
 
-    fn assigned(ids: &mut SendIds, key: &str, destination: &str, own: Option<&str>) -> Result<Outgoing, SendError> {
+    fn message_with_id(ids: &mut SendIds, id_prefix: &str, destination: &str, explicit_id: Option<&str>) -> Result<Outgoing, SendError> {
         let mut message = Outgoing { destination: destination.into(), ..Outgoing::default() };
-        ids.assign(key.into(), "events", own.map(String::from), &mut message).map(|()| message)
+        ids.assign(id_prefix.into(), "events", explicit_id.map(String::from), &mut message).map(|()| message)
     }
 
     #[test]
-    fn sends_are_counted_anew_after_each_checkpoint() {
+    fn the_numbering_restarts_after_each_checkpoint() {
         let mut ids = SendIds::default();
 
-        let sent = ["M", "M", "M", "M-s1", "M-s1"].map(|key| assigned(&mut ids, key, "a", None).unwrap().id);
+        let sent = ["M", "M", "M", "M-s1", "M-s1"].map(|id_prefix| message_with_id(&mut ids, id_prefix, "a", None).unwrap().id);
 
         assert_eq!(sent, ["M", "M-2", "M-3", "M-s1", "M-s1-2"]);
     }
@@ -90,10 +101,10 @@ mod tests {
     #[test]
     fn a_failed_message_keeps_its_id_and_no_other_gets_it() {
         let mut ids = SendIds::default();
-        let failed = assigned(&mut ids, "M", "a", None).unwrap();
+        let failed = message_with_id(&mut ids, "M", "a", None).unwrap();
         ids.note_failure("events", failed);
 
-        let sent = ["b", "a", "a"].map(|destination| assigned(&mut ids, "M", destination, None).unwrap().id);
+        let sent = ["b", "a", "a"].map(|destination| message_with_id(&mut ids, "M", destination, None).unwrap().id);
 
         assert_eq!(sent, ["M-2", "M", "M-3"]);
     }
@@ -101,10 +112,10 @@ mod tests {
     #[test]
     fn an_id_is_refused_a_second_time_unless_its_send_failed() {
         let mut ids = SendIds::default();
-        let failed = assigned(&mut ids, "M", "a", Some("own")).unwrap();
+        let failed = message_with_id(&mut ids, "M", "a", Some("own")).unwrap();
         ids.note_failure("events", failed);
 
-        assert!(assigned(&mut ids, "M", "a", Some("own")).is_ok());
-        assert!(matches!(assigned(&mut ids, "M", "b", Some("own")), Err(SendError::Refused(_))));
+        assert!(message_with_id(&mut ids, "M", "a", Some("own")).is_ok());
+        assert!(matches!(message_with_id(&mut ids, "M", "b", Some("own")), Err(SendError::Refused(_))));
     }
 }

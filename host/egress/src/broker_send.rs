@@ -1,4 +1,9 @@
-//! A call's messages to brokers. They pass the manifest's grant, and spend the same budgets as requests.
+//! Sends a call's messages to brokers. A mail server counts as a broker, and an email as a message.
+//!
+//! A message is first *admitted*: its destination must be granted in the manifest, and it is
+//! charged to the same request and upload budgets as an HTTP request. Then it goes to the broker,
+//! or to the mock broker of a test case. The result is recorded for the attempt's history, for
+//! pacing and for the circuit breaker.
 
 use std::sync::atomic::Ordering;
 use std::time::Instant;
@@ -11,49 +16,50 @@ use outboxd_core::{Target, TopicPattern, safe_text};
 
 use crate::broker_ids::SendIds;
 use crate::call::blame::Culprit;
-use crate::call::budget::CallEgress;
+use crate::call::state::CallEgress;
 use crate::call::error::EgressError;
 use crate::call::gateway::Transport;
 use crate::call::send_record::recipients;
-use crate::call::target_health::Awaited;
-use crate::call::writes::arrival_of_emails;
+use crate::call::target_health::PendingResponse;
+use crate::call::at_most_once::arrival_of_emails;
 use crate::http::body::take;
 use crate::http::unfilled::Place;
 
 impl CallEgress {
-    /// The protocol of a granted broker. A test case needs no outboxd.toml: its brokers are Kafka by default.
+    /// Returns the protocol of a granted broker. A test case needs no outboxd.toml, so its brokers
+    /// are Kafka by default.
     pub fn protocol_of(&self, name: &str) -> Option<Protocol> {
-        self.granted(name).ok()?;
+        self.granted_destinations(name).ok()?;
         match &self.gateway.transport {
-            Transport::Script(_) => self.mocked_protocol(name).or(Some(Protocol::Kafka)),
+            Transport::Mock(_) => self.mocked_protocol(name).or(Some(Protocol::Kafka)),
             Transport::Network(_) => Some(self.broker(name).ok()?.options().protocol),
         }
     }
 
-    /// Checks the grant for a message, and pays for it.
+    /// Checks a message against the grant, and charges it to the call's budgets.
     pub fn admit_send(&self, name: &str, message: &Outgoing) -> Result<(), SendError> {
         self.check_destination(name, &message.destination)?;
-        self.spend_request()?;
+        self.charge_broker_request()?;
         self.admit_content(message)
     }
 
     fn check_destination(&self, name: &str, destination: &str) -> Result<(), SendError> {
-        match self.granted(name)?.iter().any(|pattern| pattern.matches(destination)) {
-            true => Ok(()),
-            false => Err(self.not_granted(name, destination)),
-        }
+        let is_granted = self.granted_destinations(name)?.iter().any(|pattern| pattern.matches(destination));
+        if is_granted { Ok(()) } else { Err(self.destination_not_granted(name, destination)) }
     }
 
-    fn spend_request(&self) -> Result<(), SendError> {
-        self.spend().map_err(|_| self.denied("the call has reached its request limit (limits.requests)".into()))
+    fn charge_broker_request(&self) -> Result<(), SendError> {
+        self.charge_request().map_err(|_| self.record_denial("the call has reached its request limit (limits.requests)".into()))
     }
 
+    /// Rejects a message that contains a secret's placeholder, and charges its size to the upload
+    /// budget.
     fn admit_content(&self, message: &Outgoing) -> Result<(), SendError> {
-        let mut texts = message.headers.iter().map(|(_, value)| value.as_bytes()).chain([message.body()]);
+        let mut parts = message.headers.iter().map(|(_, value)| value.as_bytes()).chain([message.body()]);
         if let Err(EgressError::Denied(why)) =
-            texts.try_for_each(|text| self.check_unfilled(text, Place::BrokerMessage))
+            parts.try_for_each(|part| self.check_unfilled(part, Place::BrokerMessage))
         {
-            return Err(self.denied(why));
+            return Err(self.record_denial(why));
         }
         let bytes = message.destination.len() + message.id.len() + message.header_bytes() + message.body().len();
         if !take(&self.upload_left, bytes) {
@@ -71,24 +77,22 @@ impl CallEgress {
     }
 
     async fn send_one(&self, name: &str, message: &Outgoing) -> Result<(), SendError> {
-        if let Transport::Script(script) = &self.gateway.transport {
+        if let Transport::Mock(script) = &self.gateway.transport {
             self.mocked_protocol(name).map_or(Ok(()), |protocol| message.check(protocol))?;
-            return self
-                .send_followed(&[message], async { vec![script.brokers.answer(name, message)] })
-                .await
-                .remove(0);
+            let send = async { vec![script.brokers.respond(name, message)] };
+            return self.send_and_track(&[message], send).await.remove(0);
         }
         let (broker, started) = (self.broker(name)?, Instant::now());
-        let awaited = self.begin_send(name, &message.paced_as(broker.options().protocol)).await;
-        let sent = self.send_followed(&[message], async { vec![broker.send(message).await] }).await.remove(0);
-        self.end_send(awaited, std::slice::from_ref(&sent));
+        let pending = self.begin_send(name, &message.paced_as(broker.options().protocol)).await;
+        let sent = self.send_and_track(&[message], async { vec![broker.send(message).await] }).await.remove(0);
+        self.end_send(pending, std::slice::from_ref(&sent));
         if matches!(sent, Err(SendError::Unavailable(_))) {
             self.note_missing_token(name, broker);
         }
         if let Some(exchanges) = &self.gateway.exchanges {
-            exchanges.list_send(name, message, &sent, started.elapsed());
+            exchanges.add_send(name, message, &sent, started.elapsed());
         }
-        sent.inspect_err(|error| *self.failure.lock() = Some(error.to_string()))
+        sent.inspect_err(|error| *self.last_failure.lock() = Some(error.to_string()))
     }
 
     /// Admits and sends many messages as one request. Returns a result for each, in their order.
@@ -98,7 +102,7 @@ impl CallEgress {
         messages: Vec<Outgoing>,
         ids: &mut SendIds,
     ) -> Vec<Result<(), SendError>> {
-        if let Err(error) = self.granted(name).and_then(|_| self.spend_request()) {
+        if let Err(error) = self.granted_destinations(name).and_then(|_| self.charge_broker_request()) {
             return vec![Err(error); messages.len()];
         }
         let admit = |message: &Outgoing| {
@@ -107,21 +111,22 @@ impl CallEgress {
             ids.reserve(name, &message.id)
         };
         let mut results: Vec<_> = messages.iter().map(admit).collect();
-        let (slots, admitted): (Vec<_>, Vec<_>) =
+        let (admitted_results, admitted): (Vec<_>, Vec<_>) =
             results.iter_mut().zip(&messages).filter(|(result, _)| result.is_ok()).unzip();
         let sent = self.send_admitted(name, &admitted).await;
-        for ((slot, message), sent) in slots.into_iter().zip(admitted).zip(sent) {
+        for ((admitted_result, message), sent) in admitted_results.into_iter().zip(admitted).zip(sent) {
             if !matches!(sent, Ok(()) | Err(SendError::Refused(_))) {
                 ids.release(name, message.id.clone());
             }
-            *slot = sent;
+            *admitted_result = sent;
         }
         results
     }
 
-    /// Unlike a single send, it keeps no error for the outcome, where it would be shown with other messages too.
+    /// Sends messages that were already admitted. Unlike a single send, this doesn't save an error
+    /// for the call's outcome, because it would then be shown for unrelated messages too.
     async fn send_admitted(&self, name: &str, messages: &[&Outgoing]) -> Vec<Result<(), SendError>> {
-        if matches!(self.gateway.transport, Transport::Script(_)) {
+        if matches!(self.gateway.transport, Transport::Mock(_)) {
             let mut sent = vec![];
             for message in messages {
                 sent.push(self.send_to_broker(name, message).await);
@@ -132,69 +137,79 @@ impl CallEgress {
             Ok(broker) => broker,
             Err(error) => return vec![Err(error); messages.len()],
         };
-        let awaited = self.begin_send(name, "").await;
+        let pending = self.begin_send(name, "").await;
         let started = Instant::now();
         let records = Vec::from_iter(messages.iter().map(|message| self.record_send(name, message)));
-        let sent = self.send_followed(messages, broker.send_all(messages)).await;
+        let sent = self.send_and_track(messages, broker.send_all(messages)).await;
         records.iter().zip(&sent).for_each(|(record, sent)| record.end(sent));
-        self.end_send(awaited, &sent);
-        if sent.iter().any(|one| matches!(one, Err(SendError::Unavailable(_)))) {
+        self.end_send(pending, &sent);
+        if sent.iter().any(|result| matches!(result, Err(SendError::Unavailable(_)))) {
             self.note_missing_token(name, broker);
         }
         if let Some(exchanges) = &self.gateway.exchanges {
             for (message, sent) in messages.iter().zip(&sent) {
-                exchanges.list_send(name, message, sent, started.elapsed());
+                exchanges.add_send(name, message, sent, started.elapsed());
             }
         }
         sent
     }
 
-    /// Notes whether emails may have arrived. A plugin with `retry.at_most_once` has no other brokers.
-    async fn send_followed(
+    /// Runs `send`, and tracks whether its emails may have arrived. That only matters with
+    /// `retry.at_most_once`, and such a plugin has no brokers other than mail servers.
+    async fn send_and_track(
         &self,
         messages: &[&Outgoing],
         send: impl Future<Output = Vec<Result<(), SendError>>>,
     ) -> Vec<Result<(), SendError>> {
-        let sending = match self.begin_email(|| recipients_of(messages)) {
-            Ok(sending) => sending,
+        let tracked_send = match self.begin_email(|| recipients_of(messages)) {
+            Ok(tracked_send) => tracked_send,
             Err(error) => return vec![Err(error); messages.len()],
         };
         let sent = send.await;
-        sending.end(|| arrival_of_emails(&sent));
+        tracked_send.end(|| arrival_of_emails(&sent));
         sent
     }
 
-    /// A send counts as an effect until it is known to have had none, since the call may end first.
-    async fn begin_send(&self, name: &str, destination: &str) -> (Awaited, Option<RequestId>) {
+    /// Waits until pacing allows a send, and records that it has started. Pass the result to
+    /// `end_send`.
+    async fn begin_send(&self, name: &str, destination: &str) -> (PendingResponse, Option<RequestId>) {
         let paced_as = |key: Option<&str>| Destination::new(Dependency::broker(name), None, destination, key);
-        let turn = self.take_turn(paced_as, true, None).await;
+        let pacing_id = self.wait_for_pacing(paced_as, true, None).await;
         self.contacts.lock().add(Dependency::broker(name));
-        self.effects.fetch_add(1, Ordering::Relaxed);
-        (Awaited::new(&self.target_status), turn)
+        // The call may end before the result arrives, so the send counts as an effect until it is
+        // known to have had none.
+        self.effect_count.fetch_add(1, Ordering::Relaxed);
+        (PendingResponse::new(&self.target_status), pacing_id)
     }
 
-    fn end_send(&self, (awaited, turn): (Awaited, Option<RequestId>), sent: &[Result<(), SendError>]) {
+    /// Records the results of a send: for pacing, for the broker's health, and in the count of
+    /// effects.
+    fn end_send(&self, (pending, pacing_id): (PendingResponse, Option<RequestId>), sent: &[Result<(), SendError>]) {
         let is_one_per_message = self.batch.get().is_some_and(|batch| batch.len() == sent.len());
-        self.end_turn(turn, reply(sent, is_one_per_message));
-        let seen =
-            [Target::Failed, Target::Answered].into_iter().find(|seen| sent.iter().any(|one| target(one) == *seen));
-        awaited.end(seen.unwrap_or_default());
-        if !sent.iter().any(|one| matches!(one, Ok(()) | Err(SendError::Unknown(_)))) {
-            self.effects.fetch_sub(1, Ordering::Relaxed);
+        self.report_to_pacing(pacing_id, pacing_reply(sent, is_one_per_message));
+        let worst_first = [Target::Failed, Target::Answered];
+        let worst = worst_first.into_iter().find(|health| sent.iter().any(|result| broker_health(result) == *health));
+        pending.end(worst.unwrap_or_default());
+        let may_be_stored = sent.iter().any(|result| matches!(result, Ok(()) | Err(SendError::Unknown(_))));
+        if !may_be_stored {
+            self.effect_count.fetch_sub(1, Ordering::Relaxed);
         }
     }
 
+    /// If the broker's credential has no token, saves that as the reason why the broker is
+    /// unavailable.
     fn note_missing_token(&self, name: &str, broker: &Broker) {
         if let Some(why) = broker.options().credential.as_ref().and_then(|credential| credential.failure()) {
             self.remember(&EgressError::Unavailable(format!("broker {name:?}: {why}")));
         }
     }
 
-    fn granted(&self, name: &str) -> Result<&[TopicPattern], SendError> {
+    /// Returns the destinations that the manifest grants at a broker.
+    fn granted_destinations(&self, name: &str) -> Result<&[TopicPattern], SendError> {
         let policy = &self.gateway.policy;
         policy.brokers.get(name).map(Vec::as_slice).ok_or_else(|| {
             let (name, manifest) = (safe_text(name, 64), &policy.manifest);
-            self.denied(format!(
+            self.record_denial(format!(
                 "broker {name:?} is not granted; to allow it, add `{name} = [\"DESTINATION\"]` to [grants.brokers] of {manifest}"
             ))
         })
@@ -202,21 +217,25 @@ impl CallEgress {
 
     fn broker(&self, name: &str) -> Result<&Broker, SendError> {
         self.gateway.brokers.get(name).ok_or_else(|| {
-            self.denied(format!(
+            self.record_denial(format!(
                 "there is no broker {name:?}; add it to [brokers] of outboxd.toml, and restart the relay"
             ))
         })
     }
 
+    /// In a test case, returns the protocol that the test case or outboxd.toml gives for a broker.
     fn mocked_protocol(&self, name: &str) -> Option<Protocol> {
-        let Transport::Script(script) = &self.gateway.transport else { return None };
+        let Transport::Mock(script) = &self.gateway.transport else { return None };
         let configured = || Some(self.gateway.brokers.get(name)?.options().protocol);
         script.brokers.protocols.get(name).copied().or_else(configured)
     }
 
-    /// Destinations are mostly made of a message's topic or key. Only one from the settings is surely the plugin's
-    /// mistake; any other must not park the plugin for the messages that it can deliver.
-    fn not_granted(&self, name: &str, destination: &str) -> SendError {
+    /// Records and returns the error for a destination that isn't granted.
+    ///
+    /// Most destinations are built from a message's topic or key, so the message is blamed. Blaming
+    /// the plugin could park it, although it can deliver other messages. Only a destination that
+    /// comes from the plugin's settings is certainly the plugin's mistake.
+    fn destination_not_granted(&self, name: &str, destination: &str) -> SendError {
         let (shown, manifest) = (safe_text(destination, 255), &self.gateway.policy.manifest);
         let why = format!(
             "destination {shown:?} is not granted; to allow it, add it to {name} in [grants.brokers] of {manifest}"
@@ -224,15 +243,15 @@ impl CallEgress {
         // An email's sender may be written as `Name <address>`.
         let bracketed = format!("<{destination}>");
         if self.gateway.settings.iter().any(|setting| setting == destination || setting.ends_with(&bracketed)) {
-            return self.denied(why);
+            return self.record_denial(why);
         }
         self.remember(&EgressError::Denied(why.clone()));
         self.culprit.lock().get_or_insert(Culprit::Message);
         SendError::Denied(why)
     }
 
-    /// Notes a refusal that would meet every message of the plugin.
-    fn denied(&self, why: String) -> SendError {
+    /// Records and returns a denial that would affect every message of the plugin.
+    fn record_denial(&self, why: String) -> SendError {
         self.note(&EgressError::Denied(why.clone()));
         SendError::Denied(why)
     }
@@ -242,22 +261,25 @@ fn recipients_of(emails: &[&Outgoing]) -> String {
     Vec::from_iter(emails.iter().filter_map(|email| recipients(email.body()))).join(", ")
 }
 
-/// Returns what the results of one request say about the broker's load. It had an effect if any message was stored.
-fn reply(sent: &[Result<(), SendError>], is_one_per_message: bool) -> Reply {
-    let replies = || sent.iter().map(|one| one.as_ref().map_or_else(SendError::reply, |()| Reply::Accepted));
+/// Returns what the results of one request say about the broker's load. `is_one_per_message` means
+/// that the request had one part for each outbox message of a batch call.
+fn pacing_reply(sent: &[Result<(), SendError>], is_one_per_message: bool) -> Reply {
+    let replies = || sent.iter().map(|result| result.as_ref().map_or_else(SendError::reply, |()| Reply::Accepted));
     match replies().next() {
         None => Reply::Other,
         Some(first) if replies().all(|reply| reply == first) => first,
         _ if is_one_per_message && replies().all(|reply| matches!(reply, Reply::Accepted | Reply::Throttled)) => {
             Reply::PartlyThrottled
         }
+        // The broker may have stored some messages, so this can't count as throttled, which means
+        // that the request had no effect.
         _ if replies().any(Reply::is_refusal) => Reply::Busy,
         _ => Reply::Other,
     }
 }
 
 /// Returns what the result of a send says about the broker's health.
-fn target(sent: &Result<(), SendError>) -> Target {
+fn broker_health(sent: &Result<(), SendError>) -> Target {
     match sent {
         Ok(()) => Target::Answered,
         Err(error) if error.reply() == Reply::Throttled => Target::Answered,

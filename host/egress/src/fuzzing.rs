@@ -1,4 +1,5 @@
-//! The entrances of `plugin::fuzzing` that lead into this folder.
+//! Entry points for the fuzz tests in `tests/fuzz`, which call private parsers through them. They
+//! are not a public API.
 
 use std::sync::{Arc, LazyLock};
 use std::time::{Duration, UNIX_EPOCH};
@@ -7,10 +8,10 @@ use bytes::Bytes;
 use http::request::Parts;
 use http::{HeaderMap, HeaderValue, Method, StatusCode, Uri};
 
-use super::call::budget::CallEgress;
+use super::call::state::CallEgress;
 use super::call::gateway::Gateway;
 use super::call::limits::Limits;
-use super::call::target_health::Signal;
+use super::call::target_health::HealthSignal;
 pub use super::credentials::fuzzing::{account_key, token_response};
 use super::guard::destination::{Destination, HostPattern};
 use super::guard::policy::EgressPolicy;
@@ -22,7 +23,7 @@ use super::http::proxy::tunnel;
 use super::http::receipt::RawStatus;
 use super::http::tls::{TlsRoots, client_config};
 
-/// Nothing is ever sent through it.
+/// A gateway needs a connector, but nothing is ever sent through this one.
 static CONNECTOR: LazyLock<Connector> = LazyLock::new(|| Connector {
     guard: Arc::default(),
     tls: client_config(&TlsRoots::default()).expect("the authorities that are compiled in"),
@@ -30,13 +31,14 @@ static CONNECTOR: LazyLock<Connector> = LazyLock::new(|| Connector {
     proxies: Arc::default(),
 });
 
-/// Checks that a plugin with these granted hosts may send a request there.
+/// Checks whether a plugin with these granted hosts may send a request to `uri`.
 pub fn admitted(hosts: &[HostPattern], method: &Method, uri: &Uri) -> Result<Destination, String> {
     let policy = EgressPolicy { hosts: hosts.to_vec(), ..EgressPolicy::default() };
     policy.admit(method, uri).map_err(|error| error.to_string())
 }
 
-/// The header `authorization` of a request to a service of AWS, with a fixed key and time.
+/// Signs a request to an AWS service with a fixed key and time, and returns its `authorization`
+/// header.
 pub fn aws_authorization(service: &str, mut head: Parts, body: &[u8]) -> Option<HeaderValue> {
     let signer =
         AwsSigner { region: "eu".into(), service: service.into(), key_id: "id".into(), secret_key: "key".into() };
@@ -44,14 +46,14 @@ pub fn aws_authorization(service: &str, mut head: Parts, body: &[u8]) -> Option<
     head.headers.remove("authorization")
 }
 
-/// The region and the service in an SDK's own signature.
+/// Parses the region and the service from an SDK's own signature.
 pub fn aws_scope(authorization: &str) -> Option<(&str, &str)> {
-    resign::written_scope(authorization)
+    resign::parse_scope(authorization)
 }
 
-/// The content of an `aws-chunked` upload. Its trailers move to `headers`.
+/// Decodes an `aws-chunked` upload. Its checksum trailers move to `headers`.
 pub fn without_chunks(headers: &mut HeaderMap, body: &[u8]) -> Option<Bytes> {
-    resign::without_chunks(headers, Bytes::copy_from_slice(body)).ok()
+    resign::decode_aws_chunked(headers, Bytes::copy_from_slice(body)).ok()
 }
 
 /// The status of a proxy's response to `CONNECT`, or None while its head is incomplete.
@@ -59,7 +61,8 @@ pub fn tunnel_status(bytes: &[u8]) -> Result<Option<u16>, &'static str> {
     tunnel::status(bytes)
 }
 
-/// The URL that goes out for a guest's text, if the secret `KEY` is granted for one host.
+/// Fills the secret `KEY` into a URL that a guest has written. The secret is granted for the hosts
+/// `bound_to`.
 pub fn filled_url(written: &str, secret: &str, bound_to: HostPattern) -> Result<Uri, String> {
     let policy = EgressPolicy { secrets: [("KEY".into(), vec![bound_to])].into(), ..EgressPolicy::default() };
     let secrets = [("KEY".into(), secret.into())].into_iter().collect();
@@ -76,14 +79,14 @@ pub fn filled_url(written: &str, secret: &str, bound_to: HostPattern) -> Result<
     egress.url(written).map(|url| url.uri).map_err(|error| error.to_string())
 }
 
-/// The status that the first bytes of an answer tell.
+/// Parses the status from the first bytes of a response.
 pub fn raw_status(bytes: &[u8]) -> Option<StatusCode> {
     let mut raw = RawStatus::default();
     raw.scan(bytes);
     raw.status()
 }
 
-/// The wait that an answer asks for, at a fixed time.
+/// Returns the retry delay that a response asks for, with the clock at a fixed time.
 pub fn retry_after(status: StatusCode, headers: &HeaderMap) -> Option<Duration> {
-    Signal::of(status, headers, UNIX_EPOCH).0.retry_after
+    HealthSignal::of(status, headers, UNIX_EPOCH).0.retry_after
 }

@@ -1,19 +1,26 @@
-//! Everything that leaves the process on behalf of a plugin: HTTP requests, broker messages and TCP connections.
+//! Everything that leaves the process on behalf of a plugin: HTTP requests, broker messages and TCP
+//! connections.
 //!
 //! ```text
-//! guard/      SSRF protection and allowlists: pure functions, and the part to audit
-//! call/       one call's budgets, errors and findings, and the gateway that a plugin version sends through
-//! http/       sends a request: DNS, the proxy, TLS, the connection pool, timeouts, AWS signatures, customer endpoints
-//! credentials/  named credentials: tokens, AWS roles and client certificates
-//! broker_*.rs  a call's messages to brokers: grant, budgets and IDs. `outboxd-brokers` sends them
+//! guard/            SSRF protection and allowlists: pure functions, and the part to audit
+//! call/             one call's budgets, errors and records, and its plugin version's gateway
+//! http/             sends a request: DNS, the proxy, TLS, the pool, timeouts and signatures
+//! credentials/      named credentials: tokens, AWS roles and client certificates
+//! broker_send.rs    checks a call's broker messages, which `outboxd-brokers` then sends
+//! broker_ids.rs     assigns the IDs of those messages
 //! server_tokens.rs  named credentials for brokers and the database
-//! tcp.rs      raw TCP, for manifests that grant it
-//! secrets.rs  the operator's secrets, and signatures made with them
-//! mock/       scripted responses, for test cases and dry runs
+//! tcp.rs            raw TCP, for manifests that grant it
+//! secrets.rs        the operator's secrets, and signatures made with them
+//! secret_value.rs   a secret that is read again from its file
+//! mock/             mock responses, for test cases and dry runs
 //! ```
 //!
-//! This crate knows neither wasmtime nor the database. It does not follow redirects, decompress a guest's responses or
-//! speak HTTP/2.
+//! Start with [`CallEgress`], which represents the outgoing traffic of one call. In this crate, the
+//! *guest* is the plugin's code in the sandbox, and the *host* is outboxd, unless a URL's host is
+//! meant.
+//!
+//! This crate knows neither wasmtime nor the database. It does not follow redirects, decompress a
+//! guest's responses or speak HTTP/2.
 
 mod broker_ids;
 mod broker_send;
@@ -34,7 +41,7 @@ pub use outboxd_base::ip::{embedded_ipv4, embedded_ipv4 as faces, is_public};
 
 pub use self::broker_ids::SendIds;
 pub use self::call::blame::Asked;
-pub use self::call::budget::CallEgress;
+pub use self::call::state::CallEgress;
 #[doc(hidden)]
 pub use self::call::deadline::{CallDeadline, CpuWait};
 pub use self::call::error::EgressError;

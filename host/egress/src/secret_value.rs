@@ -1,4 +1,4 @@
-//! A secret from the configuration, with the file that a rotated value comes from.
+//! A secret from the configuration. If it comes from a file, it can be read again after a rotation.
 
 use std::path::PathBuf;
 
@@ -44,8 +44,9 @@ impl PartialEq for SecretValue {
     }
 }
 
-/// Of a file with PEM blocks, only the private keys are confidential. Redacting the rest would mask words such as
-/// "private key" and "certificate" in every error.
+/// Returns the parts of a secret to redact. In a file with PEM blocks, only the private keys are
+/// confidential. Redacting the other parts would mask words such as "private key" and "certificate"
+/// in every error.
 fn confidential_parts(text: &str) -> Vec<&str> {
     if !text.contains("-----BEGIN ") {
         return vec![text];

@@ -1,4 +1,9 @@
-//! The operator's secrets: their values, and signatures made with them.
+//! The operator's secrets, from `[secrets]` in outboxd.toml, and the signatures that the host makes
+//! with them.
+//!
+//! The host signs on a plugin's behalf, so that the plugin doesn't need to read the key. Standard
+//! Webhooks marks its keys with a prefix: `whsec_` for an HMAC secret and `whsk_` for an Ed25519
+//! private key, each followed by base64.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -16,99 +21,109 @@ use sha2::Sha256;
 
 use crate::credentials::jwt;
 
-/// Services issue keys both with and without padding.
+/// Decodes base64 with or without padding, because services issue keys in both forms.
 const BASE64: GeneralPurpose = GeneralPurpose::new(
     &alphabet::STANDARD,
     GeneralPurposeConfig::new().with_decode_padding_mode(DecodePaddingMode::Indifferent),
 );
 
-/// 32 zeros in base64.
-const STAND_IN: &str = "AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA=";
+/// The key that replaces a missing secret when nothing is sent: 32 zero bytes in base64.
+const DUMMY_KEY: &str = "AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA=";
 
 /// The operator's secrets by name. `Debug`, errors and logs never show their values. Clones share them, so that a
 /// rotated secret reaches every plugin.
 #[derive(Clone, Default)]
-pub struct Secrets(Arc<ArcSwap<BTreeMap<String, SecretString>>>, Arc<Declared>);
+pub struct Secrets {
+    values: Arc<ArcSwap<BTreeMap<String, SecretString>>>,
+    settings: Arc<PluginSettings>,
+}
 
-/// What else outboxd.toml supplies to plugins. It travels with the secrets, because the structs of settings are released and
-/// cannot get another field.
+/// The other settings that outboxd.toml supplies to plugins. They are kept with the secrets,
+/// because the settings structs are released API and can't get another field.
 #[derive(Clone, Default)]
-struct Declared {
+struct PluginSettings {
     /// The names in `[secrets]`, including those without a value on this machine.
     names: Vec<String>,
     /// `[sandbox] read_secrets`.
     readable: Vec<String>,
+    /// The `[plugin.NAME]` tables, which override parts of manifests.
     overrides: BTreeMap<String, String>,
     /// The plugins with an override that has no value on this machine.
     incomplete: Vec<String>,
+    /// Set for a command that only checks plugins.
     sends_nothing: bool,
 }
 
 impl Secrets {
     pub fn get(&self, name: &str) -> Option<SecretString> {
-        self.0.load().get(name).cloned()
+        self.values.load().get(name).cloned()
     }
 
     pub fn values(&self) -> Vec<SecretString> {
-        self.0.load().values().cloned().collect()
+        self.values.load().values().cloned().collect()
     }
 
     /// The names of the secrets, for error messages.
     pub fn names(&self) -> Vec<String> {
-        self.0.load().keys().cloned().collect()
+        self.values.load().keys().cloned().collect()
     }
 
     /// Returns these secrets plus a dummy key, valid for both kinds of signature, for each of `names` that has no
     /// value. Test cases use it, and never send anything.
     pub fn with_stand_ins<'a>(&self, names: impl Iterator<Item = &'a String>) -> Secrets {
-        let mut all = BTreeMap::clone(&self.0.load());
+        let mut all = BTreeMap::clone(&self.values.load());
         for name in names {
-            all.entry(name.clone()).or_insert_with(|| STAND_IN.into());
+            all.entry(name.clone()).or_insert_with(|| DUMMY_KEY.into());
         }
-        Secrets(Arc::new(ArcSwap::from_pointee(all)), self.1.clone())
+        Secrets { values: Arc::new(ArcSwap::from_pointee(all)), settings: self.settings.clone() }
     }
 
-    /// The same for each name that outboxd.toml declares, for a command that sends nothing.
+    /// Returns the secrets for a command that sends nothing. Each name that outboxd.toml declares
+    /// gets a dummy key if it has no value.
     pub fn for_checks(&self) -> Secrets {
-        let mut secrets = self.with_stand_ins(self.1.names.iter());
-        Arc::make_mut(&mut secrets.1).sends_nothing = true;
+        let mut secrets = self.with_stand_ins(self.settings.names.iter());
+        Arc::make_mut(&mut secrets.settings).sends_nothing = true;
         secrets
     }
 
-    /// Returns whether a check must take the plugin's manifest as it is written, because its overrides are incomplete.
+    /// Returns whether a command that sends nothing must use the plugin's manifest without its
+    /// overrides, because one of them has no value on this machine.
     pub fn skips_overrides(&self, plugin: &str) -> bool {
-        self.1.sends_nothing && self.1.incomplete.iter().any(|name| name == plugin)
+        self.settings.sends_nothing && self.settings.incomplete.iter().any(|name| name == plugin)
     }
 
+    /// Sets the names that `[secrets]` declares, including those without a value on this machine.
     pub fn declaring(mut self, names: Vec<String>) -> Secrets {
-        Arc::make_mut(&mut self.1).names = names;
+        Arc::make_mut(&mut self.settings).names = names;
         self
     }
 
     pub fn with_readable(mut self, names: Vec<String>) -> Secrets {
-        Arc::make_mut(&mut self.1).readable = names;
+        Arc::make_mut(&mut self.settings).readable = names;
         self
     }
 
     /// The secrets that a manifest may allow its plugin to read.
     pub fn readable(&self) -> &[String] {
-        &self.1.readable
+        &self.settings.readable
     }
 
+    /// Sets the `[plugin.NAME]` tables. `incomplete` lists the plugins with an override that has no
+    /// value on this machine.
     pub fn with_overrides(mut self, overrides: BTreeMap<String, String>, incomplete: Vec<String>) -> Secrets {
-        let declared = Arc::make_mut(&mut self.1);
-        (declared.overrides, declared.incomplete) = (overrides, incomplete);
+        let settings = Arc::make_mut(&mut self.settings);
+        (settings.overrides, settings.incomplete) = (overrides, incomplete);
         self
     }
 
     /// Returns `[plugin.NAME]` by plugin name, each as TOML in the form of a manifest.
     pub fn overrides(&self) -> &BTreeMap<String, String> {
-        &self.1.overrides
+        &self.settings.overrides
     }
 
     /// Changes one value, here and in every clone.
     pub fn set(&self, name: &str, value: &SecretString) {
-        self.0.rcu(|all| {
+        self.values.rcu(|all| {
             let mut all = BTreeMap::clone(all);
             all.insert(name.into(), value.clone());
             all
@@ -118,20 +133,20 @@ impl Secrets {
     /// Replaces the values with those of `other`, here and in every clone. A call in flight uses them from its next
     /// request.
     pub fn replace_with(&self, other: &Secrets) {
-        self.0.store(other.0.load_full());
+        self.values.store(other.values.load_full());
     }
 }
 
 impl FromIterator<(String, String)> for Secrets {
     fn from_iter<I: IntoIterator<Item = (String, String)>>(secrets: I) -> Self {
         let secrets = secrets.into_iter().map(|(name, value)| (name, SecretString::from(value))).collect();
-        Secrets(Arc::new(ArcSwap::from_pointee(secrets)), Arc::default())
+        Secrets { values: Arc::new(ArcSwap::from_pointee(secrets)), settings: Arc::default() }
     }
 }
 
 impl fmt::Debug for Secrets {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_list().entries(self.0.load().keys()).finish()
+        f.debug_list().entries(self.values.load().keys()).finish()
     }
 }
 
@@ -139,18 +154,21 @@ impl fmt::Debug for Secrets {
 #[derive(Debug, PartialEq, Eq)]
 pub struct WrongKind;
 
-/// HMAC-SHA-256 over `data`. A secret written `whsec_…`, as webhook services hand them out, is decoded from base64
-/// first. A secret written `whsk_…` is a private key and the wrong kind.
+/// Returns the HMAC-SHA-256 of `data`. A `whsec_…` secret, as webhook services issue them, is
+/// decoded from base64 first. A `whsk_…` secret is a private key, and so the wrong kind.
 pub fn hmac_sha256(secret: &SecretString, data: &[u8]) -> Result<[u8; 32], WrongKind> {
-    match secret.expose_secret().trim().starts_with("whsec_") {
-        true => webhook_hmac_sha256(secret, data),
-        false if secret.expose_secret().trim().starts_with("whsk_") => Err(WrongKind),
-        false => mac(secret.expose_secret().as_bytes(), data),
+    let trimmed = secret.expose_secret().trim();
+    if trimmed.starts_with("whsec_") {
+        webhook_hmac_sha256(secret, data)
+    } else if trimmed.starts_with("whsk_") {
+        Err(WrongKind)
+    } else {
+        mac(secret.expose_secret().as_bytes(), data)
     }
 }
 
-/// The same, with the secret read as the libraries of Standard Webhooks do: always from base64, with `whsec_` before it
-/// or without.
+/// Returns the HMAC-SHA-256 of `data`, reading the secret as the Standard Webhooks libraries do:
+/// always as base64, with or without the prefix `whsec_`.
 pub fn webhook_hmac_sha256(secret: &SecretString, data: &[u8]) -> Result<[u8; 32], WrongKind> {
     let text = secret.expose_secret().trim();
     mac(&BASE64.decode(text.strip_prefix("whsec_").unwrap_or(text)).map_err(|_| WrongKind)?, data)
@@ -164,8 +182,8 @@ pub(crate) fn mac(key: &[u8], data: &[u8]) -> Result<[u8; 32], WrongKind> {
     Ok(mac.chain_update(data).finalize().into_bytes().into())
 }
 
-/// An Ed25519 signature over `data`. The secret is a seed of 32 bytes in base64, or `whsk_…`; 64 bytes are seed and
-/// public key.
+/// Returns the Ed25519 signature of `data`. The secret is base64, with or without the prefix
+/// `whsk_`. It is either a seed of 32 bytes, or 64 bytes with the seed and the public key.
 pub fn ed25519(secret: &SecretString, data: &[u8]) -> Result<[u8; 64], WrongKind> {
     let text = secret.expose_secret().trim();
     let encoded = text.strip_prefix("whsk_").unwrap_or(text);
@@ -177,7 +195,7 @@ pub fn ed25519(secret: &SecretString, data: &[u8]) -> Result<[u8; 64], WrongKind
     Ok(SigningKey::from_bytes(&seed).sign(data).to_bytes())
 }
 
-/// Returns the signature of a JSON Web Token. `name` is the secret's, for errors.
+/// Returns the signature of a JSON Web Token. `name` is the secret's name, for errors.
 pub fn sign_token(name: &str, secret: &SecretString, algorithm: &str, data: &[u8]) -> Result<Vec<u8>, String> {
     let (name, text) = (format!("secret {name:?}"), secret.expose_secret());
     match (algorithm, ed25519(secret, data)) {
@@ -186,9 +204,10 @@ pub fn sign_token(name: &str, secret: &SecretString, algorithm: &str, data: &[u8
         }
         ("EdDSA", Ok(signature)) => return Ok(signature.into()),
         // A test case has no real key, and nothing verifies its tokens.
-        (_, Ok(signature)) if text == STAND_IN && jwt::ALGORITHMS.contains(&algorithm) => return Ok(signature.into()),
+        (_, Ok(signature)) if text == DUMMY_KEY && jwt::ALGORITHMS.contains(&algorithm) => return Ok(signature.into()),
         _ => {}
     }
+    // The secret is a PEM key, or a Google service account's JSON file that contains one.
     let account: serde_json::Value = serde_json::from_str(text).unwrap_or_default();
     // Environment variables often have the line breaks of a key as `\n`.
     let pem = account["private_key"].as_str().unwrap_or(text).replace("\\n", "\n");
@@ -261,7 +280,7 @@ mod tests {
     }
 
     #[test]
-    fn a_secret_that_is_no_key_is_of_the_wrong_kind() {
+    fn a_secret_that_is_not_a_valid_key_is_the_wrong_kind() {
         assert_eq!(ed25519(&SecretString::from("too short"), b""), Err(WrongKind));
         assert_eq!(hmac_sha256(&SecretString::from("whsec_%%%"), b""), Err(WrongKind));
         assert_eq!(hmac_sha256(&SecretString::from("whsec_"), b""), Err(WrongKind));

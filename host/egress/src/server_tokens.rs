@@ -1,4 +1,8 @@
 //! Named credentials for the relay's own connections: to brokers, SMTP servers and the database.
+//!
+//! Most servers take a credential's bearer token as it is. Amazon MSK and RDS need a token that is
+//! signed with AWS keys, and Google's Managed Service for Apache Kafka needs the access token
+//! wrapped like a JWT.
 
 use std::pin::pin;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -23,10 +27,13 @@ pub struct BrokerCredential {
     region: Option<String>,
     /// The service account's email address, for Google's Managed Service for Apache Kafka.
     google_account: Option<String>,
+    /// Why the last attempt to get a token has failed, or that it is still waiting.
     failure: Mutex<Option<String>>,
-    /// What the last token was made from: the ID of an AWS key, or Google's access token.
-    key_id: Mutex<Option<SecretString>>,
-    /// The broker rejected the last token, so the next login waits for its successor.
+    /// What the last token was derived from: the ID of an AWS key, or Google's access token. A
+    /// rejection must be reported for this value, because `Credentials` doesn't know the derived
+    /// token.
+    derived_from: Mutex<Option<SecretString>>,
+    /// Set if the broker rejected the last token, so that the next login waits for a new one.
     was_rejected: AtomicBool,
 }
 
@@ -38,7 +45,7 @@ impl BrokerCredential {
             region,
             google_account: None,
             failure: Mutex::default(),
-            key_id: Mutex::default(),
+            derived_from: Mutex::default(),
             was_rejected: AtomicBool::new(false),
         }
     }
@@ -55,11 +62,11 @@ impl BrokerCredential {
             let (value, valid_for) = self.credentials.token(&self.name).await?;
             let Some(account) = &self.google_account else { return Ok(Token { value, valid_for }) };
             let wrapped = kafka_token(value.expose_secret(), account, SystemTime::now(), valid_for);
-            *self.key_id.lock() = Some(value);
+            *self.derived_from.lock() = Some(value);
             return Ok(Token { value: wrapped.into(), valid_for });
         };
         let (keys, valid_for) = self.credentials.aws_keys(&self.name).await?;
-        *self.key_id.lock() = Some(keys.key_id.clone());
+        *self.derived_from.lock() = Some(keys.key_id.clone());
         Ok(Token { value: msk_token(&keys, region, SystemTime::now()), valid_for: valid_for.min(presign::VALID_FOR) })
     }
 }
@@ -79,7 +86,7 @@ impl TokenSource for BrokerCredential {
         let token = match current.as_mut().now_or_never() {
             Some(token) => token,
             None => {
-                // A send may give up before the fetch does.
+                // Record this in advance, because a send may time out before the fetch does.
                 *self.failure.lock() = Some(format!("credential {:?}: still waiting for a token", self.name));
                 current.await
             }
@@ -89,8 +96,8 @@ impl TokenSource for BrokerCredential {
     }
 
     fn reject(&self, token: &SecretString) {
-        let key_id = self.key_id.lock().clone();
-        self.credentials.reject(&self.name, key_id.as_ref().unwrap_or(token));
+        let source = self.derived_from.lock().clone();
+        self.credentials.reject(&self.name, source.as_ref().unwrap_or(token));
         self.was_rejected.store(true, Ordering::Relaxed);
     }
 

@@ -1,4 +1,8 @@
 //! Checks a plugin's raw TCP connections and DNS lookups against its `tcp` grant.
+//!
+//! A grant names a host and a port, but a guest connects to an IP address. So the host resolves
+//! granted names for the guest, checks the addresses, and remembers them for this call. The guest
+//! may then connect to those addresses, and to addresses that the grant names literally.
 
 use std::fmt;
 use std::net::{IpAddr, SocketAddr};
@@ -7,10 +11,10 @@ use http::Method;
 use outboxd_core::Target;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::call::budget::CallEgress;
+use super::call::state::CallEgress;
 use super::call::error::EgressError;
 use super::call::gateway::Transport;
-use super::call::target_health::{Awaited, TcpAttempt, is_target_failure};
+use super::call::target_health::{PendingResponse, TcpAttempt, is_target_failure};
 use super::guard::destination::Host;
 use super::guard::tcp_peer::TcpPeer;
 use super::http::connector::ADDRESSES_MAX;
@@ -31,7 +35,7 @@ impl CallEgress {
             _ if !self.grants_tcp() => {
                 denied("no TCP is granted; to allow it, add \"host:port\" to [grants] tcp of the plugin's manifest")
             }
-            Transport::Script(_) => denied("test cases can't mock TCP connections"),
+            Transport::Mock(_) => denied("test cases can't mock TCP connections"),
             Transport::Network(_) => Ok(()),
         };
         admitted.inspect_err(|error| self.note(error))
@@ -45,18 +49,19 @@ impl CallEgress {
             if !self.gateway.policy.tcp.iter().any(|peer| peer.is_named(name)) {
                 return Err(self.noted(not_granted(name)));
             }
-            self.spend().map_err(|error| self.noted(error))?;
+            self.charge_request().map_err(|error| self.noted(error))?;
         }
-        let (call, awaited) = (self.clone(), Awaited::new(&self.target_status));
+        let (call, pending) = (self.clone(), PendingResponse::new(&self.target_status));
         Ok(AbortOnDropHandle::new(tokio::spawn(async move {
-            let found = call.addresses_of(host).await.inspect_err(|error| call.note_connection(Err(error)));
-            awaited.end(Target::Unseen);
+            let found = call.resolve_and_check(host).await.inspect_err(|error| call.note_connection(Err(error)));
+            pending.end(Target::Unseen);
             found
         })))
     }
 
-    /// The addresses of a granted name. They are checked as for requests.
-    async fn addresses_of(&self, host: Host) -> Result<Vec<IpAddr>, EgressError> {
+    /// Resolves a granted name, applies the same SSRF protection as for HTTP requests, and
+    /// remembers the addresses.
+    async fn resolve_and_check(&self, host: Host) -> Result<Vec<IpAddr>, EgressError> {
         let connector = &self.gateway.connector;
         let limit = Waits::new(Timeouts::default(), self.deadline, self.call_deadline().at()).connect;
         let mut ips = connector.resolve(&host, limit).await?;
@@ -71,7 +76,7 @@ impl CallEgress {
         for ip in &mut ips {
             *ip = ip.to_canonical();
         }
-        self.looked_up.lock().insert(name, ips.clone());
+        self.resolved_names.lock().insert(name, ips.clone());
         Ok(ips)
     }
 
@@ -81,8 +86,8 @@ impl CallEgress {
         let admitted = self.try_admit_connection(address).inspect_err(|error| self.note(error));
         self.record_request(&Method::CONNECT, &address.to_string(), None, false).end(admitted.clone().map(|()| None));
         if admitted.is_ok() {
-            // It counts as failed until it is connected: the call may end before.
-            self.target_status.lock().tried_tcp(TcpAttempt::Failed);
+            // The connection counts as failed until it is open, because the call may end first.
+            self.target_status.lock().note_tcp_attempt(TcpAttempt::Failed);
         }
         admitted
     }
@@ -92,29 +97,30 @@ impl CallEgress {
         let (ip, guard) = (address.ip().to_canonical(), &self.gateway.connector.guard);
         let peers = self.gateway.policy.tcp.iter().filter(|peer| peer.port() == address.port());
         let checked = {
-            let looked_up = self.looked_up.lock();
-            let leads_here = |peer: &TcpPeer| match peer.host() {
+            let resolved_names = self.resolved_names.lock();
+            let matches_address = |peer: &TcpPeer| match peer.host() {
                 Host::Ip(literal) => literal.to_canonical() == ip,
-                Host::Name(name) => looked_up.get(name).is_some_and(|ips| ips.contains(&ip)),
+                Host::Name(name) => resolved_names.get(name).is_some_and(|ips| ips.contains(&ip)),
             };
-            let peer = peers.into_iter().find(|peer| leads_here(peer)).ok_or_else(|| not_granted(address))?;
-            // An address that is granted literally needs no network beside it.
+            let peer = peers.into_iter().find(|peer| matches_address(peer)).ok_or_else(|| not_granted(address))?;
+            // An address that is granted literally doesn't have to be in a granted network too.
             match peer.host() {
                 Host::Ip(_) => guard.check_refused(address),
                 Host::Name(_) => guard.check(address),
             }
         };
         checked.map_err(EgressError::Denied)?;
-        self.spend()
+        self.charge_request()
     }
 
-    /// Notes that a granted connection was opened, or why it or its look-up failed.
-    pub fn note_connection(&self, tried: Result<(), &EgressError>) {
-        match tried {
-            Ok(()) => self.target_status.lock().tried_tcp(TcpAttempt::Connected),
+    /// Records that a granted connection was opened, or why the connection or its DNS lookup
+    /// failed.
+    pub fn note_connection(&self, result: Result<(), &EgressError>) {
+        match result {
+            Ok(()) => self.target_status.lock().note_tcp_attempt(TcpAttempt::Connected),
             Err(error) => {
                 if is_target_failure(error) {
-                    self.target_status.lock().tried_tcp(TcpAttempt::Failed);
+                    self.target_status.lock().note_tcp_attempt(TcpAttempt::Failed);
                 }
                 self.remember(error);
             }

@@ -1,21 +1,25 @@
-//! The custom section `outboxd:code`, which holds the code that an interpreter's component runs.
+//! Appends and splits off the WebAssembly custom section `outboxd:code`.
 //!
-//! It is the component's last section. Everything before it is compiled and cached separately, so a change of the code
-//! compiles nothing.
+//! A plugin in an interpreted language is a component that contains the interpreter, followed by
+//! this section with the handler's code. It is always the last section. Everything before it is
+//! compiled and cached separately, so changing the code needs no new compilation.
 
 use bytes::Bytes;
 
+/// The first bytes of every WebAssembly component.
 const HEADER: &[u8] = b"\0asm\x0d\0\x01\0";
-const CUSTOM: u8 = 0;
+/// The section ID of a custom section.
+const CUSTOM_SECTION_ID: u8 = 0;
 const NAME: &[u8] = b"outboxd:code";
 
 /// Returns `component` with `code` appended.
 pub fn with_code(component: &[u8], code: &[u8]) -> Vec<u8> {
     let payload = [&leb128(NAME.len()), NAME, code].concat();
-    [component, &[CUSTOM], &leb128(payload.len()), &payload].concat()
+    [component, &[CUSTOM_SECTION_ID], &leb128(payload.len()), &payload].concat()
 }
 
-/// Separates a component from its code. Anything without a well-formed code section is returned whole.
+/// Returns the component without its code section, and the code. If there is no well-formed code
+/// section, it returns all the bytes and empty code.
 pub(crate) fn split(component: &Bytes) -> (Bytes, Bytes) {
     match find(component) {
         Some((start, code)) => (component.slice(..start), component.slice_ref(code)),
@@ -28,17 +32,19 @@ fn find(component: &[u8]) -> Option<(usize, &[u8])> {
     let mut rest = component.strip_prefix(HEADER)?;
     loop {
         let start = component.len() - rest.len();
+        // A section is an ID byte, a length and a payload. The payload of a custom section starts
+        // with its name.
         let (id, section) = rest.split_first()?;
         let (payload, after) = length_prefixed(section)?;
         if after.is_empty() {
             let (name, code) = length_prefixed(payload)?;
-            return (*id == CUSTOM && name == NAME).then_some((start, code));
+            return (*id == CUSTOM_SECTION_ID && name == NAME).then_some((start, code));
         }
         rest = after;
     }
 }
 
-/// Splits off as many bytes as the LEB128 number at the start announces.
+/// Reads a LEB128 length, and returns that many of the following bytes, and the rest.
 fn length_prefixed(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
     let digits = bytes.iter().take(5).position(|byte| byte & 0x80 == 0)? + 1;
     let length = bytes[..digits].iter().rev().fold(0, |length: u64, byte| length << 7 | u64::from(byte & 0x7f));
@@ -72,10 +78,10 @@ mod tests {
 
     #[test]
     fn only_a_complete_last_section_is_code() {
-        let whole = with_code(COMPONENT, b"code");
-        let truncated = (0..whole.len()).map(|end| whole[..end].to_vec());
+        let complete = with_code(COMPONENT, b"code");
+        let truncated = (0..complete.len()).map(|end| complete[..end].to_vec());
 
-        for bytes in truncated.chain([[&whole[..], b"\0\x03\x01ab"].concat()]).map(Bytes::from) {
+        for bytes in truncated.chain([[&complete[..], b"\0\x03\x01ab"].concat()]).map(Bytes::from) {
             assert_eq!(split(&bytes), (bytes, Bytes::new()));
         }
     }

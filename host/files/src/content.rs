@@ -37,12 +37,14 @@ impl Content {
         let is_built_in = built_in.is_some();
         let component = built_in.unwrap_or(component);
         let (bytes, code) = code_section::split(&component);
+        // Each of the three hashes extends the previous one, so a large component is hashed only
+        // once: first the executable, then the code section, then the manifest.
         let hasher = Sha256::new().chain_update(&bytes);
         let executable = Executable { sha256: hasher.clone().finalize().into(), bytes };
         let hasher = hasher.chain_update(&component[executable.bytes.len()..]);
         let component_sha256 = hasher.clone().finalize().into();
-        let named = if is_built_in { Sha256::new() } else { hasher };
-        let digest = hex::encode(named.chain_update(manifest.as_deref().unwrap_or_default()).finalize());
+        let digest_hasher = if is_built_in { Sha256::new() } else { hasher };
+        let digest = hex::encode(digest_hasher.chain_update(manifest.as_deref().unwrap_or_default()).finalize());
         let (source_file, signature) = (None, None);
         Content { component, source_file, manifest, signature, digest, component_sha256, is_built_in, executable, code }
     }
@@ -54,7 +56,8 @@ impl Content {
         let extension = file.rsplit('.').next().unwrap_or_default();
         let component_sha256: [u8; 32] =
             Sha256::new().chain_update(extension).chain_update([0]).chain_update(&text).finalize().into();
-        // Both are text, so a hash of their concatenation would stay the same if lines moved from one to the other.
+        // Hash the source's hash, and not its text. Source and manifest are both text, so a hash of
+        // their concatenation would stay the same if lines moved from one to the other.
         let digest = Sha256::new().chain_update("source").chain_update(component_sha256);
         Content {
             component: text,

@@ -1,9 +1,10 @@
-//! The bytes that the compiler gets, and their key in its cache.
+//! The part of a plugin that is compiled, and the hash under which the result is cached.
 
 use bytes::Bytes;
 use sha2::{Digest, Sha256};
 
-/// The part of a version that is compiled to machine code. Versions that differ only in their code share it.
+/// The part of a plugin version that is compiled to machine code. Versions share it if they differ
+/// only in interpreted code, such as two JavaScript handlers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Executable {
     pub bytes: Bytes,

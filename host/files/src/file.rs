@@ -36,10 +36,12 @@ pub fn valid_name(stem: &str) -> String {
     stem.chars().take(NAME_CHARS_MAX).map(|char| if is_allowed(char) { char } else { '-' }).collect()
 }
 
-pub fn regular(meta: Metadata) -> io::Result<Metadata> {
+/// Fails unless the metadata belongs to a regular file.
+pub fn require_regular(meta: Metadata) -> io::Result<Metadata> {
     if meta.is_file() { Ok(meta) } else { Err(io::Error::other("it is not a regular file")) }
 }
 
+/// Reads a regular file. Fails for any other kind of file, or if it is larger than `bytes_max`.
 pub fn read_regular(path: &Path, bytes_max: u64) -> io::Result<Vec<u8>> {
     input::file(open_regular(path)?, bytes_max)
 }
@@ -48,6 +50,6 @@ pub(crate) fn open_regular(path: &Path) -> io::Result<File> {
     // The file may have been replaced by a pipe since it was listed, so open it without blocking and check its type
     // again.
     let file: File = fs::OpenOptions::new().read(true).custom_flags(O_NONBLOCK).open(path)?;
-    regular(file.metadata()?)?;
+    require_regular(file.metadata()?)?;
     Ok(file)
 }

@@ -1,4 +1,11 @@
 //! Decides which files in a folder are plugins, and reads them.
+//!
+//! Several files can share a plugin's name, and exactly one of them represents it. See
+//! [`is_plugin`].
+//!
+//! A *stamp* is a file's metadata, such as its size and modification time. A scan compares stamps
+//! to skip the plugins that haven't changed. They are also taken before and after a read, to detect
+//! a file that is still being written.
 
 use std::fs::{self, Metadata};
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
@@ -8,7 +15,7 @@ use std::path::{Path, PathBuf};
 
 use crate::content::Content;
 use crate::embedded::builtin::component_of;
-use crate::file::{COMPONENT_BYTES_MAX, MANIFEST_BYTES_MAX, check_name, read_regular, regular};
+use crate::file::{COMPONENT_BYTES_MAX, MANIFEST_BYTES_MAX, check_name, read_regular, require_regular};
 use crate::imports::{self, Import};
 use crate::source::{self, SOURCE_BYTES_MAX, has_handler, is_source};
 
@@ -41,7 +48,8 @@ impl Stamp {
 /// The stamps of a component, and of its manifest and signature if it has them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Stamps {
-    /// Zero for a component. Of the files with one name, that with the lowest rank is the plugin.
+    /// The file's precedence: zero for a component, and higher for each source extension. Among
+    /// files with the same name, the one with the lowest rank is the plugin.
     rank: usize,
     component: Stamp,
     manifest: Option<Stamp>,
@@ -52,12 +60,14 @@ pub struct Stamps {
 }
 
 impl Stamps {
-    /// Returns whether the plugin has a file whose changes a watch on its folder doesn't report.
+    /// Returns whether the plugin imports a file from a subfolder. A watch on the plugin folder
+    /// doesn't report changes there.
     pub fn has_imports_in_subfolders(&self) -> bool {
         self.has_imports_in_subfolders
     }
 
-    /// Returns whether the manifest was removed since `before`, or the file that took precedence over this one.
+    /// Returns whether a file was removed since `before`: either the manifest, or a file that took
+    /// precedence over the current one.
     pub fn lost_a_file(&self, before: &Stamps) -> bool {
         (before.manifest.is_some() && self.manifest.is_none()) || self.rank > before.rank
     }
@@ -76,9 +86,9 @@ pub struct Found {
 /// source file that exports a handler.
 pub fn is_plugin(path: &Path) -> bool {
     match path.extension().and_then(|extension| extension.to_str()) {
-        Some("wasm") => !names_its_component(&manifest_of(path)).unwrap_or(false),
+        Some("wasm") => !names_built_in(&manifest_of(path)).unwrap_or(false),
         // An unreadable manifest may belong to a running plugin, so it does not count as removed.
-        Some("toml") => names_its_component(path)
+        Some("toml") => names_built_in(path)
             .unwrap_or_else(|error| error.kind() == io::ErrorKind::PermissionDenied && !has_code(path)),
         _ => may_be_a_plugin(path) && source_with_handler(path).is_some_and(|source| source == path),
     }
@@ -115,22 +125,24 @@ fn source_with_handler(path: &Path) -> Option<PathBuf> {
 /// Returns whether a source file's name and neighbors allow it to be a plugin.
 fn may_be_a_plugin(path: &Path) -> bool {
     let stem = path.file_stem().unwrap_or_default().to_string_lossy();
-    // A project's folder can serve as the plugin folder. Its plugin is the component that `plugin.ts` is built into.
-    let is_a_projects_handler =
+    // A plugin project's folder can serve as the plugin folder. Its `plugin.ts` is not a plugin
+    // then: the component that is built from it is.
+    let is_project_source =
         || stem == "plugin" && exists(&path.with_file_name("package.json")) && !exists(&manifest_of(path));
     is_source(path)
         && !stem.starts_with(['.', '_'])
         && !exists(&path.with_extension("wasm"))
-        && !names_its_component(&manifest_of(path)).unwrap_or(false)
-        && !is_a_projects_handler()
+        && !names_built_in(&manifest_of(path)).unwrap_or(false)
+        && !is_project_source()
 }
 
-fn names_its_component(manifest: &Path) -> io::Result<bool> {
+/// Returns whether the manifest has the key `component`, which names a built-in plugin.
+fn names_built_in(manifest: &Path) -> io::Result<bool> {
     let bytes = read_regular(manifest, MANIFEST_BYTES_MAX)?;
     Ok(component_of(&String::from_utf8_lossy(&bytes)).is_some())
 }
 
-/// A dangling link exists too.
+/// Like `Path::exists`, but also true for a dangling symbolic link.
 fn exists(path: &Path) -> bool {
     path.symlink_metadata().is_ok()
 }
@@ -144,12 +156,14 @@ pub fn read_one(path: &Path) -> Result<(String, Content), String> {
     Ok((name.into(), content))
 }
 
-/// Reads a plugin. Returns `None` if it changed during the read.
+/// Reads a plugin's files. If their stamps equal `known`, the result has no content. Returns `None`
+/// if a file changed during the read.
 pub fn read_plugin(path: &Path, known: Option<&Stamps>) -> io::Result<Option<Found>> {
-    // Which files a source imports depends on its text, so they are read for every scan.
+    // The stamps cover a source file's imports, which depend on its text. So a source file and its
+    // imports are read on every scan.
     let source = is_source(path).then(|| read_source(path)).transpose()?;
     let imports = source.as_ref().map_or(Ok(vec![]), |source| read_imports(path, source))?;
-    let before = stamps(path, &imports)?;
+    let before = read_stamps(path, &imports)?;
     if before.component.size == 0 {
         // Empty files must not count toward the plugin limit, or they could crowd out real plugins.
         return Err(io::Error::other("the file is empty"));
@@ -162,7 +176,7 @@ pub fn read_plugin(path: &Path, known: Option<&Stamps>) -> io::Result<Option<Fou
     let signature = before.signature.map(|_| read_regular(&signature_of(path), SIGNATURE_BYTES_MAX)).transpose()?;
     let has_changed =
         source.is_some_and(|source| source != component || read_imports(path, &source).ok().as_ref() != Some(&imports));
-    if has_changed || stamps(path, &imports)? != before || component.len() as u64 != before.component.size {
+    if has_changed || read_stamps(path, &imports)? != before || component.len() as u64 != before.component.size {
         return Ok(None);
     }
     let text = |part, bytes| String::from_utf8(bytes).map_err(|_| io::Error::other(format!("its {part} is not UTF-8")));
@@ -213,20 +227,20 @@ fn signature_of(component: &Path) -> PathBuf {
     }
 }
 
-fn stamps(path: &Path, imports: &[Import]) -> io::Result<Stamps> {
-    let beside = |part, path: PathBuf| match fs::metadata(&path) {
-        // A manifest that is a dangling link was not removed.
+fn read_stamps(path: &Path, imports: &[Import]) -> io::Result<Stamps> {
+    let optional_stamp = |part, path: PathBuf| match fs::metadata(&path) {
+        // A manifest that is a dangling link is an error, and doesn't count as removed.
         Err(error) if error.kind() == io::ErrorKind::NotFound && !(part == "manifest" && path.is_symlink()) => Ok(None),
         found => found
-            .and_then(regular)
+            .and_then(require_regular)
             .map(|meta| Some(Stamp::of(&meta)))
             .map_err(|error| io::Error::other(format!("its {part}: {error}"))),
     };
     Ok(Stamps {
-        rank: source::position(path).map_or(0, |position| position + 1),
-        component: Stamp::of(&regular(fs::metadata(path)?)?),
-        manifest: beside("manifest", manifest_of(path))?,
-        signature: beside("signature", signature_of(path))?,
+        rank: source::extension_index(path).map_or(0, |position| position + 1),
+        component: Stamp::of(&require_regular(fs::metadata(path)?)?),
+        manifest: optional_stamp("manifest", manifest_of(path))?,
+        signature: optional_stamp("signature", signature_of(path))?,
         imports: BuildHasherDefault::<DefaultHasher>::default().hash_one(imports),
         has_imports_in_subfolders: imports.iter().any(|import| import.path.contains('/')),
     })
@@ -237,18 +251,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_file_stands_for_each_plugin() {
+    fn exactly_one_file_represents_each_plugin() {
         let dir = tempfile::tempdir().unwrap();
         let file = |name: &str, text: &str| {
             let path = dir.path().join(name);
             fs::write(&path, text).unwrap();
             path
         };
-        let (own, beside) =
+        let (built_in, shadowed) =
             (file("print.toml", "component = \"builtin:print\""), file("print.wasm", "another component"));
         let (manifest, component) = (file("shop.toml", "topics = [\"shop\"]"), file("shop.wasm", "a component"));
 
-        assert!(is_plugin(&own) && !is_plugin(&beside));
+        assert!(is_plugin(&built_in) && !is_plugin(&shadowed));
         assert!(!is_plugin(&manifest) && is_plugin(&component));
         assert!(!is_plugin(&file("README.md", "component = \"builtin:print\"")));
     }
@@ -264,7 +278,7 @@ mod tests {
         write("print.toml", "component = \"builtin:print\"");
         ["package.json", "stale.ts", "helper.ts", "helper.js"].iter().for_each(|name| write(name, "{}"));
         fs::create_dir(dir.path().join("highlight.js")).unwrap();
-        let those = |matches: fn(&Path) -> bool| {
+        let files_where = |matches: fn(&Path) -> bool| {
             let entries = fs::read_dir(dir.path()).unwrap().map(|entry| entry.unwrap());
             let mut names: Vec<_> =
                 entries.filter(|entry| matches(&entry.path())).map(|entry| entry.file_name()).collect();
@@ -272,7 +286,7 @@ mod tests {
             names
         };
 
-        assert_eq!(those(is_plugin), plugins);
-        assert_eq!(those(is_ignored_source), ["helper.ts", "highlight.js"]);
+        assert_eq!(files_where(is_plugin), plugins);
+        assert_eq!(files_where(is_ignored_source), ["helper.ts", "highlight.js"]);
     }
 }

@@ -1,7 +1,7 @@
-//! Finds and reads the files that a source plugin imports.
+//! Finds and reads the files that a JavaScript or TypeScript plugin imports.
 //!
-//! Like `source.rs`, this searches the text. A file that it finds by mistake is never run, and the engine reports one
-//! that is missing.
+//! Like `source.rs`, this searches the text instead of parsing it. A mistake is harmless: a file
+//! that is found wrongly is never run, and the engine reports a file that was missed.
 
 use std::io;
 use std::path::Path;
@@ -27,7 +27,7 @@ pub(crate) struct Import {
     pub(crate) signature: Option<String>,
 }
 
-/// Returns the form that [`crate::Content::code`] and the engine take.
+/// Encodes the imports as JSON, which is the format of [`crate::Content::code`] and of the engine.
 pub(crate) fn encode(imports: &[Import]) -> Bytes {
     if imports.is_empty() { Bytes::new() } else { serde_json::to_vec(imports).unwrap_or_default().into() }
 }
@@ -39,9 +39,9 @@ pub(crate) fn decode(code: &[u8]) -> Vec<Import> {
 /// Reads the files that the source file at `path` imports, directly or not, without their signatures.
 pub(crate) fn read(path: &Path, source: &[u8]) -> io::Result<Vec<Import>> {
     let (folder, name) = (path.with_file_name("."), path.file_name().unwrap_or_default().to_string_lossy());
-    let mut left = paths_in(&name, &String::from_utf8_lossy(source));
+    let mut unread = paths_in(&name, &String::from_utf8_lossy(source));
     let mut imports: Vec<Import> = Vec::new();
-    while let Some(path) = left.pop() {
+    while let Some(path) = unread.pop() {
         let Ok(file) = folder.join(&path).canonicalize() else { continue };
         if path == name || imports.iter().any(|import| import.path == path) {
             continue;
@@ -56,7 +56,7 @@ pub(crate) fn read(path: &Path, source: &[u8]) -> io::Result<Vec<Import>> {
         let bytes = read_regular(&file, SOURCE_BYTES_MAX).map_err(|error| invalid(&error.to_string()))?;
         let text = String::from_utf8(bytes).map_err(|_| invalid("it is not valid UTF-8; save it as UTF-8"))?;
         if !is_data(&path) {
-            left.extend(paths_in(&path, &text));
+            unread.extend(paths_in(&path, &text));
         }
         imports.push(Import { path, text, signature: None });
     }
@@ -66,6 +66,7 @@ pub(crate) fn read(path: &Path, source: &[u8]) -> io::Result<Vec<Import>> {
 
 /// Returns the files inside the folder that `text`, the content of `file`, imports at run time.
 fn paths_in(file: &str, text: &str) -> Vec<String> {
+    // Find the strings that start with a dot, as relative paths do.
     let quotes = text.match_indices(['"', '\'']).filter(|(at, _)| text[at + 1..].starts_with('.'));
     let specifiers =
         quotes.filter(|(at, _)| is_import(&text[..*at])).filter_map(|(at, quote)| text[at + 1..].split(quote).next());
@@ -75,20 +76,25 @@ fn paths_in(file: &str, text: &str) -> Vec<String> {
         .collect()
 }
 
-/// Hidden files and folders don't count, because tools keep credentials there.
+/// Returns whether the path is a JSON or text file that may be imported. Hidden files and folders
+/// may not, because tools keep credentials there.
 fn is_data(path: &str) -> bool {
     let is_hidden = path.split('/').any(|segment| segment.starts_with('.'));
     !is_hidden && path.rsplit_once('.').is_some_and(|(_, extension)| DATA_EXTENSIONS.contains(&extension))
 }
 
-/// Returns whether a string that follows `before` names an import. Types need no file at run time.
+/// Returns whether a string that follows the text `before` is the path of an import. An import of
+/// only types doesn't count, because it needs no file at run time.
 fn is_import(before: &str) -> bool {
     let before = before.trim_end();
+    // Skip a block comment just before the string.
     let before =
         before.strip_suffix("*/").and_then(|rest| rest.rsplit_once("/*")).map_or(before, |(code, _)| code.trim_end());
+    // Without `from`, it can only be `import "./file.js"`.
     let Some(before) = before.strip_suffix("from").filter(|rest| !is_in_comment(rest)) else {
         return before.ends_with("import") && !is_in_comment(before);
     };
+    // The clause is the text between the nearest `import` or `export` and `from`.
     let starts =
         ["import", "export"].map(|word| before.rmatch_indices(word).find(|(at, _)| !is_in_comment(&before[..*at])));
     let clause = starts.into_iter().flatten().max().map_or("", |(at, word)| before[at + word.len()..].trim());
@@ -99,6 +105,7 @@ fn is_import(before: &str) -> bool {
     !(clause.starts_with("type ") || clause.starts_with("type{") || names.is_some_and(are_types))
 }
 
+/// Guesses whether the text `before` ends inside a comment, from how its last line starts.
 fn is_in_comment(before: &str) -> bool {
     let line = before.rsplit(['\n', '\r']).next().unwrap_or_default().trim_start();
     line.starts_with("//") || (line.starts_with(['*', '/']) && !line.contains("*/"))

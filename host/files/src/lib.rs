@@ -1,4 +1,5 @@
-//! The files of plugins, before any of their code is compiled or run. This crate does not use wasmtime.
+//! Finds, reads and checks the files of plugins, before any of their code is compiled or run.
+//! This crate does not use wasmtime.
 //!
 //! ```text
 //! folder.rs        decides which files are plugins, and reads them

@@ -1,9 +1,12 @@
-//! Recognizes the JavaScript and TypeScript files that are plugins.
+//! Recognizes the JavaScript and TypeScript files that are plugins, which are those that export a
+//! handler.
 //!
-//! This is a search of the text, not a parser: it must work on a file with syntax errors, on a file that `[trust]` does
-//! not allow to run, and in commands that have no sandbox. If it is fooled by a comment, the engine has the last word.
+//! It searches the text instead of parsing it, because it must work on a file with syntax errors,
+//! on a file that `[trust]` does not allow to run, and in commands that have no sandbox. If a
+//! comment misleads the search, the engine finds that out when it loads the file.
 //!
-//! A file that was once a plugin stays one until it is deleted, so that a half-saved file does not unload it.
+//! A file that was once a plugin stays one until it is deleted, so that a half-saved file does not
+//! unload it.
 
 use std::io::{self, Read, Seek, SeekFrom};
 use std::path::Path;
@@ -16,28 +19,30 @@ pub(crate) const EXTENSIONS: [&str; 4] = ["ts", "mts", "js", "mjs"];
 /// The largest source file that is loaded. Bytes.
 pub(crate) const SOURCE_BYTES_MAX: u64 = 1 << 20;
 
-/// Returns whether the file is named like JavaScript or TypeScript. Type declarations are not.
+/// Returns whether the file has a JavaScript or TypeScript extension, and is not a type declaration
+/// such as `types.d.ts`.
 pub fn is_source(path: &Path) -> bool {
     let is_declaration = path.file_stem().is_some_and(|stem| stem.as_encoded_bytes().ends_with(b".d"));
-    position(path).is_some() && !is_declaration
+    extension_index(path).is_some() && !is_declaration
 }
 
 /// Returns the index of the file's extension in [`EXTENSIONS`].
-pub(crate) fn position(path: &Path) -> Option<usize> {
+pub(crate) fn extension_index(path: &Path) -> Option<usize> {
     EXTENSIONS.iter().position(|known| path.extension().is_some_and(|extension| extension == *known))
 }
 
 /// Returns whether the file is readable and exports a handler.
 pub fn has_handler(path: &Path) -> bool {
-    ends_of(path).is_ok_and(|mut bytes| {
-        // This makes UTF-16 searchable, so that such a plugin gets an error instead of being ignored.
+    read_start_and_end(path).is_ok_and(|mut bytes| {
+        // Removing NUL bytes makes UTF-16 searchable, so that such a plugin gets an error instead
+        // of being ignored.
         bytes.retain(|byte| *byte != 0);
         exports_handle(&String::from_utf8_lossy(&bytes))
     })
 }
 
 /// Reads the whole file, or only its start and its end if it is too large to load.
-fn ends_of(path: &Path) -> io::Result<Vec<u8>> {
+fn read_start_and_end(path: &Path) -> io::Result<Vec<u8>> {
     let (mut file, mut bytes) = (open_regular(path)?, vec![]);
     (&file).take(SOURCE_BYTES_MAX).read_to_end(&mut bytes)?;
     let end = file.metadata()?.len().saturating_sub(SOURCE_BYTES_MAX);
@@ -46,22 +51,25 @@ fn ends_of(path: &Path) -> io::Result<Vec<u8>> {
     Ok(bytes)
 }
 
+/// Returns whether the source text seems to export a handler.
 pub(crate) fn exports_handle(text: &str) -> bool {
     let mentions_handle = text.contains("handle") && words(text).any(|word| matches!(word, "handle" | "handleBatch"));
     // `handler` and the default export may be objects with a method `handle`.
     let is_handler = |name: &str| matches!(name, "handle" | "handleBatch" | "handler" | "default");
     let mut exports = text.match_indices("export").filter(|(at, _)| starts_statement(&text[..*at]));
-    mentions_handle && exports.any(|(at, word)| exported(&text[at + word.len()..]).into_iter().any(is_handler))
+    mentions_handle && exports.any(|(at, word)| exported_names(&text[at + word.len()..]).into_iter().any(is_handler))
 }
 
+/// Returns whether a new statement can start after the text `before`.
 fn starts_statement(before: &str) -> bool {
-    // A byte order mark of UTF-16 has become replacement characters.
+    // Skip indentation and a byte order mark. The mark of UTF-16 was decoded as replacement
+    // characters.
     let before = before.trim_end_matches([' ', '\t', '\u{feff}', char::REPLACEMENT_CHARACTER]);
     before.is_empty() || before.ends_with(['\n', '\r', ';', '}', ')']) || before.ends_with("*/")
 }
 
 /// Returns the names in an export statement, given the text after `export`.
-fn exported(statement: &str) -> Vec<&str> {
+fn exported_names(statement: &str) -> Vec<&str> {
     if statement.starts_with(is_part_of_a_word) {
         return vec![];
     }
@@ -70,6 +78,7 @@ fn exported(statement: &str) -> Vec<&str> {
         return words(statement).take(3).find(|word| !is_keyword(word)).into_iter().collect();
     };
     let names: Vec<&str> = words(list.split(['{', '}']).next().unwrap_or_default()).collect();
+    // In `a as b`, only `b` is exported.
     let is_renamed = |at: usize| names.get(at + 1) == Some(&"as");
     (0..names.len()).filter(|at| !is_renamed(*at)).map(|at| names[at]).collect()
 }
@@ -87,7 +96,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_way_to_export_a_handler_is_found() {
+    fn each_form_of_a_handler_export_is_found() {
         for text in [
             "export function handle() {}",
             "\u{feff}export async function handle(message: Message) { syntax error",

@@ -57,16 +57,15 @@ impl Trust {
         match &self.minisign_key {
             // A built-in component has no file to sign. Without a pin, anyone who can write a manifest could send
             // messages and secrets elsewhere.
-            Some(_) if content.is_built_in => match self.pins.contains_key(name) {
-                true => Ok(()),
-                false => Err("its component is built in and cannot be signed, and [trust] minisign_key requires a signature; add its digest to [trust.pins]".into()),
-            },
+            Some(_) if content.is_built_in && self.pins.contains_key(name) => Ok(()),
+            Some(_) if content.is_built_in => Err("its component is built in and cannot be signed, and [trust] minisign_key requires a signature; add its digest to [trust.pins]".into()),
             Some(MinisignKey { key, .. }) => check_signatures(key, name, content),
             None => Ok(()),
         }
     }
 }
 
+/// Checks the signature of a component, or those of a source file and of each file that it imports.
 fn check_signatures(key: &PublicKey, name: &str, content: &Content) -> Result<(), String> {
     let signature = content.signature.as_deref();
     let Some(file) = &content.source_file else {
@@ -119,7 +118,7 @@ wLMDjy9FLAuxZ3q4NlEvkgtyhrr0gtTu6KC4KBJdITbbOeAi1zBIYo0v4iTgt8jJpIidRJnp94ABQkJA
     }
 
     #[test]
-    fn a_pinned_plugin_is_admitted_with_one_of_its_digests_and_its_manifest_counts() {
+    fn a_pinned_plugin_must_match_a_digest_which_covers_its_manifest() {
         let (first, second) = (content("first", None), content("second", None));
         let pins = vec![first.digest.clone(), second.digest.clone()];
         let trust = Trust { pins: [("shop".into(), pins)].into(), ..Trust::default() };
@@ -137,25 +136,25 @@ wLMDjy9FLAuxZ3q4NlEvkgtyhrr0gtTu6KC4KBJdITbbOeAi1zBIYo0v4iTgt8jJpIidRJnp94ABQkJA
     fn a_plugin_without_a_pin_is_refused_if_pins_are_required() {
         let trust = Trust { require_pins: true, ..Trust::default() };
 
-        let refusal = trust.admit("shop", &content("test", None)).unwrap_err();
+        let error = trust.admit("shop", &content("test", None)).unwrap_err();
 
-        assert!(refusal.contains("[trust.pins]"), "{refusal}");
+        assert!(error.contains("[trust.pins]"), "{error}");
     }
 
     #[test]
     fn only_signed_components_are_admitted_if_a_key_is_given() {
-        let by = |key: &str| Trust { minisign_key: Some(MinisignKey::parse(key).unwrap()), ..Trust::default() };
-        let trust = by(KEY);
+        let with_key = |key: &str| Trust { minisign_key: Some(MinisignKey::parse(key).unwrap()), ..Trust::default() };
+        let trust = with_key(KEY);
 
         assert_eq!(trust.admit("shop", &content("test", Some(SIGNATURE))), Ok(()));
-        for (trust, content, words) in [
+        for (trust, content, expected) in [
             (&trust, content("test", None), "put shop.wasm.minisig beside it"),
             (&trust, content("test", Some("nonsense")), "is not a minisign signature"),
             (&trust, content("tesT", Some(SIGNATURE)), "does not match the component"),
-            (&by(&KEY.replace("RWQf", "RWQA")), content("test", Some(SIGNATURE)), "with a different key"),
+            (&with_key(&KEY.replace("RWQf", "RWQA")), content("test", Some(SIGNATURE)), "with a different key"),
         ] {
-            let refusal = trust.admit("shop", &content).unwrap_err();
-            assert!(refusal.contains(words), "{refusal}");
+            let error = trust.admit("shop", &content).unwrap_err();
+            assert!(error.contains(expected), "{error}");
         }
     }
 
@@ -183,7 +182,7 @@ wLMDjy9FLAuxZ3q4NlEvkgtyhrr0gtTu6KC4KBJdITbbOeAi1zBIYo0v4iTgt8jJpIidRJnp94ABQkJA
     }
 
     #[test]
-    fn a_text_that_is_no_key_is_refused() {
+    fn an_invalid_public_key_is_refused() {
         assert!(MinisignKey::parse("RWQf6LRC").unwrap_err().contains("not a minisign public key"));
         assert_eq!(MinisignKey::parse(KEY).unwrap().to_string(), KEY);
     }

@@ -1,5 +1,7 @@
-//! Asks many outboxes the same question, a few at a time. One that fails or hangs is reported, and says nothing
-//! about the others: a pooler can have working and hung databases at one address.
+//! Runs the same query on many outboxes, a few at a time.
+//!
+//! An outbox that fails or hangs is reported as unavailable. The other outboxes of its server are
+//! still queried, because a connection pooler can have working and hung databases at one address.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -10,18 +12,20 @@ use outboxd_store::StoreError;
 use serde::Serialize;
 use tokio::time::{Instant, timeout};
 
-/// The most outboxes of one server that are asked at once.
+/// The most outboxes of one server that are queried at once.
 const PER_SERVER_MAX: usize = 4;
-/// The most outboxes that are asked at once.
+/// The most outboxes that are queried at once, over all servers.
 const RUNNING_MAX: usize = 128;
 
-/// An outbox, with whatever gives access to it.
+/// An outbox to query.
 #[derive(Clone)]
 pub struct Target<S> {
     /// Empty if the configuration has a single `database`.
     pub name: String,
-    /// Equal for the outboxes of one server. Empty for a file.
+    /// Identifies the database server. Empty for a SQLite file.
     pub server: String,
+    /// Gives access to the outbox, as a store does. In the result of [`Across::all`], it holds the
+    /// query's result instead.
     pub handle: S,
 }
 
@@ -41,19 +45,21 @@ pub struct Named<T> {
     pub item: T,
 }
 
-/// A set of outboxes. One that fails moves from `targets` to `unavailable`, so a second question does not wait for it again.
+/// A set of outboxes. An outbox that fails moves from `targets` to `unavailable`, so that a second
+/// query does not wait for it again.
 pub struct Across<S> {
     pub targets: Vec<Target<S>>,
     pub unavailable: Vec<Unavailable>,
-    /// The longest wait for one outbox. Only set it for work that may be dropped halfway.
+    /// The timeout for each outbox. Only set it for work that is safe to cancel halfway.
     pub patience: Option<Duration>,
-    /// No outbox is asked after this time.
+    /// No query starts after this time.
     pub deadline: Option<Instant>,
 }
 
+/// The queries for one database server.
 #[derive(Default)]
-struct Server {
-    /// Indexes of targets.
+struct ServerQueue {
+    /// The indexes in `targets` of the outboxes that have not been queried yet.
     waiting: VecDeque<usize>,
     running: usize,
 }
@@ -63,47 +69,50 @@ impl<S: Clone> Across<S> {
         Across { targets, unavailable, patience: None, deadline: None }
     }
 
-    /// Runs `work` for each outbox, and passes the results to `take` as they come. Fails only if none responds.
+    /// Runs `work` for each outbox, and passes each result to `on_result` as it arrives. Fails only
+    /// if no outbox responds.
     pub async fn each<T, Work>(
         &mut self,
         work: impl Fn(S) -> Work,
-        mut take: impl FnMut(Target<S>, T),
+        mut on_result: impl FnMut(Target<S>, T),
     ) -> Result<(), StoreError>
     where
         Work: Future<Output = Result<T, StoreError>>,
     {
-        let mut servers: BTreeMap<String, Server> = BTreeMap::new();
+        let mut servers: BTreeMap<String, ServerQueue> = BTreeMap::new();
         for (index, target) in self.targets.iter().enumerate() {
             servers.entry(target.server.clone()).or_default().waiting.push_back(index);
         }
         let (mut running, mut failed) = (FuturesUnordered::new(), BTreeMap::new());
         loop {
-            let is_late = self.deadline.is_some_and(|deadline| Instant::now() >= deadline);
+            let is_past_deadline = self.deadline.is_some_and(|deadline| Instant::now() >= deadline);
             for server in servers.values_mut() {
-                while !is_late
+                while !is_past_deadline
                     && running.len() < RUNNING_MAX
                     && server.running < PER_SERVER_MAX
                     && let Some(index) = server.waiting.pop_front()
                 {
                     server.running += 1;
-                    running.push(ask(index, work(self.targets[index].handle.clone()), self.patience));
+                    running.push(run_with_timeout(index, work(self.targets[index].handle.clone()), self.patience));
                 }
             }
             let Some((index, result)) = running.next().await else { break };
             let target = &self.targets[index];
             servers.entry(target.server.clone()).or_default().running -= 1;
             match result {
-                Ok(found) => take(target.clone(), found),
+                Ok(found) => on_result(target.clone(), found),
                 Err(error) => drop(failed.insert(index, error)),
             }
         }
         let error =
             || StoreError::Broken("the request timed out before it reached this outbox; select fewer outboxes".into());
         failed.extend(servers.into_values().flat_map(|server| server.waiting).map(|index| (index, error())));
-        self.drop_failed(failed)
+        self.mark_unavailable(failed)
     }
 
-    fn drop_failed(&mut self, failed: BTreeMap<usize, StoreError>) -> Result<(), StoreError> {
+    /// Moves the outboxes that failed to `unavailable`, and returns an error if no outbox is left.
+    /// `failed` has their errors by index in `targets`.
+    fn mark_unavailable(&mut self, failed: BTreeMap<usize, StoreError>) -> Result<(), StoreError> {
         for (index, target) in std::mem::take(&mut self.targets).into_iter().enumerate() {
             match failed.get(&index) {
                 Some(error) => self.unavailable.push(Unavailable { outbox: target.name, error: error.to_string() }),
@@ -121,7 +130,7 @@ impl<S: Clone> Across<S> {
         }
     }
 
-    /// Returns the result of `work` for each outbox that responds, by name.
+    /// Runs `work` for each outbox, and returns the results sorted by the outbox's name.
     pub async fn all<T, Work>(&mut self, work: impl Fn(S) -> Work) -> Result<Vec<Target<T>>, StoreError>
     where
         Work: Future<Output = Result<T, StoreError>>,
@@ -132,7 +141,8 @@ impl<S: Clone> Across<S> {
         Ok(all)
     }
 
-    /// Merges the outboxes' lists into the first `limit` items by `key`. The list of a single outbox keeps its order.
+    /// Merges the lists that `work` returns, and keeps the first `limit` items when sorted by
+    /// `key`. With a single outbox, the list is not sorted again.
     pub async fn first<T, K: Ord, Work>(
         &mut self,
         limit: usize,
@@ -142,10 +152,10 @@ impl<S: Clone> Across<S> {
     where
         Work: Future<Output = Result<Vec<T>, StoreError>>,
     {
-        let (mut first, is_alone) = (Vec::<Named<T>>::new(), self.targets.len() == 1);
+        let (mut first, is_single_outbox) = (Vec::<Named<T>>::new(), self.targets.len() == 1);
         self.each(work, |target, items| {
             first.extend(items.into_iter().map(|item| Named { outbox: target.name.clone(), item }));
-            if !is_alone {
+            if !is_single_outbox {
                 first.sort_by(|a, b| (key(&a.item), &a.outbox).cmp(&(key(&b.item), &b.outbox)));
             }
             first.truncate(limit);
@@ -155,7 +165,8 @@ impl<S: Clone> Across<S> {
     }
 }
 
-async fn ask<T>(
+/// Returns `index` with the result, so that the caller knows which outbox has responded.
+async fn run_with_timeout<T>(
     index: usize,
     work: impl Future<Output = Result<T, StoreError>>,
     patience: Option<Duration>,
@@ -175,14 +186,14 @@ mod tests {
 
     use super::*;
 
-    const PATIENCE: Duration = Duration::from_secs(5);
+    const TIMEOUT: Duration = Duration::from_secs(5);
 
     /// Outboxes whose handle is how long they take to respond.
     fn outboxes(servers: &[(&str, usize, Duration)]) -> Across<Duration> {
         let targets = servers.iter().flat_map(|&(server, count, handle)| {
             (0..count).map(move |number| Target { name: format!("{server}{number}"), server: server.into(), handle })
         });
-        Across { patience: Some(PATIENCE), ..Across::new(targets.collect(), vec![]) }
+        Across { patience: Some(TIMEOUT), ..Across::new(targets.collect(), vec![]) }
     }
 
     async fn respond(after: Duration) -> Result<(), StoreError> {
@@ -191,44 +202,44 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_frozen_server_holds_up_no_other() {
-        let mut across = outboxes(&[("frozen", 1000, PATIENCE * 100), ("well", 1000, Duration::from_millis(1))]);
+    async fn a_hung_server_does_not_delay_other_servers() {
+        let mut across = outboxes(&[("hung", 1000, TIMEOUT * 100), ("healthy", 1000, Duration::from_millis(1))]);
         let started = Instant::now();
-        across.deadline = Some(started + PATIENCE);
+        across.deadline = Some(started + TIMEOUT);
 
         let found = across.all(respond).await.unwrap();
 
         assert_eq!((found.len(), across.unavailable.len()), (1000, 1000));
-        assert!(found.iter().all(|target| target.server == "well"));
-        assert!(started.elapsed() < PATIENCE * 2);
+        assert!(found.iter().all(|target| target.server == "healthy"));
+        assert!(started.elapsed() < TIMEOUT * 2);
     }
 
     #[tokio::test(start_paused = true)]
-    async fn hung_outboxes_do_not_condemn_their_server() {
-        let mut across = outboxes(&[("a", 3 * PER_SERVER_MAX, PATIENCE * 100), ("a", 50, Duration::from_secs(1))]);
+    async fn hung_outboxes_do_not_fail_the_other_outboxes_of_their_server() {
+        let mut across = outboxes(&[("a", 3 * PER_SERVER_MAX, TIMEOUT * 100), ("a", 50, Duration::from_secs(1))]);
 
         assert_eq!(across.all(respond).await.unwrap().len(), 50);
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_server_gets_a_few_questions_at_a_time_until_the_deadline() {
+    async fn a_server_gets_a_few_queries_at_a_time_until_the_deadline() {
         let mut across = outboxes(&[("a", 100, Duration::from_secs(1))]);
         across.deadline = Some(Instant::now() + Duration::from_millis(2500));
-        let asked = Cell::new(0);
+        let queried = Cell::new(0);
 
         let counted = |after| {
-            asked.set(asked.get() + 1);
+            queried.set(queried.get() + 1);
             respond(after)
         };
         across.all(counted).await.unwrap();
 
-        assert_eq!(asked.get(), 3 * PER_SERVER_MAX);
+        assert_eq!(queried.get(), 3 * PER_SERVER_MAX);
         assert!(across.unavailable[0].error.contains("timed out"));
     }
 
     #[tokio::test(start_paused = true)]
-    async fn it_is_an_error_if_none_responds() {
-        let error = outboxes(&[("a", 2, PATIENCE * 2)]).all(respond).await.err().unwrap().to_string();
+    async fn the_query_fails_if_no_outbox_responds() {
+        let error = outboxes(&[("a", 2, TIMEOUT * 2)]).all(respond).await.err().unwrap().to_string();
 
         assert!(error.contains("no outbox responds; a0: "), "{error}");
     }

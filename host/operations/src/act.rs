@@ -1,7 +1,12 @@
-//! Actions on messages. A count, a dry run and the action itself all start from [`Plan::select`], and the action changes
-//! only the IDs that it returned.
+//! The actions on messages: redrive, stop a redrive, retry now, and discard.
 //!
-//! A confirmation carries the IDs instead of a time, because a message can commit late with an older ID.
+//! An action has two steps. [`Plan::select`] finds the IDs of the messages, and [`Plan::carry_out`]
+//! changes only those IDs. A count, a dry run and the real action all start with the first step, so
+//! they agree.
+//!
+//! When an operator confirms an action, the request carries the selected IDs and not the time of
+//! the selection. A time would include too much, because a message can commit late with an older
+//! ID.
 
 use std::collections::HashSet;
 use std::time::Duration;
@@ -13,7 +18,7 @@ use serde::Deserialize;
 use utoipa::ToSchema;
 
 use super::actor::Person;
-use super::bulk::{self, BATCH, Broken, Change, Done};
+use super::bulk::{self, BATCH, ChangeError, Change, Done};
 use super::filter::{Filter, IdPart, Query, Terms};
 use super::find::{self, COUNT_MAX, Scan};
 use super::format::{counted, is_in_doubt};
@@ -52,9 +57,10 @@ impl Action {
         }
     }
 
-    /// Explains why a filter on `states` selects nothing. It must not advise dropping the filter, which would select the
-    /// very messages that the operator meant to keep.
-    fn refusal(self, states: &[State]) -> String {
+    /// Returns the error for a filter on `states` that this action does not apply to. It must not
+    /// advise dropping the filter, because that would select the very messages that the operator
+    /// meant to keep.
+    fn wrong_state_error(self, states: &[State]) -> String {
         let advice = match (self, states) {
             (Action::Redrive, [State::Pending]) => "; use retry-now for pending messages",
             (Action::RetryNow, [State::Dead]) => "; use redrive for dead letters",
@@ -67,7 +73,7 @@ impl Action {
     }
 }
 
-/// Reads a rate such as `20/s` as the time between two messages.
+/// Converts a rate such as `20/s` to the interval between two messages.
 pub fn spacing(rate: &str) -> Result<Duration, String> {
     let rate =
         outboxd_base::toml_reader::parse_rate(rate).ok_or("expected a number and a time, for example 20/s or 30/m")?;
@@ -78,15 +84,18 @@ pub fn spacing(rate: &str) -> Result<Duration, String> {
 #[derive(Clone, Debug)]
 pub struct Plan {
     pub action: Action,
-    /// The time from one redriven message to the next.
+    /// The interval between redriven messages, which limits the rate of a redrive.
     pub spacing: Duration,
-    /// Redrives dead letters whose expiry has passed. Naming their IDs or the reason `expired` implies it.
+    /// Also redrives dead letters that have expired. It is set if the operator names IDs, or
+    /// filters by the reason `expired`.
     pub include_expired: bool,
     target: Target,
-    /// The IDs that the operator has named, sorted. Unlike the copies of a named event, these are redriven even if in doubt.
-    own_ids: Vec<MessageId>,
-    /// The target as the audit log shows it.
-    what: String,
+    /// The IDs that the operator typed, sorted. These messages are redriven even if they are in
+    /// doubt, unlike copies that were only found through their event.
+    explicit_ids: Vec<MessageId>,
+    /// The IDs or the filter, as the audit log shows them.
+    audit_description: String,
+    /// The time from which filters such as `since=2h` count back. Milliseconds since the epoch.
     at_ms: i64,
 }
 
@@ -97,32 +106,36 @@ enum Target {
 }
 
 impl Plan {
+    /// Targets the messages with these IDs.
     pub fn of_ids(action: Action, mut ids: Vec<MessageId>) -> Plan {
         ids.sort();
         ids.dedup();
-        let what = ids.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
+        let audit_description = ids.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
         let target = Target::Ids(ids.clone());
-        Plan { action, spacing: Duration::ZERO, include_expired: true, target, own_ids: ids, what, at_ms: now_ms() }
+        Plan { action, spacing: Duration::ZERO, include_expired: true, target, explicit_ids: ids, audit_description, at_ms: now_ms() }
     }
 
-    /// Targets the messages that match. Relative times count back from `at_ms`. The error names an invalid term.
+    /// Targets the messages that match `terms`. Relative times count back from `at_ms`. The error
+    /// names an invalid term.
     pub fn of_terms(action: Action, terms: &Terms, at_ms: i64) -> Result<Plan, String> {
         Plan::matching(action, terms, at_ms, &[])
     }
 
-    /// The same for terms that may name one of `plugins`.
+    /// Like [`Self::of_terms`], but the terms may also name one of `plugins`.
     #[doc(hidden)]
     pub fn matching(action: Action, terms: &Terms, at_ms: i64, plugins: &[Routing]) -> Result<Plan, String> {
         let filter = terms.filter_at(at_ms, plugins)?;
-        let refusal = action.refusal(&filter.query.search.states);
+        let wrong_state_error = action.wrong_state_error(&filter.query.search.states);
+        // A discard includes dead letters only if the filter asks for them.
         let states = match action {
             Action::Discard if terms.values("state").is_empty() && !filter.in_doubt => {
                 &[State::Pending, State::Held][..]
             }
             _ => action.states(),
         };
-        let Filter { mut query, mut recipients, in_doubt } = filter.within(states).ok_or(refusal)?;
-        // Released commands must not start to discard more.
+        let Filter { mut query, mut recipients, in_doubt } = filter.within(states).ok_or(wrong_state_error)?;
+        // A discard includes an event's copies only if the filter names a recipient. Otherwise,
+        // commands that were written for a released version would discard more than they did.
         if action == Action::Discard && !terms.names_recipient() {
             recipients.copies = Copies::None;
         }
@@ -132,19 +145,21 @@ impl Plan {
         search.oldest_first = true;
         search.not_due = action == Action::RetryNow;
         if search.reasons.is_empty() {
-            // Discarded messages stay as they are unless their reason is named.
+            // `failed` excludes discarded messages, so they are selected only if the filter names
+            // their reason.
             search.failed |= search.states == [State::Dead];
-            // A redriven message keeps its reason, unlike the new messages of a backlog.
+            // A redriven message keeps the reason of its last failure. Requiring any reason
+            // therefore skips the new messages of a backlog.
             if query.redriven {
                 search.reasons = Reason::ALL.into();
             }
         }
-        let own_ids = Vec::from_iter(query.id.as_ref().and_then(IdPart::whole));
+        let explicit_ids = Vec::from_iter(query.id.as_ref().and_then(IdPart::whole));
         let target = Target::Matching(Box::new(Filter { query, recipients, in_doubt }));
-        Ok(Plan { action, spacing: Duration::ZERO, include_expired, target, own_ids, what: terms.to_string(), at_ms })
+        Ok(Plan { action, spacing: Duration::ZERO, include_expired, target, explicit_ids, audit_description: terms.to_string(), at_ms })
     }
 
-    /// Returns a plan in which an event stands for its recipients.
+    /// Returns a plan that also applies to the copies of the fanned-out events that it selects.
     #[doc(hidden)]
     pub async fn with_recipients(&self, store: &dyn OutboxAdmin) -> Result<Plan, StoreError> {
         let mut plan = self.clone();
@@ -153,13 +168,13 @@ impl Plan {
             Target::Ids(ids) => {
                 let in_flight = [State::Processing].into_iter().filter(|_| self.action == Action::Discard);
                 let states = Vec::from_iter(self.action.states().iter().copied().chain(in_flight));
-                *ids = recipients::instead_of_events(store, ids, &states).await?;
+                *ids = recipients::replace_events_with_copies(store, ids, &states).await?;
             }
         }
         Ok(plan)
     }
 
-    /// Names the recipients that [`Self::with_recipients`] would add to a selection.
+    /// Returns the copies that `selected` leaves out, and that [`Self::with_recipients`] would add.
     #[doc(hidden)]
     pub async fn left_out(&self, store: &dyn OutboxAdmin, selected: &Selected) -> Result<LeftOut, StoreError> {
         let may_name_events =
@@ -185,42 +200,45 @@ impl Plan {
         Ok(self.in_doubt_among(store, ids).await?.len() as u64)
     }
 
+    /// A redrive skips messages in doubt, unless its filter asks for them.
     fn skips_in_doubt(&self) -> bool {
         self.action == Action::Redrive && !matches!(&self.target, Target::Matching(filter) if filter.in_doubt)
     }
 
-    /// Returns those of the messages that are in doubt, unless the operator has named them.
+    /// Returns the messages among `ids` that are in doubt, except those whose ID the operator
+    /// typed.
     async fn in_doubt_among(
         &self,
         store: &dyn OutboxAdmin,
         mut ids: Vec<MessageId>,
     ) -> Result<HashSet<MessageId>, StoreError> {
-        ids.retain(|id| self.own_ids.binary_search(id).is_err());
+        ids.retain(|id| self.explicit_ids.binary_search(id).is_err());
         let mut found = HashSet::new();
         for ids in ids.chunks(BATCH as usize) {
-            let listed = store.listed(ids, Extent::CAUSES).await?.into_iter().filter(|one| is_in_doubt(&one.summary));
-            found.extend(listed.filter_map(|one| one.summary.id.parse().ok().map(MessageId)));
+            let listed = store.listed(ids, Extent::CAUSES).await?.into_iter().filter(|message| is_in_doubt(&message.summary));
+            found.extend(listed.filter_map(|message| message.summary.id.parse().ok().map(MessageId)));
         }
         Ok(found)
     }
 
     /// Loads the statuses of the messages, except those that are skipped because they are in doubt.
-    async fn statuses(&self, store: &dyn OutboxAdmin, ids: &[MessageId]) -> Result<Vec<MessageStatus>, StoreError> {
+    async fn statuses_without_in_doubt(&self, store: &dyn OutboxAdmin, ids: &[MessageId]) -> Result<Vec<MessageStatus>, StoreError> {
         let mut statuses = store.statuses(ids).await?;
         if self.skips_in_doubt() {
-            let suspects = statuses.iter().filter(|status| status.reason.as_deref() == Some(in_doubt::REASON.as_str()));
-            let skipped = self.in_doubt_among(store, suspects.map(|status| status.id).collect()).await?;
+            let maybe_in_doubt = statuses.iter().filter(|status| status.reason.as_deref() == Some(in_doubt::REASON.as_str()));
+            let skipped = self.in_doubt_among(store, maybe_in_doubt.map(|status| status.id).collect()).await?;
             statuses.retain(|status| !skipped.contains(&status.id));
         }
         Ok(statuses)
     }
 
-    /// The number of IDs that the operator named.
+    /// Returns the number of IDs to act on, or `None` if the plan has a filter.
     pub fn named(&self) -> Option<u64> {
         if let Target::Ids(ids) = &self.target { Some(ids.len() as u64) } else { None }
     }
 
-    /// The filter, with the states that the action selects.
+    /// Returns the filter, narrowed to the states that the action applies to, or `None` if the plan
+    /// has IDs.
     pub fn query(&self) -> Option<&Query> {
         if let Target::Matching(filter) = &self.target { Some(&filter.query) } else { None }
     }
@@ -259,22 +277,25 @@ impl Plan {
         let mut selected = Selected { at_ms: self.at_ms, ..Selected::default() };
         let (mut scan, mut earliest) = (Scan::new(store, filter, None).await?, Vec::new());
         while let Some(ids) = scan.next(limit + 1).await? {
-            for status in self.statuses(store, &ids).await? {
-                match status.is_expired && !self.include_expired {
-                    true => self.consider(&mut selected, &status, limit),
-                    false => earliest.extend((status.state == State::Dead).then_some(status)),
+            for status in self.statuses_without_in_doubt(store, &ids).await? {
+                if status.is_expired && !self.include_expired {
+                    // This only counts the message as skipped.
+                    self.add_if_applicable(&mut selected, &status, limit);
+                } else if status.state == State::Dead {
+                    earliest.push(status);
                 }
             }
             earliest.sort_by_key(|status| (status.dead_at_ms, status.id));
             earliest.truncate(limit + 1);
-            // The rest of the scan was published after these died, so it cannot have died before them.
-            let published = ids.last().and_then(|id| id.0.get_timestamp()).map(|time| time.to_unix().0 as i64 * 1000);
-            if earliest.get(limit).is_some_and(|last| last.dead_at_ms < published) {
+            // The scan is in publish order, and a message cannot die before it is published. So it
+            // can stop once enough messages died before the last scanned one was published.
+            let published_ms = ids.last().and_then(|id| id.0.get_timestamp()).map(|time| time.to_unix().0 as i64 * 1000);
+            if earliest.get(limit).is_some_and(|last| last.dead_at_ms < published_ms) {
                 break;
             }
         }
         for status in &earliest {
-            self.consider(&mut selected, status, limit);
+            self.add_if_applicable(&mut selected, status, limit);
         }
         selected.ids.sort();
         Ok(selected)
@@ -285,6 +306,8 @@ impl Plan {
         Ok(Selected { more: shown.more, ..self.select_among(store, Some(&shown.ids), usize::MAX).await? })
     }
 
+    /// Selects at most `limit` messages in the order of their IDs. If `among` is given, only those
+    /// sorted IDs are candidates.
     async fn select_among(
         &self,
         store: &dyn OutboxAdmin,
@@ -299,10 +322,10 @@ impl Plan {
                 if self.action == Action::StopRedrive {
                     let listed = store.listed(&ids, Extent::CAUSES).await?;
                     let redriven: HashSet<&str> =
-                        listed.iter().filter(|one| one.is_redriven()).map(|one| one.summary.id.as_str()).collect();
+                        listed.iter().filter(|message| message.is_redriven()).map(|message| message.summary.id.as_str()).collect();
                     ids.retain(|id| redriven.contains(id.to_string().as_str()));
                 }
-                self.add(store, &mut selected, ids, among, limit).await?;
+                self.add_all_applicable(store, &mut selected, ids, among, limit).await?;
                 return Ok(selected);
             }
         };
@@ -314,12 +337,13 @@ impl Plan {
         while !selected.more
             && let Some(ids) = scan.next(limit.saturating_add(1)).await?
         {
-            self.add(store, &mut selected, ids, among, limit).await?;
+            self.add_all_applicable(store, &mut selected, ids, among, limit).await?;
         }
         Ok(selected)
     }
 
-    async fn add(
+    /// Loads the statuses of `ids`, and adds the messages that the action applies to.
+    async fn add_all_applicable(
         &self,
         store: &dyn OutboxAdmin,
         selected: &mut Selected,
@@ -329,18 +353,19 @@ impl Plan {
     ) -> Result<(), StoreError> {
         ids.retain(|id| among.is_none_or(|among| among.binary_search(id).is_ok()));
         for ids in ids.chunks(COUNT_MAX + 1) {
-            for status in self.statuses(store, ids).await? {
-                self.consider(selected, &status, limit);
+            for status in self.statuses_without_in_doubt(store, ids).await? {
+                self.add_if_applicable(selected, &status, limit);
             }
         }
         Ok(())
     }
 
-    /// Adds a message to the selection if the action applies to it.
-    fn consider(&self, selected: &mut Selected, status: &MessageStatus, limit: usize) {
+    /// Adds a message to the selection if the action applies to it. If the selection is already
+    /// full, it sets `more` instead.
+    fn add_if_applicable(&self, selected: &mut Selected, status: &MessageStatus, limit: usize) {
         let applies = match self.action {
             Action::Redrive => status.state == State::Dead,
-            // Its death would block its key.
+            // A dead letter at the head of an ordered key would block that key.
             Action::StopRedrive => status.state == State::Pending && !status.is_head && !status.may_become_head,
             Action::RetryNow => status.state == State::Pending,
             Action::Discard => status.state != State::Delivered && !status.is_discarded(),
@@ -368,7 +393,7 @@ impl Plan {
         selected: &Selected,
         person: &Person,
         progress: &(dyn Fn(u64) + Sync),
-    ) -> Result<Done, Broken> {
+    ) -> Result<Done, ChangeError> {
         let change = match self.action {
             Action::Redrive => Change::Redrive { spacing: self.spacing },
             Action::StopRedrive => Change::StopRedrive,
@@ -380,7 +405,7 @@ impl Plan {
             None => Selection::Ids(selected.ids.clone()),
         };
         let change = bulk::change(store, change, &selection, u64::MAX, progress);
-        let done = person.changes(store, self.action.as_str(), &self.what, change).await?;
+        let done = person.changes(store, self.action.as_str(), &self.audit_description, change).await?;
         Ok(Done { more: selected.more, ..done })
     }
 }

@@ -1,4 +1,7 @@
-//! Curves of deliveries, failures and waits, from the tallies of a period.
+//! The data behind the activity charts: deliveries, failures and waiting times over a period.
+//!
+//! Relays store their counts as *rollups* ([`Tally`]): one row for each time slot, topic and cause.
+//! This module sums those rows into *curves*, which have one number for each time slot.
 
 use std::collections::BTreeMap;
 
@@ -30,6 +33,7 @@ impl Curves {
     }
 }
 
+/// Adds each of `counts` to the element of `sums` at the same index.
 pub(super) fn add_up(sums: &mut [i64], counts: &[i64]) {
     sums.iter_mut().zip(counts).for_each(|(sum, count)| *sum += count);
 }
@@ -51,25 +55,26 @@ pub struct Activity {
 }
 
 impl Activity {
-    /// Adds up the tallies of `topics`, or all if none is named.
+    /// Sums the rollups of `topics`, or of all topics if that list is empty. `is_of_fleet` says
+    /// whether the rollups cover all relays.
     pub fn new(tallies: &Tallies, period: Period, topics: &[String], is_of_fleet: bool) -> Activity {
-        let (first, zeros) = (tallies.slot_now + 1 - period.slots(), vec![0; period.slots() as usize]);
-        let flat = || Curves { delivered: zeros.clone(), failed: zeros.clone(), waited_ms: zeros.clone() };
+        let (first_slot, zeros) = (tallies.slot_now + 1 - period.slots(), vec![0; period.slots() as usize]);
+        let empty_curves = || Curves { delivered: zeros.clone(), failed: zeros.clone(), waited_ms: zeros.clone() };
         let mut activity = Activity {
-            since_ms: first * period.slot_ms(),
+            since_ms: first_slot * period.slot_ms(),
             slot_ms: period.slot_ms(),
             is_of_fleet,
             is_cut: tallies.is_cut(),
-            total: flat(),
+            total: empty_curves(),
             topics: BTreeMap::new(),
             causes: BTreeMap::new(),
         };
         for (slot, tally) in tallies.rows.iter().filter(|(_, tally)| topics.is_empty() || topics.contains(&tally.topic))
         {
-            // A slot lies ahead if the database's clock was set back.
-            let Some(index) = usize::try_from(slot - first).ok().filter(|index| *index < zeros.len()) else { continue };
+            // A slot can be in the future if the database's clock was set back.
+            let Some(index) = usize::try_from(slot - first_slot).ok().filter(|index| *index < zeros.len()) else { continue };
             activity.total.add(index, tally);
-            activity.topics.entry(tally.topic.clone()).or_insert_with(flat).add(index, tally);
+            activity.topics.entry(tally.topic.clone()).or_insert_with(empty_curves).add(index, tally);
             if tally.failed > 0 {
                 activity.causes.entry(tally.cause.clone()).or_insert_with(|| zeros.clone())[index] += tally.failed;
             }
@@ -77,12 +82,13 @@ impl Activity {
         activity
     }
 
-    /// A period that ends now, to which outboxes can be added.
+    /// Returns a period that ends now and has no activity, as the starting value for [`Self::add`].
     pub fn empty(period: Period) -> Activity {
         Activity::new(&Tallies { slot_now: now_ms() / period.slot_ms(), rows: vec![] }, period, &[], true)
     }
 
-    /// Adds another outbox. The slots are matched from the newest, since databases need not agree on the time.
+    /// Adds the activity of another outbox. Slots are matched by their position and not by their
+    /// time, because the databases' clocks may differ.
     pub fn add(&mut self, other: Activity) {
         self.is_of_fleet &= other.is_of_fleet;
         self.is_cut |= other.is_cut;

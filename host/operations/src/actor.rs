@@ -1,4 +1,4 @@
-//! Keeps each change with the person who made it.
+//! Records each change in the audit log, together with the operator who made it.
 
 use std::time::{Duration, Instant};
 
@@ -7,38 +7,46 @@ use outboxd_store::{Changed, Intervention, OutboxAdmin, StoreError};
 use tracing::{info, warn};
 use uuid::Uuid;
 
-use super::bulk::{Broken, Done};
+use super::bulk::{ChangeError, Done};
 
-/// The longest description of a change, which holds about 100 ids. Characters.
+/// The longest description in an entry of the audit log, which fits about 100 IDs. Characters.
 const WHAT_CHARS_MAX: usize = 4000;
 
-/// An error that takes this long comes of a timeout.
-const SILENCE_MIN: Duration = Duration::from_secs(1);
+/// If the database takes longer than this to fail, the error is assumed to be a timeout.
+const TIMEOUT_MIN: Duration = Duration::from_secs(1);
 
-/// An operator, as far as the system or a request tells.
+/// The operator who makes a change.
 #[derive(Clone, Debug)]
 pub struct Person {
+    /// Their name, as far as the operating system or the request reveals it.
     pub who: String,
     pub via: Via,
 }
 
+/// The interface through which a change was made.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Via {
+    /// The CLI.
     Command,
+    /// The admin UI.
     Page,
     Api,
 }
 
 impl Person {
-    /// Makes a change and keeps it. The entry is written first and its count afterwards, so that a process that is killed
-    /// half-way leaves a trace. A change that cannot be kept is made all the same, and logged.
+    /// Runs `change`, and records it in the audit log. `action` is its name, such as `redrive`, and
+    /// `what` describes the things that it changes.
+    ///
+    /// The entry is written before the change, and gets its count afterwards, so a process that is
+    /// killed halfway still leaves a trace. If the entry cannot be written, the change is made
+    /// anyway, and logged.
     pub async fn changes(
         &self,
         store: &dyn OutboxAdmin,
         action: &str,
         what: &str,
-        change: impl Future<Output = Result<Done, Broken>>,
-    ) -> Result<Done, Broken> {
+        change: impl Future<Output = Result<Done, ChangeError>>,
+    ) -> Result<Done, ChangeError> {
         let via = match self.via {
             Via::Command => "command",
             Via::Page => "page",
@@ -52,17 +60,18 @@ impl Person {
             what: one_line(what, WHAT_CHARS_MAX),
             ..Intervention::default()
         };
-        // The change would wait as long again for a silent database. A full disk fails at once, and must not stop a purge.
+        // After a timeout, give up, because the change would time out too. Ignore any other error:
+        // a full disk fails at once, and must not prevent the purge that would free it.
         let started = Instant::now();
         if let Err(error @ StoreError::Unavailable(_)) = store.keep(&entry).await
-            && started.elapsed() > SILENCE_MIN
+            && started.elapsed() > TIMEOUT_MIN
         {
             return Err(error.into());
         }
         let done = change.await;
         let changed = match &done {
-            Err(Broken { changed: 0, .. }) => return done,
-            Ok(Done { changed, .. }) | Err(Broken { changed, .. }) => *changed,
+            Err(ChangeError { changed: 0, .. }) => return done,
+            Ok(Done { changed, .. }) | Err(ChangeError { changed, .. }) => *changed,
         };
         entry.changed = i64::try_from(changed).ok();
         let summary = format!("{action} of {} by {} ({via}): {changed} changed", entry.what, entry.who);
@@ -74,7 +83,8 @@ impl Person {
         done
     }
 
-    /// Pauses or resumes a topic, or lets a key go on.
+    /// Pauses or resumes a topic, or lets one of its keys continue, and records that in the audit
+    /// log.
     pub async fn switches(
         &self,
         store: &dyn OutboxAdmin,
@@ -89,7 +99,7 @@ impl Person {
         };
         let what = format!("topic {topic:?}{}", key.map(|key| format!(", key {key:?}")).unwrap_or_default());
         let done = self.changes(store, action, &what, async { Ok(change.await?.into()) }).await;
-        Ok(if done.map_err(|broken| broken.error)?.changed > 0 { Changed::Yes } else { Changed::No })
+        Ok(if done.map_err(|failure| failure.error)?.changed > 0 { Changed::Yes } else { Changed::No })
     }
 }
 
@@ -98,6 +108,8 @@ impl Person {
 pub enum Switch<'a> {
     Pause,
     Resume,
+    /// Lets an ordered key continue past the dead letter that blocks it.
     Skip(&'a str),
+    /// Ends a key's pause.
     ResumeKey(&'a str),
 }

@@ -1,4 +1,9 @@
-//! Presents the records of attempts, in the same form for a message's history, `plugin invoke` and dry runs.
+//! Presents what attempts have sent and received, in the same form for a message's history,
+//! `plugin invoke` and dry runs.
+//!
+//! An *exchange* is one request, broker send, email or TCP connection, with its result. The history
+//! stores an attempt's exchanges as a compact [`Transcript`], which this module expands into an
+//! [`AttemptRecord`].
 
 use std::collections::BTreeMap;
 
@@ -11,7 +16,7 @@ use utoipa::ToSchema;
 use super::event_types::PluginTypes;
 use super::events::Recipients;
 use super::format::counted;
-use super::story::Story;
+use super::message_context::Story;
 
 /// A message with its context, its recipients, and what its attempts sent.
 #[derive(Serialize, ToSchema)]
@@ -62,6 +67,7 @@ pub struct AttemptRecord {
     /// The handler's last log lines.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub log: Option<String>,
+    // The attempt only made copies for subscribers or endpoints.
     #[serde(skip)]
     pub was_routed: bool,
 }
@@ -105,8 +111,10 @@ pub struct RecordedContent {
     pub response_headers: BTreeMap<String, String>,
 }
 
-/// Loads the details of each entry of a message's history. Attempts may have been added since the message was loaded.
-pub(super) async fn history(
+/// Loads the transcript and the other details for each entry of `message.history`. Entries are
+/// matched by time and attempt number, because attempts may have been added since the message was
+/// loaded.
+pub(super) async fn history_details(
     store: &dyn OutboxAdmin,
     id: MessageId,
     message: &MessageDetail,
@@ -117,7 +125,7 @@ pub(super) async fn history(
     };
     let is_for_endpoint = CopyTopic::is_for_endpoints(&message.summary.topic);
     let details = |entry: &HistoryEntry| {
-        let index = stored.iter().position(|one| (one.entry.at_ms, one.entry.attempt) == (entry.at_ms, entry.attempt));
+        let index = stored.iter().position(|candidate| (candidate.entry.at_ms, candidate.entry.attempt) == (entry.at_ms, entry.attempt));
         let mut details = index.map(|index| stored.remove(index)).unwrap_or_default();
         details.transcript.expand(entry.http_status, entry.response.as_deref(), is_for_endpoint);
         details
@@ -126,7 +134,7 @@ pub(super) async fn history(
 }
 
 impl AttemptRecord {
-    /// Returns one for each entry of the message's history.
+    /// Returns a record for each entry of the message's history.
     pub async fn load(
         store: &dyn OutboxAdmin,
         id: MessageId,
@@ -138,10 +146,11 @@ impl AttemptRecord {
             was_routed: details.copies.is_some(),
             ..AttemptRecord::of(details.transcript, payload.as_deref(), message.payload_bytes)
         };
-        Ok(history(store, id, message).await?.into_iter().map(record).collect())
+        Ok(history_details(store, id, message).await?.into_iter().map(record).collect())
     }
 
-    /// `payload` is `None` if it is too large to show.
+    /// Converts a transcript. `payload` is the message's payload, or `None` if it is too large to
+    /// show.
     pub fn of(transcript: Transcript, payload: Option<&[u8]>, payload_bytes: u64) -> AttemptRecord {
         let exchanges =
             transcript.exchanges.into_iter().map(|exchange| RecordedExchange::of(exchange, payload, payload_bytes));
@@ -152,20 +161,24 @@ impl AttemptRecord {
         }
     }
 
-    /// Returns whether the `response` of its history entry may say more, as for a batch or an older relay.
+    /// Returns whether this record lacks the last response, as it does for a batch or an older
+    /// relay. The `response` of the history entry may still have it.
     pub fn lacks_response(&self) -> bool {
         self.exchanges.last().is_none_or(|last| last.response_cut && last.response.is_none())
     }
 
-    pub fn omission(&self) -> Option<String> {
+    /// Describes the exchanges that were not recorded, if there are any.
+    pub fn describe_omitted(&self) -> Option<String> {
         (self.exchanges_omitted > 0)
             .then(|| format!("{} before the last one", counted(self.exchanges_omitted as u64, "exchange")))
     }
 
-    /// Returns the details of its `index`th exchange of a [kind](RecordedExchange::kind).
+    /// Returns the details of an exchange. `index` counts only the exchanges of this
+    /// [kind](RecordedExchange::kind).
     pub fn details_of(&self, kind: &str, index: usize) -> Vec<(&'static str, String)> {
-        let gapless = &self.exchanges[..self.exchanges.len().saturating_sub(self.exchanges_omitted.min(1))];
-        gapless
+        // If exchanges were omitted before the last one, its index is unknown, so leave it out.
+        let indexed = &self.exchanges[..self.exchanges.len().saturating_sub(self.exchanges_omitted.min(1))];
+        indexed
             .iter()
             .filter(|exchange| exchange.kind() == kind)
             .nth(index)
@@ -177,6 +190,8 @@ impl AttemptRecord {
 impl RecordedExchange {
     fn of(exchange: Exchange, payload: Option<&[u8]>, payload_bytes: u64) -> RecordedExchange {
         let content = exchange.content.map(|content| {
+            // A body that equalled the payload is stored only as a checksum. Show the payload in
+            // its place, unless a repair has changed the payload since.
             let is_unchanged =
                 |sum| content.body_bytes == payload_bytes && payload.is_none_or(|payload| checksum(payload) == sum);
             let body_is_payload = content.payload.is_some_and(is_unchanged);
@@ -205,6 +220,7 @@ impl RecordedExchange {
         }
     }
 
+    /// Returns `send` for a broker or a mail server, and otherwise `request`.
     pub fn kind(&self) -> &'static str {
         if self.broker.is_some() { "send" } else { "request" }
     }
@@ -213,6 +229,7 @@ impl RecordedExchange {
         self.broker.as_ref().map_or(self.destination.clone(), |broker| format!("{broker} {}", self.destination))
     }
 
+    /// Returns the error, the HTTP status, or a word for a success that has no status.
     pub fn result(&self) -> String {
         let without_status = if self.broker.is_some() { "confirmed" } else { "allowed" };
         self.error.clone().or(self.http_status.map(|status| status.to_string())).unwrap_or(without_status.into())
@@ -237,8 +254,8 @@ impl RecordedExchange {
                 ("response headers", lines(&content.response_headers)),
             ]);
         }
-        details.push(("body", marked(None, self.content_cut)));
-        details.push(("response", marked(self.response.as_deref(), self.response_cut)));
+        details.push(("body", with_truncation_note(None, self.content_cut)));
+        details.push(("response", with_truncation_note(self.response.as_deref(), self.response_cut)));
         details.retain(|(_, text)| !text.is_empty());
         details
     }
@@ -250,15 +267,16 @@ impl RecordedContent {
         match self.body.as_deref() {
             None if self.body_is_payload => format!("(the payload, {size})"),
             None if self.body_bytes > 0 => format!("({size}, not kept)"),
-            body => marked(body, self.body_cut),
+            body => with_truncation_note(body, self.body_cut),
         }
     }
 }
 
-fn marked(text: Option<&str>, is_cut: bool) -> String {
+/// Returns the text, with a note if some or all of it was not recorded.
+fn with_truncation_note(text: Option<&str>, is_truncated: bool) -> String {
     match text {
-        Some(text) if is_cut => format!("{text} (truncated)"),
-        None if is_cut => "(not kept)".into(),
+        Some(text) if is_truncated => format!("{text} (truncated)"),
+        None if is_truncated => "(not kept)".into(),
         text => text.unwrap_or_default().into(),
     }
 }

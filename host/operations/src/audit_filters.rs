@@ -1,12 +1,20 @@
-//! Finds the filters in the descriptions of the audit log, such as `key "ann"`, and removes those about an erased person.
+//! Removes an erased person's data from the audit log.
+//!
+//! An entry of the audit log describes the filters that an operator used, such as
+//! `topic "orders", key "ann"`. This module parses those descriptions, and replaces a value with
+//! `(erased)` in two cases:
+//!
+//! - It is a key, a tenant or a header value that the erasure is about.
+//! - It is a search text that occurs in an erased message, or that contains such a key or value.
 
 use std::collections::BTreeSet;
 
 use outboxd_base::redact::unescaped;
 
-use super::fields::Field;
+use super::fields::FieldSearch;
 
-/// A shorter key, such as `7`, is part of too many unrelated texts. Characters.
+/// The shortest name that is looked for inside search texts. A shorter one, such as `7`, occurs in
+/// too many unrelated texts. Characters.
 const CONTAINED_CHARS_MIN: usize = 4;
 
 /// Decides which filters an erasure removes.
@@ -14,62 +22,68 @@ const CONTAINED_CHARS_MIN: usize = 4;
 pub(super) struct AuditFilters {
     /// The keys, tenants and header values that name the person, unescaped like the values of filters.
     names: BTreeSet<String>,
-    /// The [`plain`] texts that operators have searched for, and that no erased message has contained so far.
-    unrelated: BTreeSet<String>,
+    /// The [`normalized`] texts that operators have searched for, and that no erased message has
+    /// contained so far. The ones that remain at the end are unrelated to the erasure.
+    unmatched_searches: BTreeSet<String>,
 }
 
 impl AuditFilters {
     pub fn of<'a>(descriptions: impl Iterator<Item = &'a str>) -> AuditFilters {
-        let unrelated = descriptions.flat_map(filters).filter_map(|filter| filter.searched_text()).collect();
-        AuditFilters { names: BTreeSet::new(), unrelated }
+        let unmatched_searches = descriptions.flat_map(parse_filters).filter_map(|filter| filter.searched_text()).collect();
+        AuditFilters { names: BTreeSet::new(), unmatched_searches }
     }
 
-    pub fn note_names<'a>(&mut self, names: impl IntoIterator<Item = &'a String>) {
+    pub fn add_names<'a>(&mut self, names: impl IntoIterator<Item = &'a String>) {
         self.names.extend(names.into_iter().map(|name| unescaped(name).into_owned()));
     }
 
+    /// Returns whether it is still worth passing messages to [`Self::match_content`].
     pub fn needs_content(&self) -> bool {
-        !self.unrelated.is_empty()
+        !self.unmatched_searches.is_empty()
     }
 
-    /// Takes a part of an erased message.
-    pub fn note_content(&mut self, text: &str) {
-        let text = plain(text);
-        self.unrelated.retain(|searched| !text.contains(searched));
+    /// Marks the search texts that occur in `text` for erasure. `text` is a part of an erased
+    /// message, such as its payload.
+    pub fn match_content(&mut self, text: &str) {
+        let text = normalized(text);
+        self.unmatched_searches.retain(|searched| !text.contains(searched));
     }
 
-    /// Returns a description without the erased values, if it has any.
+    /// Returns the description with its erased values replaced, or `None` if it has none.
     pub fn rewrite(&self, description: &str) -> Option<String> {
-        let erased = filters(description).into_iter().filter(|filter| self.is_erased(filter));
-        let rewritten = erased.fold(description.to_owned(), |text, Filter { name, quoted, .. }| {
+        let erased = parse_filters(description).into_iter().filter(|filter| self.is_erased(filter));
+        let rewritten = erased.fold(description.to_owned(), |text, LoggedFilter { name, quoted, .. }| {
             text.replace(&format!("{name} {quoted}"), &format!("{name} (erased)"))
         });
         (rewritten != description).then_some(rewritten)
     }
 
-    fn is_erased(&self, filter: &Filter) -> bool {
+    fn is_erased(&self, filter: &LoggedFilter) -> bool {
         if filter.is_impersonal() {
             return false;
         }
-        // Retention may have deleted the message that the text was found in.
-        let has_name = |text: &str| {
-            let mut names = self.names.iter().map(|name| plain(name));
+        // A search that contains a name is erased even if no erased message matches it, because
+        // retention may already have deleted the message that it found.
+        let contains_name = |text: &str| {
+            let mut names = self.names.iter().map(|name| normalized(name));
             names.any(|name| name.chars().count() >= CONTAINED_CHARS_MIN && text.contains(&name))
         };
         self.names.contains(filter.bare_value())
-            || filter.searched_text().is_some_and(|text| !self.unrelated.contains(&text) || has_name(&text))
+            || filter.searched_text().is_some_and(|text| !self.unmatched_searches.contains(&text) || contains_name(&text))
     }
 }
 
-struct Filter<'a> {
+/// One filter in a description, such as `key "ann"`.
+struct LoggedFilter<'a> {
     name: &'a str,
+    /// The value as the description has it, with quotes and escapes.
     quoted: &'a str,
     value: String,
-    /// The description reached its limit within the value.
-    is_cut: bool,
+    /// The description was truncated in the middle of this value.
+    is_truncated: bool,
 }
 
-impl Filter<'_> {
+impl LoggedFilter<'_> {
     fn is_impersonal(&self) -> bool {
         matches!(self.name, "topic" | "state" | "reason")
     }
@@ -79,21 +93,25 @@ impl Filter<'_> {
         if self.name == "header" { self.value.split_once('=').unwrap_or_default().1 } else { &self.value }
     }
 
-    /// Returns what a message contains if the filter quotes it.
+    /// Returns the normalized text that a message must contain to match this filter, or `None` if
+    /// the filter is not a search for text.
     fn searched_text(&self) -> Option<String> {
         let text = match self.name {
-            "text" => Field::parse(&self.value).map_or(self.value.clone(), |field| field.value),
+            "text" => FieldSearch::parse(&self.value).map_or(self.value.clone(), |field| field.value),
+            // A cause is `REASON: ERROR`, with a `#` for each masked value. Take the longest part
+            // of the error that is not masked.
             "cause" => self.value.split_once(": ")?.1.split('#').max_by_key(|part| part.len())?.into(),
             "header" => self.bare_value().into(),
-            "key" if self.is_cut => self.value.clone(),
+            "key" if self.is_truncated => self.value.clone(),
             _ => return None,
         };
-        Some(plain(&text)).filter(|text| !text.is_empty())
+        Some(normalized(&text)).filter(|text| !text.is_empty())
     }
 }
 
-/// The values are quoted by Rust's `{:?}`, which also escapes accents and the vowels of many scripts.
-fn filters(mut description: &str) -> Vec<Filter<'_>> {
+/// Parses the filters in a description. Their values were quoted by Rust's `{:?}`, which also
+/// escapes accents and the vowels of many scripts.
+fn parse_filters(mut description: &str) -> Vec<LoggedFilter<'_>> {
     let mut filters = Vec::new();
     while let Some(start) = description.find('"') {
         let (before, rest) = description.split_at(start);
@@ -101,12 +119,13 @@ fn filters(mut description: &str) -> Vec<Filter<'_>> {
         let (quoted, rest) = rest.split_at(end.map_or(rest.len(), |end| end + 1));
         let escaped = end.map_or_else(|| quoted[1..].trim_end_matches('…'), |end| &quoted[1..end]);
         let name = before.split_whitespace().next_back().unwrap_or_default();
-        filters.push(Filter { name, quoted, value: unescaped(escaped).into_owned(), is_cut: end.is_none() });
+        filters.push(LoggedFilter { name, quoted, value: unescaped(escaped).into_owned(), is_truncated: end.is_none() });
         description = rest;
     }
     filters
 }
 
+/// Returns the offset of the quote that closes the one at the start of `quoted`.
 fn closing_quote(quoted: &str) -> Option<usize> {
     let mut bytes = quoted.bytes().enumerate().skip(1);
     loop {
@@ -119,7 +138,7 @@ fn closing_quote(quoted: &str) -> Option<usize> {
 }
 
 /// Removes what a search ignores: case, JSON escapes and spacing.
-fn plain(text: &str) -> String {
+fn normalized(text: &str) -> String {
     unescaped(text).chars().filter(|char| !char.is_whitespace()).flat_map(char::to_lowercase).collect()
 }
 
@@ -130,9 +149,9 @@ mod tests {
     /// Erases a message with the key `key`, and returns what is left of a description.
     fn after_erasure(description: &str, key: &str, content: &str) -> String {
         let mut filters = AuditFilters::of([description].into_iter());
-        filters.note_names(&[key.to_owned()]);
-        filters.note_content(key);
-        filters.note_content(content);
+        filters.add_names(&[key.to_owned()]);
+        filters.match_content(key);
+        filters.match_content(content);
         filters.rewrite(description).unwrap_or(description.into())
     }
 
@@ -160,9 +179,9 @@ mod tests {
         ] {
             let description = format!("{name} {value:?}");
 
-            let left = after_erasure(&description, "customer-7", payload);
+            let rewritten = after_erasure(&description, "customer-7", payload);
 
-            assert_eq!(left, if is_erased { format!("{name} (erased)") } else { description });
+            assert_eq!(rewritten, if is_erased { format!("{name} (erased)") } else { description });
         }
     }
 

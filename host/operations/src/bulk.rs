@@ -1,4 +1,4 @@
-//! Changes many messages in batches.
+//! Applies a change to many messages in batches, and counts how many were changed.
 
 use std::time::Duration;
 
@@ -11,7 +11,8 @@ pub const BATCH: u32 = 500;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Change {
-    /// `spacing` is the time from one message to the next, which protects a target that has just recovered.
+    /// `spacing` is the interval between messages. This rate limit protects a target that has just
+    /// recovered.
     Redrive {
         spacing: Duration,
     },
@@ -37,32 +38,38 @@ impl From<Changed> for Done {
 
 /// A database error, with the number of messages that were changed before it.
 #[derive(Debug, thiserror::Error)]
-#[error("{}{error}", after(.changed))]
-pub struct Broken {
+#[error("{}{error}", progress_prefix(.changed))]
+pub struct ChangeError {
     pub changed: u64,
     pub error: StoreError,
 }
 
-impl From<StoreError> for Broken {
+/// The released name of [`ChangeError`].
+pub use ChangeError as Broken;
+
+impl From<StoreError> for ChangeError {
     fn from(error: StoreError) -> Self {
-        Broken { changed: 0, error }
+        ChangeError { changed: 0, error }
     }
 }
 
-fn after(changed: &u64) -> String {
+fn progress_prefix(changed: &u64) -> String {
     if *changed == 0 { String::new() } else { format!("{changed} messages were changed before an error: ") }
 }
 
 /// Changes the first `limit` selected messages. `progress` gets the total after each batch.
 ///
-/// All IDs are known before the first batch, so a redriven message that dies again is not taken twice.
+/// All IDs are read before the first batch, so a redriven message that dies again is not redriven
+/// twice.
 pub async fn change(
     store: &dyn OutboxAdmin,
     change: Change,
     selection: &Selection,
     limit: u64,
     progress: &(dyn Fn(u64) + Sync),
-) -> Result<Done, Broken> {
+) -> Result<Done, ChangeError> {
+    // The operation decides which messages the selection resolves to. Stopping a redrive applies to
+    // pending messages, as retrying does.
     let operation = match change {
         Change::Redrive { .. } => Operation::Redrive,
         Change::RetryNow | Change::StopRedrive => Operation::RetryNow,
@@ -80,13 +87,13 @@ pub async fn change(
             Change::RetryNow => store.retry_now(&batch, BATCH).await,
             Change::Discard => store.discard(&batch, BATCH).await,
         };
-        changed += count.map_err(|error| Broken { changed, error })?;
+        changed += count.map_err(|error| ChangeError { changed, error })?;
         progress(changed);
     }
     Ok(Done { changed, more })
 }
 
-/// The time over which a redrive spreads `count` messages.
+/// Returns `spacing` multiplied by `count`: the time over which a redrive spreads `count` messages.
 pub fn times(spacing: Duration, count: u64) -> Duration {
     spacing.saturating_mul(u32::try_from(count).unwrap_or(u32::MAX))
 }

@@ -1,4 +1,7 @@
-//! Groups failures by cause: the attempts from the tallies, and the messages that still need help from the outbox.
+//! Groups failures by their cause, such as `503 from hooks.example.com`.
+//!
+//! Each group combines two sources. The failed attempts of a period come from the rollups, through
+//! [`Activity`]. The dead letters and the waiting retries come from a limited search of the outbox.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,6 +16,10 @@ use super::activity::Activity;
 use super::filter::{Filter, UNDELIVERED};
 use super::find::{COUNT_MAX, WINDOW};
 use super::format::counted;
+
+/// The smallest limit of a search for failed messages. So this many waiting messages are grouped
+/// however many dead letters there are.
+const SEARCH_LIMIT_MIN: usize = 1000;
 
 /// The failures of one cause.
 #[derive(Clone, Debug, Default, Serialize, utoipa::ToSchema)]
@@ -53,21 +60,22 @@ pub struct Causes {
     pub more: bool,
 }
 
-/// Groups the newest failed messages of `topics`, or of all if none is named.
+/// Groups the newest failed messages of `topics`, or of all topics if that list is empty.
 pub async fn causes(store: &dyn OutboxAdmin, activity: &Activity, topics: &[String]) -> Result<Causes, StoreError> {
     causes_of(store, activity, &Search { topics: topics.into(), ..Search::default() }.into()).await
 }
 
-/// The same for the topics and the plugins of a filter.
+/// Like [`causes`], for the topics and the plugins of a filter.
 #[doc(hidden)]
 pub async fn causes_of(store: &dyn OutboxAdmin, activity: &Activity, filter: &Filter) -> Result<Causes, StoreError> {
     let topics = &filter.query.search.topics;
     let (mut messages, mut more) = (Vec::new(), false);
-    // Dead letters have a window of their own, so that a backlog does not hide them.
+    // Dead letters are searched separately, so that a backlog does not hide them. `Dead` is the
+    // last state in the list.
     let (waiting, dead) = UNDELIVERED.split_at(UNDELIVERED.len() - 1);
     for states in [dead, waiting] {
         let search = Search { states: states.into(), topics: topics.clone(), failed: true, ..Search::default() };
-        let limit = COUNT_MAX.saturating_sub(messages.len()).max(WAITING_MIN);
+        let limit = COUNT_MAX.saturating_sub(messages.len()).max(SEARCH_LIMIT_MIN);
         let (scanned, listed) = filter.recipients.scan_failures(store, &search, WINDOW, limit as u32).await?;
         more |= scanned.stopped_at.is_some();
         messages.extend(listed);
@@ -79,22 +87,24 @@ pub async fn causes_of(store: &dyn OutboxAdmin, activity: &Activity, filter: &Fi
     Ok(Causes { groups: group(activity, &messages), more })
 }
 
-/// Returns the attempts of a filter's topics and plugins. The rollups of endpoints don't say which topic an event had.
+/// Returns the activity of a filter's topics and plugins. A topic includes its subscribers' copies.
+/// It does not include endpoints' copies, because their rollups don't record the event's topic.
 #[doc(hidden)]
 pub fn activity_of(filter: &Filter, mut tallies: Tallies, period: Period, is_of_fleet: bool) -> Activity {
     let is_cut = tallies.is_cut();
-    let named = &filter.query.search.topics;
+    let exact_topics = &filter.query.search.topics;
     let patterns = &filter.recipients.topics;
     tallies.rows.retain(|(_, tally)| {
         let topics = [Some(tally.topic.as_str()), CopyTopic::original_of(&tally.topic)];
-        (named.is_empty() || named.iter().any(|topic| topics.contains(&Some(topic))))
+        (exact_topics.is_empty() || exact_topics.iter().any(|topic| topics.contains(&Some(topic))))
             && (patterns.is_empty() || patterns.iter().any(|pattern| pattern.matches(&tally.topic)))
     });
     Activity { is_cut, ..Activity::new(&tallies, period, &[], is_of_fleet) }
 }
 
-/// Continues a search that stopped at its limit, without the reasons that filled it. One disabled endpoint can have any
-/// number of dead letters.
+/// Continues a search for dead letters that stopped at its limit, but only for the reasons that
+/// have few matches so far. Otherwise one reason could hide all the others: a single disabled
+/// endpoint can have any number of dead letters.
 async fn add_other_reasons(
     store: &dyn OutboxAdmin,
     search: Search,
@@ -105,24 +115,22 @@ async fn add_other_reasons(
     const WINDOWS_MAX: usize = 4;
     for _ in 0..WINDOWS_MAX {
         let count = |reason: &Reason| {
-            messages.iter().filter(|one| one.summary.reason.as_deref() == Some(reason.as_str())).count()
+            messages.iter().filter(|message| message.summary.reason.as_deref() == Some(reason.as_str())).count()
         };
-        let reasons = Vec::from_iter(Reason::ALL.iter().copied().filter(|reason| count(reason) < WAITING_MIN / 2));
-        let Some(last) = stopped_at.and_then(|id| id.0.as_u128().checked_sub(1)).filter(|_| !reasons.is_empty()) else {
+        let reasons = Vec::from_iter(Reason::ALL.iter().copied().filter(|reason| count(reason) < SEARCH_LIMIT_MIN / 2));
+        let Some(next_id) = stopped_at.and_then(|id| id.0.as_u128().checked_sub(1)).filter(|_| !reasons.is_empty()) else {
             break;
         };
-        let rest = Search { ids: Uuid::nil()..=Uuid::from_u128(last), reasons, ..search.clone() };
-        let (scanned, listed) = recipients.scan_failures(store, &rest, WINDOW, WAITING_MIN as u32).await?;
+        let older = Search { ids: Uuid::nil()..=Uuid::from_u128(next_id), reasons, ..search.clone() };
+        let (scanned, listed) = recipients.scan_failures(store, &older, WINDOW, SEARCH_LIMIT_MIN as u32).await?;
         stopped_at = scanned.stopped_at;
         messages.extend(listed);
     }
     Ok(())
 }
 
-/// The number of waiting messages that are grouped however many dead letters there are.
-const WAITING_MIN: usize = 1000;
-
-/// Groups attempts, and messages of which the newest comes first.
+/// Groups the failed attempts of `activity` and the failed `messages` by cause. `messages` must be
+/// sorted newest first.
 pub fn group(activity: &Activity, messages: &[Listed]) -> Vec<Group> {
     let mut groups: BTreeMap<String, Group> = BTreeMap::new();
     for (cause, curve) in &activity.causes {

@@ -1,8 +1,13 @@
-//! Runs two versions of a plugin on past messages with their recorded responses, and groups the differences. Both get a fresh
-//! instance, the same stopped clock and the same random numbers. Nothing is sent.
+//! Runs two versions of a plugin on past messages, and groups the differences in what they send and
+//! return. Nothing is really sent: requests get the responses that were recorded. Both versions get
+//! a fresh instance, the same stopped clock and the same random numbers.
 //!
-//! A record lacks whatever was masked or cut, so both versions could go the same wrong way. A message is therefore compared only
-//! if the old version sends what was recorded.
+//! A record lacks whatever was masked or truncated, so both versions could misbehave in the same
+//! way and seem equal. A message is therefore compared only if the old version sends what was
+//! recorded. Otherwise it is reported as not compared.
+//!
+//! Timestamps and random values never match the record. To recognize them, a *control* run calls
+//! the old version again with another clock and other random numbers. See `reproduction.rs`.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -17,21 +22,23 @@ use serde::Serialize;
 
 use super::bulk::BATCH;
 pub use super::differences::Difference;
-use super::differences::{Differences, Output, joined};
-use super::dry_run::{claim, handles};
+use super::differences::{Differences, Output, join_headers};
+use super::dry_run::{handles, simulated_claim};
 use super::filter::Filter;
 use super::find::Scan;
 use super::playback::Playback;
 use super::recording::Recording;
 use super::reproduction::{is_identical, may_hide_known_id, mismatch};
 
-/// How much later the control runs. It changes every part of a date: 400 days, 7 hours, 11 minutes and 13.131 seconds.
+/// How far ahead the control run's clock is. It changes every part of a date: 400 days, 7 hours, 11
+/// minutes and 13.131 seconds.
 const CONTROL_DELAY_MS: u64 = ((400 * 24 + 7) * 60 + 11) * 60_000 + 13_131;
 
-/// The control's clock runs, so that a duration changes too, even one in seconds.
+/// How far the control run's clock advances each time that it is read. This changes measured
+/// durations too, even those in whole seconds.
 const CONTROL_STEP_MS: u64 = 1_009;
 
-/// The result for all messages. The names are those of the JSON.
+/// The result for all messages. Its field names appear in the JSON output.
 #[derive(Default, Serialize)]
 pub struct Comparison {
     pub same: usize,
@@ -63,11 +70,12 @@ pub async fn choose(
     if query.search.states.is_empty() {
         query.search.states = vec![State::Delivered, State::Dead];
     }
-    // The counts by topic may miss one that has only delivered messages, so patterns are matched here.
-    let exact =
+    // The store's list of topics may miss a topic that has only delivered messages. So if the
+    // plugin has a topic pattern, all topics are searched, and `was_handled` filters them.
+    let exact_topics =
         plugin.manifest.topics.iter().map(|pattern| Some(pattern.to_string()).filter(|topic| !topic.ends_with('*')));
     if query.search.topics.is_empty() {
-        query.search.topics = exact.collect::<Option<_>>().unwrap_or_default();
+        query.search.topics = exact_topics.collect::<Option<_>>().unwrap_or_default();
     }
     let was_handled = |Listed { summary, last, .. }: &Listed| {
         let is_only_routed = plugin.manifest.endpoints.is_some() && !CopyTopic::is_for_endpoints(&summary.topic);
@@ -88,6 +96,7 @@ pub async fn choose(
     Ok(chosen)
 }
 
+/// Compares the two versions on each of the messages.
 pub async fn compare(
     store: &dyn OutboxAdmin,
     old: &OnePlugin,
@@ -99,7 +108,7 @@ pub async fn compare(
     for &id in ids {
         let compared = match Recording::load(store, id).await? {
             Some(recording) => {
-                // From its checkpoint, neither version would run the earlier steps.
+                // Ignore the checkpoint, or neither version would run the steps before it.
                 let recording = Recording { checkpoint: None, ..recording };
                 compare_one(old, new, id, &recording, &Playback::load(store, id, &recording).await?).await
             }
@@ -121,7 +130,8 @@ pub async fn compare(
     Ok(comparison)
 }
 
-/// The error says why the message was not compared.
+/// Returns the differences for one message, by field. The error says why the message was not
+/// compared.
 async fn compare_one(
     old: &OnePlugin,
     new: &OnePlugin,
@@ -132,10 +142,10 @@ async fn compare_one(
     let summary = &recording.message.summary;
     let at_ms = recording.message.history.last().map_or(summary.created_at_ms, |entry| entry.at_ms);
     let replay = Replay { time_ms: at_ms.max(0).unsigned_abs(), step_ms: 0, salt: "" };
-    let mut claim = claim(old, id, recording)?;
+    let mut claim = simulated_claim(old, id, recording)?;
     new.check_type(&mut claim.message)?;
     let old_run = run(old, &claim, playback, replay).await?;
-    // Most replays match exactly, and need no control.
+    // Most runs match the record exactly, and need no control run.
     if check_against_record(&old_run, &old_run, playback).is_err() {
         let later = Replay { time_ms: replay.time_ms + CONTROL_DELAY_MS, step_ms: CONTROL_STEP_MS, salt: "z" };
         let control = run(old, &Claim { attempt: Attempt(2), ..claim.clone() }, playback, later).await?;
@@ -143,7 +153,7 @@ async fn compare_one(
     }
     if summary.state == "delivered"
         && old_run.invoked.outcome != Outcome::Success
-        && first_gap(&old_run, playback).is_none()
+        && first_missing_response(&old_run, playback).is_none()
     {
         return Err("the message was delivered, but the old version fails with its record".into());
     }
@@ -152,20 +162,21 @@ async fn compare_one(
     let redactor = Redactor::default();
     let mut differences = Differences::new(RecordRedactor::new(&redactor, Some(&claim.message)));
     let Some(new_run) = new_run else {
-        differences.values("topics", Some(&summary.topic), None);
+        differences.compare_values("topics", Some(&summary.topic), None);
         return Ok(differences.by_field);
     };
-    // What a call does after an invented response means nothing, but the requests until then do.
-    let gap = [&old_run, &new_run].into_iter().filter_map(|run| first_gap(run, playback)).min();
-    let count = gap.map_or(usize::MAX, |(position, _)| position + 1);
-    differences.lists("request", &requests(&old_run, count), &requests(&new_run, count));
-    if gap.is_none() {
-        differences.values("signing keys", signing_keys(&old_run).as_deref(), signing_keys(&new_run).as_deref());
-        differences.lists("send", &sends(&old_run), &sends(&new_run));
-        differences.results(&old_run.invoked, &new_run.invoked);
+    // If a request has no complete recorded response, what the plugin does after it is meaningless.
+    // The requests up to and including that one are still compared.
+    let missing_response = [&old_run, &new_run].into_iter().filter_map(|run| first_missing_response(run, playback)).min();
+    let count = missing_response.map_or(usize::MAX, |(position, _)| position + 1);
+    differences.compare_lists("request", &requests(&old_run, count), &requests(&new_run, count));
+    if missing_response.is_none() {
+        differences.compare_values("signing keys", signing_keys(&old_run).as_deref(), signing_keys(&new_run).as_deref());
+        differences.compare_lists("send", &sends(&old_run), &sends(&new_run));
+        differences.compare_results(&old_run.invoked, &new_run.invoked);
     }
     let uses_tcp = [old, new].iter().any(|plugin| !plugin.manifest.grants.tcp.is_empty());
-    match gap {
+    match missing_response {
         _ if !differences.by_field.is_empty() => Ok(differences.by_field),
         Some((_, why)) => Err(why.into()),
         None if uses_tcp => Err("raw TCP is not recorded".into()),
@@ -182,61 +193,68 @@ async fn run(plugin: &OnePlugin, claim: &Claim, playback: &Playback, replay: Rep
 
 /// Fails unless the old version has sent what was recorded, up to the first response that the record lacks.
 fn check_against_record(old: &Run, control: &Run, playback: &Playback) -> Result<(), String> {
-    let check = |recorded: &Exchange, kind: fn(&Run) -> Vec<&Exchange>, index: usize| {
-        let Some(replayed) = kind(old).get(index).copied() else { return Ok(()) };
-        match mismatch(recorded, replayed, kind(control).get(index).copied().unwrap_or(replayed)) {
+    let check = |recorded: &Exchange, exchanges_of: fn(&Run) -> Vec<&Exchange>, index: usize| {
+        let Some(replayed) = exchanges_of(old).get(index).copied() else { return Ok(()) };
+        match mismatch(recorded, replayed, exchanges_of(control).get(index).copied().unwrap_or(replayed)) {
             Some(part) => Err(format!("the old version sends another {part} than was recorded")),
             None => Ok(()),
         }
     };
+    // For each request of the run, the index of the recorded reply that it got.
     let used = Vec::from_iter(old.script.iter().flat_map(|script| script.used()));
     let received = Vec::from_iter(old.script.iter().flat_map(|script| script.sent()));
-    let replayed = recorded_requests(old);
-    let mut has_lost_an_id = false;
+    let replayed = transcript_requests(old);
+    let mut may_have_masked_id = false;
     for (index, reply) in used.iter().enumerate() {
         let reply = reply.ok_or("the old version makes a request that was not recorded")?;
         let recorded = &playback.requests[reply].1;
-        check(recorded, recorded_requests, index)?;
-        if has_lost_an_id && !replayed.get(index).is_some_and(|replayed| is_identical(recorded, replayed)) {
+        check(recorded, transcript_requests, index)?;
+        // After a response that may have had an ID masked, the plugin may have behaved differently,
+        // so only an exact match is trusted.
+        if may_have_masked_id && !replayed.get(index).is_some_and(|replayed| is_identical(recorded, replayed)) {
             return Err("an ID is masked in a response, and the record can't confirm the requests after it".into());
         }
-        if playback.are_cut[reply] {
+        if playback.are_incomplete[reply] {
             return Ok(());
         }
-        has_lost_an_id |= received.get(index).is_some_and(|request| may_hide_known_id(recorded, &request.url));
+        may_have_masked_id |= received.get(index).is_some_and(|request| may_hide_known_id(recorded, &request.url));
     }
     if used.len() < playback.requests.len() {
         return Err("the old version doesn't make all the recorded requests".into());
     }
-    if recorded_sends(old).len() != playback.sends.len() {
+    if transcript_sends(old).len() != playback.sends.len() {
         return Err("the old version sends other broker messages than were recorded".into());
     }
-    playback.sends.iter().enumerate().try_for_each(|(index, recorded)| check(recorded, recorded_sends, index))
+    playback.sends.iter().enumerate().try_for_each(|(index, recorded)| check(recorded, transcript_sends, index))
 }
 
-/// The requests of a run's own record that have reached the mock targets.
-fn recorded_requests(run: &Run) -> Vec<&Exchange> {
+/// Returns the HTTP requests in a run's transcript, except those that the host denied.
+fn transcript_requests(run: &Run) -> Vec<&Exchange> {
     let was_denied = |exchange: &Exchange| exchange.failure.as_ref().is_some_and(|failure| failure.kind == "denied");
     run.transcript.exchanges.iter().filter(|exchange| exchange.broker.is_none() && !was_denied(exchange)).collect()
 }
 
-fn recorded_sends(run: &Run) -> Vec<&Exchange> {
+/// Returns the broker sends in a run's transcript.
+fn transcript_sends(run: &Run) -> Vec<&Exchange> {
     run.transcript.exchanges.iter().filter(|exchange| exchange.broker.is_some()).collect()
 }
 
-/// Returns the position of the first request that did not get a whole recorded response, and the reason.
-fn first_gap(run: &Run, playback: &Playback) -> Option<(usize, &'static str)> {
+/// Returns the position of the first request that did not get a complete recorded response, and the
+/// reason.
+fn first_missing_response(run: &Run, playback: &Playback) -> Option<(usize, &'static str)> {
     run.script.as_ref()?.used().into_iter().enumerate().find_map(|(position, reply)| match reply {
         None => Some((position, "a request has no recorded response")),
-        Some(reply) => playback.are_cut[reply]
+        Some(reply) => playback.are_incomplete[reply]
             .then_some((position, "a response was not recorded whole; see `record` in the manifest")),
     })
 }
 
+/// Returns the first `count` requests as the mock targets received them, without redaction.
 fn requests(run: &Run, count: usize) -> Vec<Output> {
     run.script.iter().flat_map(|script| script.received()).take(count).map(Output::request).collect()
 }
 
+/// Lists the names of the secrets that the run has signed with.
 fn signing_keys(run: &Run) -> Option<String> {
     run.script.as_ref()?.signing_keys().into_iter().reduce(|all, name| format!("{all}, {name}"))
 }
@@ -251,7 +269,7 @@ fn sends(run: &Run) -> Vec<Output> {
             ("key", message.key),
             ("id", Some(message.id)),
         ],
-        headers: joined(message.headers),
+        headers: join_headers(message.headers),
         body: message.body.map(Into::into),
     }))
 }

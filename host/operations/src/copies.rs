@@ -1,5 +1,8 @@
-//! Tells topics of subscribers' copies from producers' topics of the same form. [`failed`] stays for released programs, whose
-//! queries don't follow an event to its copies.
+//! Finds the topics that hold subscribers' copies.
+//!
+//! Such a topic is named `SUBSCRIBER/TOPIC`. A producer's topic can have the same form, so
+//! [`confirmed`] checks the messages' headers. [`failed`] remains for programs that use the
+//! released API, whose queries don't follow an event to its copies.
 
 use outboxd_core::{CopyTopic, Lineage, MessageId, State};
 use outboxd_store::{MessageFilter, OutboxAdmin, StoreError, TopicStats};
@@ -18,13 +21,14 @@ pub struct FailedCopies<'a> {
     original: &'a str,
 }
 
-/// Returns the failed copies of the `named` topics, except those whose own topic is named too. It judges by the
-/// topics' names, which [`confirmed`] checks.
+/// Returns the topics that hold failed copies of the `named` topics, unless they are in `named`
+/// themselves. It judges only by the names of the topics, so check the result with [`confirmed`].
 pub fn failed<'a>(topics: &'a [TopicStats], named: &[impl AsRef<str>]) -> Vec<FailedCopies<'a>> {
     let is_named = |topic: &str| named.iter().any(|name| name.as_ref() == topic);
     let copies = topics.iter().filter_map(|stats| {
         let CopyTopic::Subscriber { name: subscriber, original } = CopyTopic::parse(&stats.topic)? else { return None };
-        // The last error of a topic can be that of a discarded message.
+        // A topic's last error may belong to a discarded message. So it proves that a message is
+        // being retried only if none was discarded.
         let is_retrying = stats.live() > 0 && stats.last_error.is_some() && stats.discarded == 0;
         let copies = FailedCopies { topic: &stats.topic, dead: stats.dead_letters(), subscriber, original };
         (is_named(original) && !is_named(&stats.topic) && (copies.dead > 0 || is_retrying)).then_some(copies)
@@ -44,7 +48,7 @@ pub async fn confirmed<T: Send>(
         for state in [State::Pending, State::Held, State::Dead] {
             let filter = MessageFilter { state: Some(state), topic: Some(topic.into()), reason: None };
             ids.extend(
-                store.list(&filter, None, SAMPLE).await?.iter().filter_map(|one| one.id.parse().ok().map(MessageId)),
+                store.list(&filter, None, SAMPLE).await?.iter().filter_map(|summary| summary.id.parse().ok().map(MessageId)),
             );
         }
         let is_copy = |headers: &[(String, String)]| {

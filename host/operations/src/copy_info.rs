@@ -1,4 +1,5 @@
-//! Names a copy as operators know it: by its event and its recipient.
+//! Describes a fan-out copy in the terms that operators use: the event that it was made from, and
+//! its recipient.
 
 use outboxd_core::endpoint_rules::TENANT_HEADER;
 use outboxd_core::{CopyTopic, Lineage};
@@ -26,6 +27,7 @@ impl CopyInfo {
         CopyInfo::decode(&message.summary, |name| message.headers[name].as_str())
     }
 
+    /// Like [`Self::of`], for a summary. `header` looks up a header by its name.
     pub(crate) fn decode<'a>(
         summary: &'a MessageSummary,
         header: impl Fn(&str) -> Option<&'a str>,
@@ -43,12 +45,13 @@ impl CopyInfo {
         })
     }
 
-    /// The customer, or else the plugin.
+    /// Returns the tenant for an endpoint's copy, and otherwise the plugin.
     pub fn recipient(&self) -> &str {
         self.tenant.as_ref().unwrap_or(&self.plugin)
     }
 
-    /// The same with the plugin and the endpoint.
+    /// Like [`Self::recipient`], but for an endpoint's copy it also names the endpoint and the
+    /// plugin.
     pub fn recipient_in_full(&self) -> String {
         match &self.endpoint {
             Some(endpoint) => format!("{} (endpoint {endpoint}, plugin {})", self.recipient(), self.plugin),

@@ -1,4 +1,7 @@
-//! Finds the fields in which two calls differ. It compares values before redaction, since a mask could hide a difference.
+//! Finds the fields in which two plugin calls differ, for `compare.rs`.
+//!
+//! Values are compared before they are redacted, because a mask could hide a difference. They are
+//! redacted and shortened only for the report.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,17 +16,17 @@ const VALUE_CHARS_MAX: usize = 200;
 /// How much of a long value is shown before the first difference.
 const CONTEXT_CHARS: usize = 60;
 
-/// A field with its redacted values. One that is absent is `None`.
+/// A field that differs, with its redacted values. A value is `None` if that call lacks the field.
 #[derive(Clone, Debug, Serialize)]
 pub struct Difference {
     pub field: String,
-    /// A receiver takes a retry with another key for a new message.
+    /// The field is an idempotency key. If that changes, a target treats a retry as a new message.
     pub is_idempotency_key: bool,
     pub old: Option<String>,
     pub new: Option<String>,
 }
 
-/// Something that a call has sent or returned.
+/// A request, a broker message or a follow-up that a call has produced.
 #[derive(Default)]
 pub(super) struct Output {
     /// What is shown if only one call has it.
@@ -37,7 +40,7 @@ impl Output {
     pub fn request(
         Received { request: SentRequest { method, url, body, .. }, headers, credential }: Received,
     ) -> Output {
-        let mut headers = joined(headers);
+        let mut headers = join_headers(headers);
         headers.remove("content-length");
         Output {
             title: format!("{method} {url}"),
@@ -49,7 +52,7 @@ impl Output {
 }
 
 /// Joins the values of a repeated header.
-pub(super) fn joined(headers: Vec<(String, String)>) -> BTreeMap<String, String> {
+pub(super) fn join_headers(headers: Vec<(String, String)>) -> BTreeMap<String, String> {
     let mut joined = BTreeMap::<String, String>::new();
     for (name, value) in headers {
         joined.entry(name).and_modify(|all| all.extend([", ", &value])).or_insert(value);
@@ -57,8 +60,9 @@ pub(super) fn joined(headers: Vec<(String, String)>) -> BTreeMap<String, String>
     joined
 }
 
+/// Collects the differences between the old and the new call for one message.
 pub(super) struct Differences<'a> {
-    /// At most one for each field.
+    /// The first difference that was found in each field.
     pub by_field: BTreeMap<String, Difference>,
     redactor: RecordRedactor<'a>,
 }
@@ -68,31 +72,32 @@ impl<'a> Differences<'a> {
         Differences { by_field: BTreeMap::new(), redactor }
     }
 
-    /// Compares by position. The fields of the first request have no prefix, as in `body.total`.
-    pub fn lists(&mut self, kind: &str, old: &[Output], new: &[Output]) {
+    /// Compares two lists by position. Fields are named as in `request 2 body.total`, but those of
+    /// the first request have no prefix.
+    pub fn compare_lists(&mut self, kind: &str, old: &[Output], new: &[Output]) {
         for index in 0..old.len().max(new.len()) {
             let name = format!("{kind} {}", index + 1);
             match (old.get(index), new.get(index)) {
-                (Some(old), Some(new)) if name == "request 1" => self.outputs("", old, new),
-                (Some(old), Some(new)) => self.outputs(&format!("{name} "), old, new),
-                (old, new) => self.values(&name, old.map(|one| &*one.title), new.map(|one| &*one.title)),
+                (Some(old), Some(new)) if name == "request 1" => self.compare_outputs("", old, new),
+                (Some(old), Some(new)) => self.compare_outputs(&format!("{name} "), old, new),
+                (old, new) => self.compare_values(&name, old.map(|output| &*output.title), new.map(|output| &*output.title)),
             }
         }
     }
 
     /// Compares how the calls ended, and what they would have stored.
-    pub fn results(&mut self, old: &Invoked, new: &Invoked) {
+    pub fn compare_results(&mut self, old: &Invoked, new: &Invoked) {
         let [old_outcome, new_outcome] = [old, new].map(|call| {
             let (word, _, after) = call.outcome.parts();
             after.map_or(word.into(), |after| format!("{word} after {} ms", after.as_millis()))
         });
         if old_outcome != new_outcome {
-            let explained = |outcome: String, call: &Invoked| {
+            let with_error = |outcome: String, call: &Invoked| {
                 call.outcome.parts().1.map(|error| format!("{outcome}: {error}")).unwrap_or(outcome)
             };
-            self.values("outcome", Some(&explained(old_outcome, old)), Some(&explained(new_outcome, new)));
+            self.compare_values("outcome", Some(&with_error(old_outcome, old)), Some(&with_error(new_outcome, new)));
         }
-        self.bodies("checkpoint", old.saved.as_deref(), new.saved.as_deref());
+        self.compare_bodies("checkpoint", old.saved.as_deref(), new.saved.as_deref());
         let [old, new] = [old, new].map(|call| {
             Vec::from_iter(call.published.iter().map(|draft| Output {
                 title: draft.topic.clone(),
@@ -105,12 +110,12 @@ impl<'a> Differences<'a> {
                 body: Some(draft.payload.clone().into_bytes()),
             }))
         });
-        self.lists("follow-up", &old, &new);
+        self.compare_lists("follow-up", &old, &new);
     }
 
-    fn outputs(&mut self, prefix: &str, old: &Output, new: &Output) {
+    fn compare_outputs(&mut self, prefix: &str, old: &Output, new: &Output) {
         for ((name, old), (_, new)) in old.fields.iter().zip(&new.fields).filter(|(old, new)| old != new) {
-            // A broker drops duplicates by the `id`.
+            // The `id` is an idempotency key, because a broker drops duplicates by it.
             self.add(&format!("{prefix}{name}"), *name == "id", [old.clone(), new.clone()]);
         }
         for name in
@@ -123,46 +128,49 @@ impl<'a> Differences<'a> {
         let is_form = |output: &Output| {
             output.headers.get("content-type").is_some_and(|kind| kind.contains("x-www-form-urlencoded"))
         };
-        let found = self.by_field.len();
+        // Compare forms field by field. If that finds nothing, compare the bodies as they are.
+        let count_before = self.by_field.len();
         if is_form(old) && is_form(new) {
-            let [old, new] = [old, new].map(|output| output.body.as_deref().map(form));
-            self.json(&format!("{prefix}body"), old.as_ref(), new.as_ref());
+            let [old, new] = [old, new].map(|output| output.body.as_deref().map(parse_form));
+            self.compare_json(&format!("{prefix}body"), old.as_ref(), new.as_ref());
         }
-        if self.by_field.len() == found {
-            self.bodies(&format!("{prefix}body"), old.body.as_deref(), new.body.as_deref());
+        if self.by_field.len() == count_before {
+            self.compare_bodies(&format!("{prefix}body"), old.body.as_deref(), new.body.as_deref());
         }
     }
 
     /// JSON that differs only in its spacing or the order of its fields counts as equal.
-    fn bodies(&mut self, field: &str, old: Option<&[u8]>, new: Option<&[u8]>) {
+    fn compare_bodies(&mut self, field: &str, old: Option<&[u8]>, new: Option<&[u8]>) {
         let texts = [old, new]
             .map(|body| body.map(|body| str::from_utf8(body).map_or_else(|_| binary::to_base64(body), Into::into)));
         match texts.each_ref().map(|text| text.as_ref()?.parse::<ExactJson>().ok()) {
             _ if old == new => {}
-            [Some(old), Some(new)] => self.json(field, Some(&old), Some(&new)),
+            [Some(old), Some(new)] => self.compare_json(field, Some(&old), Some(&new)),
             _ => self.add(field, false, texts),
         }
     }
 
-    fn json(&mut self, field: &str, old: Option<&ExactJson>, new: Option<&ExactJson>) {
+    /// Compares JSON recursively. All elements of an array share one field name, as in `items[]`.
+    fn compare_json(&mut self, field: &str, old: Option<&ExactJson>, new: Option<&ExactJson>) {
         match (old, new) {
             (Some(ExactJson::Object(old)), Some(ExactJson::Object(new))) => {
                 for name in BTreeSet::from_iter(old.keys().chain(new.keys())) {
-                    self.json(&format!("{field}.{name}"), old.get(name), new.get(name));
+                    self.compare_json(&format!("{field}.{name}"), old.get(name), new.get(name));
                 }
             }
             (Some(ExactJson::Array(old)), Some(ExactJson::Array(new))) => {
                 for index in 0..old.len().max(new.len()) {
-                    self.json(&format!("{field}[]"), old.get(index), new.get(index));
+                    self.compare_json(&format!("{field}[]"), old.get(index), new.get(index));
                 }
             }
             _ => {
-                self.values(field, old.map(ExactJson::normalized).as_deref(), new.map(ExactJson::normalized).as_deref())
+                self.compare_values(field, old.map(ExactJson::normalized).as_deref(), new.map(ExactJson::normalized).as_deref())
             }
         }
     }
 
-    pub fn values(&mut self, field: &str, old: Option<&str>, new: Option<&str>) {
+    /// Records a difference if the values differ. The value of a credential field is masked.
+    pub fn compare_values(&mut self, field: &str, old: Option<&str>, new: Option<&str>) {
         if old != new {
             let name = field.to_lowercase().replace(['-', '_'], "");
             let is_key = name.ends_with("idempotencykey") || name.ends_with("deduplicationid");
@@ -188,15 +196,18 @@ fn excerpts(values: [Option<String>; 2]) -> [Option<String>; 2] {
         let rest = String::from_iter((skipped > 0).then_some('…').into_iter().chain(value.chars().skip(skipped)));
         one_line(&rest, VALUE_CHARS_MAX)
     };
-    let note = match old == new {
-        true => " (with another masked value)",
-        false if excerpt(old) == excerpt(new) => " (with other white space)",
-        false => "",
+    let note = if old == new {
+        " (with another masked value)"
+    } else if excerpt(old) == excerpt(new) {
+        " (with other white space)"
+    } else {
+        ""
     };
     [Some(excerpt(old)), Some(excerpt(new) + note)]
 }
 
-fn form(body: &[u8]) -> ExactJson {
+/// Converts a URL-encoded form to a JSON object.
+fn parse_form(body: &[u8]) -> ExactJson {
     let text = String::from_utf8_lossy(body);
     ExactJson::of(BTreeMap::from_iter(text.split('&').filter_map(|pair| pair.split_once('='))))
 }

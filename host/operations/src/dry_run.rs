@@ -1,5 +1,8 @@
-//! Runs a candidate plugin on real messages, as their first attempt after a redrive would. No result, follow-up or
-//! checkpoint is written.
+//! Runs a plugin on real messages to show what would happen, for example to check a fix before a
+//! redrive.
+//!
+//! Each message is handled as in its first attempt after a redrive. No result, follow-up or
+//! checkpoint is written, and requests are really sent only with [`ResponseSource::Live`].
 
 use std::collections::BTreeMap;
 
@@ -20,8 +23,9 @@ use super::responses::Simulated;
 
 /// Where the responses to the plugin's requests come from.
 #[derive(Clone, Debug)]
-pub enum Answers {
-    /// A request that was recorded gets its response, and any other 200. Nothing is sent.
+pub enum ResponseSource {
+    /// A request that was recorded gets its recorded response, and any other request gets a 200.
+    /// Nothing is sent.
     Recorded,
     /// The requests get these responses in order, and the last one repeats. Nothing is sent.
     Assumed(Simulated),
@@ -29,7 +33,10 @@ pub enum Answers {
     Live,
 }
 
-/// The outcome that a message would have. The names are those of the JSON.
+/// The released name of [`ResponseSource`].
+pub use ResponseSource as Answers;
+
+/// The result of a dry run for one message. Its field names appear in the JSON output.
 #[derive(Clone, Debug, Default, Serialize)]
 pub struct Tried {
     pub id: String,
@@ -41,7 +48,7 @@ pub struct Tried {
     pub error_before: Option<String>,
     /// Each request with its response, which ends with `(recorded)` or `(assumed)` unless it is real.
     pub requests: Vec<String>,
-    /// The same for messages to brokers.
+    /// Each message to a broker, with its result.
     pub sends: Vec<String>,
     /// The topics of the follow-ups.
     pub published: Vec<String>,
@@ -55,7 +62,7 @@ impl Tried {
         self.result == "delivered"
     }
 
-    /// The lines below the result, each with its name.
+    /// Returns the lines to print below the result, each with its label.
     pub fn details(&self) -> impl Iterator<Item = (&str, &String)> {
         let details: [(&str, &[String]); 5] = [
             ("before", self.error_before.as_slice()),
@@ -67,6 +74,7 @@ impl Tried {
         details.into_iter().flat_map(|(name, values)| values.iter().map(move |value| (name, value)))
     }
 
+    /// Describes the result in words.
     pub fn told(&self) -> &'static str {
         match self.result {
             "delivered" => "would be delivered",
@@ -82,8 +90,8 @@ pub fn summary(tried: &[Tried]) -> String {
     format!("{delivered} of {} would be delivered", counted(tried.len() as u64, "message"))
 }
 
-/// Finds the newest `limit` messages to try. A query without states or `failed` means dead letters, and one without topics those of
-/// the plugin.
+/// Finds the newest `limit` messages for a dry run. A query without states or `failed` selects dead
+/// letters. A query without topics selects the plugin's topics.
 pub async fn choose(
     store: &dyn OutboxAdmin,
     plugin: &OnePlugin,
@@ -93,7 +101,7 @@ pub async fn choose(
     choose_by(store, plugin, query.into(), limit).await
 }
 
-/// The same for a filter, which selects only this plugin's copies of an event.
+/// Like [`choose`], for a filter. Of an event's copies, it selects only those for this plugin.
 #[doc(hidden)]
 pub async fn choose_by(
     store: &dyn OutboxAdmin,
@@ -101,7 +109,8 @@ pub async fn choose_by(
     mut filter: Filter,
     limit: usize,
 ) -> Result<Vec<MessageId>, StoreError> {
-    // A released query, or a store that can't compare patterns, finds no other plugin's copies.
+    // Narrow the search to this plugin's topics. That isn't needed for a plain `Query`, or for a
+    // store that can't compare patterns, because neither finds other plugins' copies.
     if filter.recipients.copies != Copies::None && filter.recipients.topics.is_empty() && store.contents().is_ok() {
         filter.recipients.topics = plugin.manifest.topics.clone();
     }
@@ -110,6 +119,7 @@ pub async fn choose_by(
     if search.states.is_empty() && !search.failed {
         search.states = vec![State::Dead];
     }
+    // Skip discarded messages, unless the query names a reason or an ID.
     search.failed |= search.states == [State::Dead] && search.reasons.is_empty() && query.id.is_none();
     if search.topics.is_empty() {
         let topics = store.bounded_stats().await?.into_iter().map(|stats| stats.topic);
@@ -122,14 +132,14 @@ pub(super) fn handles(plugin: &OnePlugin, topic: &str) -> bool {
     plugin.manifest.topics.iter().any(|pattern| pattern.matches(topic))
 }
 
-/// Tries one message.
+/// Does the dry run for one message.
 pub async fn try_one(
     store: &dyn OutboxAdmin,
     plugin: &OnePlugin,
     id: MessageId,
-    answers: &mut Answers,
+    response_source: &mut ResponseSource,
 ) -> Result<Tried, StoreError> {
-    Ok(try_with_record(store, plugin, id, answers).await?.tried)
+    Ok(try_with_record(store, plugin, id, response_source).await?.tried)
 }
 
 /// The outcome that a message would have, and what its attempt would send.
@@ -159,12 +169,13 @@ impl DryRun {
     }
 }
 
+/// Like [`try_one`], but also returns what the attempt would send.
 #[doc(hidden)]
 pub async fn try_with_record(
     store: &dyn OutboxAdmin,
     plugin: &OnePlugin,
     id: MessageId,
-    answers: &mut Answers,
+    response_source: &mut ResponseSource,
 ) -> Result<DryRun, StoreError> {
     let skipped = Tried { id: id.to_string(), result: "skipped", ..Tried::default() };
     let Some(recording) = Recording::load(store, id).await? else {
@@ -172,25 +183,25 @@ pub async fn try_with_record(
     };
     let summary = &recording.message.summary;
     let skipped = Tried { topic: summary.topic.clone(), error_before: summary.last_error.clone(), ..skipped };
-    let called = match answers {
-        Answers::Live => call(plugin, id, &recording, Responses::Live).await.map(|run| (run, Replayed::new())),
-        Answers::Recorded => {
+    let call_result = match response_source {
+        ResponseSource::Live => call(plugin, id, &recording, Responses::Live).await.map(|run| (run, RecordedPositions::new())),
+        ResponseSource::Recorded => {
             call_as_recorded(plugin, id, &recording, &Playback::load(store, id, &recording).await?).await
         }
-        Answers::Assumed(simulated) => match simulated.replies(store, &summary.topic).await? {
-            Ok(replies) => call(plugin, id, &recording, Responses::InOrder(&repeated(replies)))
+        ResponseSource::Assumed(simulated) => match simulated.replies(store, &summary.topic).await? {
+            Ok(replies) => call(plugin, id, &recording, Responses::InOrder(&with_last_repeated(replies)))
                 .await
-                .map(|run| (run, Replayed::new())),
+                .map(|run| (run, RecordedPositions::new())),
             Err(why) => Err(why),
         },
     };
-    let is_live = matches!(answers, Answers::Live);
-    let lacks_body = match &*answers {
-        Answers::Assumed(simulated) => simulated.lacks_body(),
+    let is_live = matches!(response_source, ResponseSource::Live);
+    let lacks_body = match &*response_source {
+        ResponseSource::Assumed(simulated) => simulated.lacks_body(),
         _ => !is_live,
     };
-    let (Run { invoked, transcript, .. }, recorded) = match called {
-        Ok(called) => called,
+    let (Run { invoked, transcript, .. }, recorded) = match call_result {
+        Ok(call_result) => call_result,
         Err(why) => return Ok(DryRun::skipped(skipped, why)),
     };
     let transition = decide(invoked.outcome, None, Attempt(1), &plugin.manifest.retry, Jitter::new(0.0));
@@ -223,15 +234,16 @@ pub async fn try_with_record(
     Ok(DryRun { tried, record })
 }
 
-/// The number of requests of one call that get a response.
-const REPLIES: usize = 1000;
+/// The most requests of one call that get a simulated response.
+const REPLIES_MAX: usize = 1000;
 /// The repetitions of a large response take at most this many bytes.
 const REPEATED_BYTES_MAX: usize = 16 << 20;
 
-fn repeated(mut replies: Vec<Value>) -> Vec<Value> {
+/// Appends copies of the last reply, so that further requests get it too.
+fn with_last_repeated(mut replies: Vec<Value>) -> Vec<Value> {
     let last = replies.last().cloned().unwrap_or_default();
-    let fitting = REPEATED_BYTES_MAX / last.to_string().len();
-    replies.resize(REPLIES.min(replies.len() + fitting), last);
+    let repeats_max = REPEATED_BYTES_MAX / last.to_string().len();
+    replies.resize(REPLIES_MAX.min(replies.len() + repeats_max), last);
     replies
 }
 
@@ -241,46 +253,51 @@ async fn call(
     recording: &Recording,
     responses: Responses<'_>,
 ) -> Result<Run, String> {
-    plugin.run(&claim(plugin, id, recording)?, recording.checkpoint.clone(), responses).await
+    plugin.run(&simulated_claim(plugin, id, recording)?, recording.checkpoint.clone(), responses).await
 }
 
-/// The positions of the requests that got a recorded response, and whether that was whole.
-type Replayed = BTreeMap<usize, bool>;
+/// Maps the position of each request that got a recorded response to whether that response was
+/// complete.
+type RecordedPositions = BTreeMap<usize, bool>;
 
+/// Calls the plugin with the responses that were recorded for the message.
 async fn call_as_recorded(
     plugin: &OnePlugin,
     id: MessageId,
     recording: &Recording,
     playback: &Playback,
-) -> Result<(Run, Replayed), String> {
-    let first =
+) -> Result<(Run, RecordedPositions), String> {
+    let first_run =
         call(plugin, id, recording, Responses::Recorded { replies: &playback.replies, confirms: &[], replay: None })
             .await?;
-    let requests = first.transcript.exchanges.iter().filter(|exchange| exchange.broker.is_none()).enumerate();
-    let answered = Vec::from_iter(
+    let requests = first_run.transcript.exchanges.iter().filter(|exchange| exchange.broker.is_none()).enumerate();
+    let allowed_requests = Vec::from_iter(
         requests.filter(|(_, exchange)| exchange.failure.as_ref().is_none_or(|failure| failure.kind != "denied")),
     );
-    let used = answered.iter().zip(first.script.iter().flat_map(|script| script.used()));
-    let replayed =
-        Replayed::from_iter(used.filter_map(|((position, _), reply)| Some((*position, !playback.are_cut[reply?]))));
+    let used = allowed_requests.iter().zip(first_run.script.iter().flat_map(|script| script.used()));
+    let positions =
+        RecordedPositions::from_iter(used.filter_map(|((position, _), reply)| Some((*position, !playback.are_incomplete[reply?]))));
 
-    // An older relay has kept only its last response, and the request only if it failed.
-    let Some((attempt, reply)) = recording.answer().filter(|_| replayed.is_empty()) else {
-        return Ok((first, replayed));
+    // If no request got a recorded response, the history may be from an older relay. Those stored
+    // only the last response, and its request line only if the request failed. Find that request in
+    // the first run, and run again with the stored response in its position.
+    let Some((attempt, reply)) = recording.answer().filter(|_| positions.is_empty()) else {
+        return Ok((first_run, positions));
     };
-    let Some(index) = answered.iter().rposition(|(_, exchange)| {
+    let Some(index) = allowed_requests.iter().rposition(|(_, exchange)| {
         attempt.request.as_ref().is_none_or(|line| *line == masked_request_line(&exchange.to))
     }) else {
-        return Ok((first, replayed));
+        return Ok((first_run, positions));
     };
-    let mut replies = repeated(vec![json!({ "status": 200 })]);
+    let mut replies = with_last_repeated(vec![json!({ "status": 200 })]);
     replies[index] = reply;
-    let replayed = Replayed::from([(answered[index].0, recording.has_whole_response())]);
-    Ok((call(plugin, id, recording, Responses::InOrder(&replies)).await?, replayed))
+    let positions = RecordedPositions::from([(allowed_requests[index].0, recording.has_whole_response())]);
+    Ok((call(plugin, id, recording, Responses::InOrder(&replies)).await?, positions))
 }
 
-pub(super) fn claim(plugin: &OnePlugin, id: MessageId, recording: &Recording) -> Result<Claim, String> {
-    let mut message = recording.as_handled(id)?;
+/// Builds the claim that a relay would pass to the plugin for the message's first attempt.
+pub(super) fn simulated_claim(plugin: &OnePlugin, id: MessageId, recording: &Recording) -> Result<Claim, String> {
+    let mut message = recording.message_for_plugin(id)?;
     let topic = &recording.message.summary.topic;
     if !handles(plugin, topic) {
         return Err(format!("the plugin's manifest does not list topic {topic:?}"));

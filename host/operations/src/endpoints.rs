@@ -1,5 +1,8 @@
-//! What operators do with customers' webhook endpoints. Every change goes into the audit log, which names the endpoint and
-//! its tenant but never a URL, a header or a secret. Only [`add`] and [`rotate`] return a secret.
+//! The operations on customers' webhook endpoints: list, add, update, rotate, disable, enable, test
+//! and delete.
+//!
+//! Every change is recorded in the audit log, which names the endpoint and its tenant but never a
+//! URL, a header or a secret. Only [`add`] and [`rotate`] return a secret.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -17,7 +20,7 @@ use tracing::warn;
 use utoipa::ToSchema;
 
 use super::actor::{Person, Switch};
-use super::bulk::{Broken, Done};
+use super::bulk::{ChangeError, Done};
 use super::event_types::PluginTypes;
 use super::find;
 use super::format::{IN_DOUBT, is_in_doubt};
@@ -32,7 +35,8 @@ const TEXT_BYTES_MAX: usize = 255;
 /// The longest that a resend waits for attempts that began while the endpoint was disabled.
 const SETTLE_WAIT_MAX: Duration = Duration::from_secs(5);
 
-/// The longest that an endpoint's new events wait for a resend, also if the command is killed.
+/// The longest that a resend pauses an endpoint's new events. The pause then ends by itself, even
+/// if the command was killed.
 const RESEND_PAUSE_MAX: Duration = Duration::from_secs(300);
 
 /// One page of endpoints, oldest first.
@@ -59,7 +63,8 @@ pub struct Update {
     pub headers: Option<BTreeMap<String, String>>,
 }
 
-/// Fails with the command to run unless the outbox has endpoints.
+/// Fails unless endpoints are enabled in this outbox. The error names the command that enables
+/// them.
 pub async fn require_enabled(store: &dyn OutboxAdmin) -> Result<(), OperationError> {
     if store.schema().await?.has_endpoints { Ok(()) } else { Err(OperationError::Invalid(rules::NOT_ENABLED.into())) }
 }
@@ -70,15 +75,16 @@ pub async fn list(
     after: Option<&str>,
     limit: u32,
 ) -> Result<EndpointPage, OperationError> {
-    check(filter.tenant.as_deref().map_or(Ok(()), rules::check_tenant))?;
-    check(after.map_or(Ok(()), |after| check_text("after", after)))?;
+    require_valid(filter.tenant.as_deref().map_or(Ok(()), rules::check_tenant))?;
+    require_valid(after.map_or(Ok(()), |after| check_text("after", after)))?;
     require_enabled(store).await?;
     let mut endpoints = store.list_endpoints(filter, after, limit.saturating_add(1)).await?;
-    let next = next_page(&mut endpoints, limit).map(|last| last.id.clone());
+    let next = truncate_to_page(&mut endpoints, limit).map(|last| last.id.clone());
     Ok(EndpointPage { endpoints: endpoints.into_iter().map(redacted).collect(), next })
 }
 
-/// Like [`list`], for a state as an operator names it. That may also be `failing`, which selects among the enabled ones.
+/// Like [`list`], but takes the state as an operator typed it. That may also be `failing`, which
+/// selects the enabled endpoints whose last attempt failed.
 pub async fn list_by_state(
     store: &dyn OutboxAdmin,
     (tenant, state): (Option<&str>, Option<&str>),
@@ -101,26 +107,28 @@ pub async fn list_by_state(
         endpoints.extend(page.endpoints.into_iter().filter(|endpoint| endpoint.failing_since_ms.is_some()));
         after = page.next;
         if after.is_none() || endpoints.len() > limit as usize {
-            let next = next_page(&mut endpoints, limit).map(|last| last.id.clone());
+            let next = truncate_to_page(&mut endpoints, limit).map(|last| last.id.clone());
             return Ok(EndpointPage { endpoints, next });
         }
     }
 }
 
-/// Splits topic patterns that an operator has typed, since a comma in one would silently match nothing.
+/// Splits comma-separated topic patterns. A pattern that kept its comma would silently match
+/// nothing.
 pub fn split_topics<'a>(texts: impl Iterator<Item = &'a str>) -> Vec<String> {
     texts.flat_map(|text| text.split(',')).map(|pattern| pattern.trim().to_owned()).collect()
 }
 
 /// Loads an endpoint. If `tenant` is given, another tenant's endpoint is reported as missing.
 pub async fn find(store: &dyn OutboxAdmin, id: &str, tenant: Option<&str>) -> Result<Endpoint, OperationError> {
-    check(check_text("the endpoint ID", id))?;
+    require_valid(check_text("the endpoint ID", id))?;
     require_enabled(store).await?;
     let endpoint = store.endpoint(id).await?.filter(|endpoint| tenant.is_none_or(|tenant| tenant == endpoint.tenant));
-    endpoint.map(redacted).ok_or_else(|| missing(id))
+    endpoint.map(redacted).ok_or_else(|| not_found(id))
 }
 
-/// Returns the tenants of those keys that are endpoints, by their IDs. It only adds names to a list, so an error is ignored.
+/// Returns the tenant of each key that is an endpoint's ID. The tenants only label a list of keys,
+/// so a database error is ignored.
 #[doc(hidden)]
 pub async fn tenants_of_keys(store: &dyn OutboxAdmin, keys: &[KeySummary]) -> BTreeMap<String, String> {
     let ids =
@@ -137,15 +145,16 @@ pub async fn deliveries(
 ) -> Result<DeliveryPage, OperationError> {
     let mut deliveries =
         store.endpoint_deliveries(&endpoint.id, &endpoint.tenant, after, limit.saturating_add(1)).await?;
-    // Customers see this list, and the stored error advises the operator.
-    for one in deliveries.iter_mut().filter(|one| in_doubt::is_in_doubt(one.reason.as_deref(), one.error.as_deref())) {
-        one.error = Some(IN_DOUBT.into());
+    // The stored error has advice for the operator. Replace it, because customers see this list.
+    for delivery in deliveries.iter_mut().filter(|delivery| in_doubt::is_in_doubt(delivery.reason.as_deref(), delivery.error.as_deref())) {
+        delivery.error = Some(IN_DOUBT.into());
     }
-    let next = next_page(&mut deliveries, limit).map(|last| last.id.clone());
+    let next = truncate_to_page(&mut deliveries, limit).map(|last| last.id.clone());
     Ok(DeliveryPage { deliveries, next })
 }
 
-/// Adds an endpoint, and returns its ID and its secret. Without topics it gets all, and without a secret a new one.
+/// Adds an endpoint, and returns its ID and its secret. By default it gets all topics, and a newly
+/// generated secret.
 pub async fn add(
     store: &dyn OutboxAdmin,
     person: &Person,
@@ -161,15 +170,17 @@ pub async fn add(
         secret: secret.unwrap_or_else(new_endpoint_secret),
     };
     require_enabled(store).await?;
-    let id = store.add_endpoint(&new).await.map_err(|error| problem(error.into()))?;
-    // The entry needs the ID, so it comes second. Its failure must not keep the secret from the caller.
-    let (what, added) = (name(&id, tenant), async { Ok(Done { changed: 1, more: false }) });
+    let id = store.add_endpoint(&new).await.map_err(|error| to_operation_error(error.into()))?;
+    // The audit entry needs the ID, so it is written after the endpoint. If that fails, the caller
+    // must still get the secret.
+    let (what, added) = (audit_name(&id, tenant), async { Ok(Done { changed: 1, more: false }) });
     if let Err(error) = person.changes(store, "add-endpoint", &what, added).await {
         warn!("{what} was added, but the audit log was not written: {error}");
     }
     Ok((id, new.secret))
 }
 
+/// Replaces the given fields. If the URL changes, the endpoint is tried again at once.
 pub async fn update(
     store: &dyn OutboxAdmin,
     person: &Person,
@@ -177,9 +188,9 @@ pub async fn update(
     new: Update,
 ) -> Result<(), OperationError> {
     let Update { url, topics, headers } = new;
-    check(url.as_deref().map_or(Ok(()), rules::check_url))?;
-    check(topics.as_deref().map_or(Ok(()), rules::check_topics))?;
-    check(headers.as_ref().map_or(Ok(()), rules::check_headers))?;
+    require_valid(url.as_deref().map_or(Ok(()), rules::check_url))?;
+    require_valid(topics.as_deref().map_or(Ok(()), rules::check_topics))?;
+    require_valid(headers.as_ref().map_or(Ok(()), rules::check_headers))?;
     // A client that sends back what it has read would otherwise replace a token by its mask.
     if url.as_ref().is_some_and(|url| url.contains(redact::MASK)) {
         return Err(OperationError::Invalid(format!(
@@ -193,22 +204,23 @@ pub async fn update(
         return Err(OperationError::Invalid("nothing to update; pass a new URL, topics or headers".into()));
     }
     let (detail, has_url) = (format!(": {}", fields.join(", ")), url.is_some());
-    change(store, person, endpoint, "update-endpoint", &detail, EndpointChange::Update { url, topics, headers })
+    change_and_audit(store, person, endpoint, "update-endpoint", &detail, EndpointChange::Update { url, topics, headers })
         .await?;
     if has_url && store.endpoint(&endpoint.id).await?.is_some_and(|new| new.revision != endpoint.revision) {
-        resume(store, endpoint).await?;
+        close_circuit_breaker(store, endpoint).await?;
     }
     Ok(())
 }
 
-/// Reads the grace period of a rotation, which is optional.
+/// Parses the grace period of a rotation, or returns the default if none is given.
 pub fn parse_grace(grace: Option<&str>) -> Result<Duration, OperationError> {
     let Some(grace) = grace else { return Ok(rules::GRACE_DEFAULT) };
     let invalid = || OperationError::Invalid(format!("grace {grace:?} is not a time such as 0s, 30m or 24h"));
     outboxd_base::toml_reader::parse_duration(grace).ok_or_else(invalid)
 }
 
-/// Replaces the secret, and returns the new one. The previous one also signs during `grace`.
+/// Replaces the secret, and returns the new one. During `grace`, requests are also signed with the
+/// previous secret.
 pub async fn rotate(
     store: &dyn OutboxAdmin,
     person: &Person,
@@ -217,10 +229,10 @@ pub async fn rotate(
     grace: Duration,
 ) -> Result<String, OperationError> {
     let secret = secret.unwrap_or_else(new_endpoint_secret);
-    check(rules::check_secret(&secret).and(rules::check_grace(grace)))?;
+    require_valid(rules::check_secret(&secret).and(rules::check_grace(grace)))?;
     let detail = format!(": grace period of {} s", grace.as_secs());
     let rotation = EndpointChange::Rotate { secret: secret.clone(), grace };
-    change(store, person, endpoint, "rotate-endpoint", &detail, rotation).await.map(|()| secret)
+    change_and_audit(store, person, endpoint, "rotate-endpoint", &detail, rotation).await.map(|()| secret)
 }
 
 pub async fn disable(
@@ -230,19 +242,20 @@ pub async fn disable(
     reason: Option<&str>,
 ) -> Result<(), OperationError> {
     let reason = reason.unwrap_or("manual");
-    check(check_text("the reason", reason))?;
+    require_valid(check_text("the reason", reason))?;
     let disabling = EndpointChange::Disable { reason: reason.into() };
-    change(store, person, endpoint, "disable-endpoint", &format!(": {reason:?}"), disabling).await
+    change_and_audit(store, person, endpoint, "disable-endpoint", &format!(": {reason:?}"), disabling).await
 }
 
 pub async fn enable(store: &dyn OutboxAdmin, person: &Person, endpoint: &Endpoint) -> Result<(), OperationError> {
-    change(store, person, endpoint, "enable-endpoint", "", EndpointChange::Enable).await?;
-    Ok(resume(store, endpoint).await?)
+    change_and_audit(store, person, endpoint, "enable-endpoint", "", EndpointChange::Enable).await?;
+    Ok(close_circuit_breaker(store, endpoint).await?)
 }
 
-/// Enables an endpoint, resends its dead letters and waiting retries, and returns how many. They include everything that it
-/// missed while it was disabled. Expired and discarded ones stay dead, as do those in doubt. After an error, it is safe to
-/// repeat.
+/// Enables an endpoint, resends its dead letters and waiting retries, and returns how many. That
+/// includes everything that it missed while it was disabled. Messages that are expired, discarded
+/// or in doubt stay dead. `spacing` is the interval between messages. After an error, it is safe to
+/// call this again.
 pub async fn enable_and_resend(
     store: &dyn OutboxAdmin,
     person: &Person,
@@ -252,6 +265,7 @@ pub async fn enable_and_resend(
     Ok(resend(store, person, endpoint, spacing, PluginTypes::default()).await?.count)
 }
 
+/// The result of [`resend`].
 #[doc(hidden)]
 #[derive(Default)]
 pub struct Resent {
@@ -268,7 +282,8 @@ pub async fn resend(
     spacing: Duration,
     types: PluginTypes,
 ) -> Result<Resent, OperationError> {
-    // In an ordered topic, events that are due meanwhile would overtake the missed ones.
+    // Pause the endpoint first. In an ordered topic, new events would otherwise overtake the missed
+    // ones.
     let topics = store.bounded_stats().await?.into_iter().map(|stats| stats.topic);
     for topic in topics.filter(|topic| CopyTopic::is_for_endpoints(topic)) {
         store.pause_key(&topic, &endpoint.id, RESEND_PAUSE_MAX).await?;
@@ -276,23 +291,24 @@ pub async fn resend(
     if endpoint.state == EndpointState::Disabled {
         wait_for_attempts(store, endpoint).await?;
     }
-    change(store, person, endpoint, "enable-endpoint", "", EndpointChange::Enable).await?;
+    change_and_audit(store, person, endpoint, "enable-endpoint", "", EndpointChange::Enable).await?;
     let terms = [("state", "dead"), ("state", "pending")].into_iter().collect();
     let request = Request { terms, endpoint: Some(endpoint.id.clone()), missed: true, spacing, ..Request::default() };
     let replay = Replay::new(store, request, Vec::new(), now_ms()).await?.with_types(types);
     let selection = replay.select(store, usize::MAX).await?;
-    let blockers = blockers_left_out(store, endpoint, &selection.ids()).await?;
+    let blockers = blockers_not_resent(store, endpoint, &selection.ids()).await?;
     let count = replay.carry_out(store, &selection, person, &|_| {}).await?.changed;
-    // One in doubt may still be redriven, so later events must not overtake it.
-    for blocker in store.listed(&blockers, Extent::CAUSES).await?.into_iter().filter(|one| !is_in_doubt(&one.summary)) {
+    // Skip the dead letters that would still block the endpoint. A message in doubt keeps blocking
+    // it, because an operator may yet redrive it, and later events must not overtake it.
+    for blocker in store.listed(&blockers, Extent::CAUSES).await?.into_iter().filter(|message| !is_in_doubt(&message.summary)) {
         person.switches(store, &blocker.summary.topic, Switch::Skip(&endpoint.id)).await?;
     }
-    resume(store, endpoint).await?;
+    close_circuit_breaker(store, endpoint).await?;
     Ok(Resent { count, in_doubt_skipped: selection.in_doubt_skipped() })
 }
 
 /// Finds the dead letters that block an ordered endpoint and are not resent, such as a test event. `resent` is sorted.
-async fn blockers_left_out(
+async fn blockers_not_resent(
     store: &dyn OutboxAdmin,
     endpoint: &Endpoint,
     resent: &[MessageId],
@@ -312,7 +328,7 @@ async fn blockers_left_out(
 }
 
 pub async fn delete(store: &dyn OutboxAdmin, person: &Person, endpoint: &Endpoint) -> Result<(), OperationError> {
-    change(store, person, endpoint, "delete-endpoint", "", EndpointChange::Delete).await
+    change_and_audit(store, person, endpoint, "delete-endpoint", "", EndpointChange::Delete).await
 }
 
 /// Publishes a test event, and returns its ID.
@@ -329,12 +345,13 @@ pub async fn send_test_event(
         id = store.send_test_event(&endpoint.id).await?;
         Ok(Done { changed: id.is_some().into(), more: false })
     };
-    person.changes(store, "test-endpoint", &name(&endpoint.id, &endpoint.tenant), send).await.map_err(problem)?;
-    id.ok_or_else(|| missing(&endpoint.id))
+    person.changes(store, "test-endpoint", &audit_name(&endpoint.id, &endpoint.tenant), send).await.map_err(to_operation_error)?;
+    id.ok_or_else(|| not_found(&endpoint.id))
 }
 
-/// Callers validate first, because a change that fails stays in the audit log with an unknown result.
-async fn change(
+/// Applies a change, and records it in the audit log. Callers validate their input first, because a
+/// change that fails stays in the audit log with an unknown result.
+async fn change_and_audit(
     store: &dyn OutboxAdmin,
     person: &Person,
     endpoint: &Endpoint,
@@ -342,15 +359,15 @@ async fn change(
     detail: &str,
     change: EndpointChange,
 ) -> Result<(), OperationError> {
-    let what = name(&endpoint.id, &endpoint.tenant) + detail;
+    let what = audit_name(&endpoint.id, &endpoint.tenant) + detail;
     let changing =
         async { Ok(Done { changed: store.change_endpoint(&endpoint.id, &change).await?.into(), more: false }) };
-    let done = person.changes(store, action, &what, changing).await.map_err(problem)?;
-    if done.changed > 0 { Ok(()) } else { Err(missing(&endpoint.id)) }
+    let done = person.changes(store, action, &what, changing).await.map_err(to_operation_error)?;
+    if done.changed > 0 { Ok(()) } else { Err(not_found(&endpoint.id)) }
 }
 
 /// Ends the pause of the endpoint's circuit breaker, so that a repaired endpoint is tried at once.
-pub(crate) async fn resume(store: &dyn OutboxAdmin, endpoint: &Endpoint) -> Result<(), StoreError> {
+pub(crate) async fn close_circuit_breaker(store: &dyn OutboxAdmin, endpoint: &Endpoint) -> Result<(), StoreError> {
     for topic in store.ordered_topics().await? {
         if CopyTopic::is_for_endpoints(&topic) {
             store.resume_key(&topic, &endpoint.id).await?;
@@ -359,7 +376,8 @@ pub(crate) async fn resume(store: &dyn OutboxAdmin, endpoint: &Endpoint) -> Resu
     Ok(())
 }
 
-/// An attempt that found the endpoint disabled may not have written its dead letter yet.
+/// Waits briefly for the endpoint's attempts in flight. An attempt that found the endpoint disabled
+/// may not have written its dead letter yet, and the resend would miss it.
 async fn wait_for_attempts(store: &dyn OutboxAdmin, endpoint: &Endpoint) -> Result<(), StoreError> {
     let search = Search { states: vec![State::Processing], keys: vec![endpoint.id.clone()], ..Search::default() };
     let mut ids = find::all(store, &search.into(), None, find::COUNT_MAX).await?;
@@ -372,41 +390,43 @@ async fn wait_for_attempts(store: &dyn OutboxAdmin, endpoint: &Endpoint) -> Resu
     Ok(())
 }
 
-/// Cuts a list that was read with one item too many, and returns its last item if there is a next page.
-fn next_page<T>(items: &mut Vec<T>, limit: u32) -> Option<&T> {
+/// Truncates a list that was read with `limit + 1`, and returns its last item if there is a next
+/// page.
+fn truncate_to_page<T>(items: &mut Vec<T>, limit: u32) -> Option<&T> {
     let has_more = items.len() > limit as usize;
     items.truncate(limit as usize);
     items.last().filter(|_| has_more)
 }
 
-/// Customers put tokens into their URLs.
+/// Redacts the endpoint's URL, because customers put tokens into their URLs.
 fn redacted(endpoint: Endpoint) -> Endpoint {
     Endpoint { url: redact::text_with_urls(&endpoint.url).into_owned(), ..endpoint }
 }
 
-fn name(id: &str, tenant: &str) -> String {
+fn audit_name(id: &str, tenant: &str) -> String {
     format!("endpoint {id:?} of tenant {tenant:?}")
 }
 
-fn missing(id: &str) -> OperationError {
+fn not_found(id: &str) -> OperationError {
     OperationError::NotFound(format!("there is no endpoint {id:?}"))
 }
 
 fn check_text(name: &str, text: &str) -> Result<(), String> {
-    match (1..=TEXT_BYTES_MAX).contains(&text.len()) && !text.contains(char::is_control) {
-        true => Ok(()),
-        false => Err(format!("{name} must have 1 to {TEXT_BYTES_MAX} bytes and no control characters")),
+    if !(1..=TEXT_BYTES_MAX).contains(&text.len()) || text.contains(char::is_control) {
+        return Err(format!("{name} must have 1 to {TEXT_BYTES_MAX} bytes and no control characters"));
     }
+    Ok(())
 }
 
-fn check(result: Result<(), String>) -> Result<(), OperationError> {
+fn require_valid(result: Result<(), String>) -> Result<(), OperationError> {
     result.map_err(OperationError::Invalid)
 }
 
-/// The store reports invalid input as a refusal.
-fn problem(broken: Broken) -> OperationError {
-    match broken.error {
+/// The store reports invalid input as `Refused`. That is the caller's mistake, and not a database
+/// failure.
+fn to_operation_error(failure: ChangeError) -> OperationError {
+    match failure.error {
         StoreError::Refused(why) => OperationError::Invalid(why),
-        _ => broken.into(),
+        _ => failure.into(),
     }
 }

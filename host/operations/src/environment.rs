@@ -1,12 +1,17 @@
-//! Keeps a copy of an outbox from delivering. An operator stamps the outbox with its environment, and a dump copies that stamp.
+//! Prevents deliveries from a copy of a database, such as a production dump that was restored in
+//! staging.
+//!
+//! `outboxd environment stamp` stores the name of an environment in the outbox. That name is the
+//! outbox's *stamp*. A dump copies the stamp too, and a relay refuses an outbox whose stamp differs
+//! from its own configured environment.
 
 use outboxd_core::State;
 use outboxd_store::{EndpointChange, EndpointFilter, EndpointState, OutboxAdmin, Search, Selection, StoreError};
 
-use super::bulk::{self, Broken, Change};
+use super::bulk::{self, ChangeError, Change};
 use super::find;
 
-/// The longest name that can be stamped. Characters.
+/// The longest name of an environment. Characters.
 pub const NAME_CHARS_MAX: usize = 100;
 
 /// Fails unless a relay of `environment` may deliver from the outbox.
@@ -14,12 +19,15 @@ pub async fn check(store: &dyn OutboxAdmin, environment: Option<&str>) -> Result
     foreign_stamp(store, environment).await?.map_or(Ok(()), |stamp| Err(refusal(&stamp, environment)))
 }
 
-/// Whose an outbox is, as a configuration sees it.
+/// The environment that an outbox belongs to, relative to the configured one.
 #[doc(hidden)]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Owner {
+    /// The outbox has no stamp.
     Nobody,
+    /// Its stamp is the configured environment.
     Us,
+    /// It is stamped with this other environment.
     Other(String),
 }
 
@@ -38,7 +46,8 @@ impl Owner {
         if let Owner::Other(stamp) = self { Some(stamp) } else { None }
     }
 
-    /// Returns the owner of a tenant without a stamp. If its siblings disagree, it has none.
+    /// Returns the owner of a discovered outbox that has no stamp, given the owners of the outboxes
+    /// that were discovered with it. If some of those are ours and some are not, it has no owner.
     pub fn inherited<'a>(mut siblings: impl Iterator<Item = &'a Owner> + Clone) -> Owner {
         let other = siblings.clone().find(|owner| matches!(owner, Owner::Other(_)));
         match (siblings.find(|owner| **owner == Owner::Us), other) {
@@ -48,7 +57,7 @@ impl Owner {
     }
 }
 
-/// The error for an outbox of another environment.
+/// Returns the error for an outbox that is stamped with another environment.
 #[doc(hidden)]
 pub fn refusal(stamp: &str, environment: Option<&str>) -> StoreError {
     let own = environment.map_or("no environment".into(), |name| format!("the environment {name:?}"));
@@ -58,13 +67,13 @@ pub fn refusal(stamp: &str, environment: Option<&str>) -> StoreError {
     ))
 }
 
-/// Returns the outbox's stamp, if it has one that is not `environment`.
+/// Returns the outbox's stamp, if it has one that differs from `environment`.
 pub async fn foreign_stamp(store: &dyn OutboxAdmin, environment: Option<&str>) -> Result<Option<String>, StoreError> {
     Ok(Owner::read(store, environment).await?.other())
 }
 
 /// Discards every unfinished message, and returns how many.
-pub async fn discard_waiting(store: &dyn OutboxAdmin, progress: &(dyn Fn(u64) + Sync)) -> Result<u64, Broken> {
+pub async fn discard_waiting(store: &dyn OutboxAdmin, progress: &(dyn Fn(u64) + Sync)) -> Result<u64, ChangeError> {
     let states = vec![State::Pending, State::Processing, State::Held];
     let ids =
         find::all(store, &Search { states: states.clone(), ..Search::default() }.into(), None, usize::MAX).await?;

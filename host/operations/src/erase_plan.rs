@@ -1,4 +1,8 @@
-//! A whole erasure, as the CLI and the API run it: the matching messages, the events about their deaths, and their remnants.
+//! A complete erasure, as the CLI and the API run it. It deletes three things:
+//!
+//! - the messages that match the filter (`erase.rs`),
+//! - their *dead-letter events*, which were published to a `dead_letter_topic` when they died,
+//! - their *remnants*: data that was derived from them and is stored elsewhere (`remnants.rs`).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,15 +12,16 @@ use outboxd_store::{Extent, Intervention, OutboxAdmin, RecipientSearch, Search, 
 use serde_json::Value;
 
 use super::actor::Person;
-use super::bulk::{Broken, Done};
+use super::bulk::{ChangeError, Done};
 use super::erase::{Erasure, erase};
 use super::fields::PAYLOADS_AT_ONCE;
 use super::filter::{find_plugin, topics_of};
-use super::linked::Linked;
-use super::remnants::{Owners, Remnants};
+use super::linked::LinkedMessage;
+use super::remnants::{KeysAndEndpoints, Remnants};
 use super::{OperationError, find};
 
-/// An event can be copied for a subscriber and then for an endpoint while it is being erased.
+/// How often an erasure searches and deletes. While it runs, a relay can copy an event for a
+/// subscriber, and then copy that copy for an endpoint.
 const PASSES_MAX: usize = 3;
 
 const ACTION: &str = "purge";
@@ -29,20 +34,23 @@ pub fn is_erasure(entry: &Intervention) -> bool {
 
 type Progress<'a> = &'a (dyn Fn(u64) + Sync);
 
+/// What an operator has asked to erase.
 pub struct ErasePlan {
     pub filter: Erasure,
-    /// Narrows it to the copies for some plugins or endpoints.
+    /// Narrows the erasure to the copies for some plugins or endpoints.
     pub recipients: RecipientSearch,
+    /// Also deletes messages that are pending, held or in flight.
     pub includes_waiting: bool,
 }
 
 /// The messages that an erasure deletes.
 pub struct ToErase {
     matches: Vec<MessageId>,
-    /// Dead-letter events. They go in any state, since nothing would lead to them afterwards.
+    /// Dead-letter events. They are deleted in any state, because they could not be found once the
+    /// matches are gone.
     events: Vec<MessageId>,
-    owners: Owners,
-    /// The matches that wait or are in flight, whether or not they are included.
+    keys_and_endpoints: KeysAndEndpoints,
+    /// The number of matches that are waiting or in flight, whether or not they are deleted.
     pub waiting: u64,
 }
 
@@ -53,7 +61,8 @@ impl ToErase {
 }
 
 impl ErasePlan {
-    /// Reads the filters on the recipient. The error names an unknown plugin.
+    /// Builds the `recipients` of a plan from the names of plugins and the IDs of endpoints. The
+    /// error names a plugin that is not among `known`.
     pub fn recipients(plugins: &[String], endpoints: &[String], known: &[Routing]) -> Result<RecipientSearch, String> {
         let plugins: Vec<_> = plugins.iter().map(|name| find_plugin(name, known)).collect::<Result<_, _>>()?;
         let topics = plugins.into_iter().flat_map(topics_of).collect();
@@ -62,6 +71,7 @@ impl ErasePlan {
 
     /// Finds the messages, and changes nothing.
     pub async fn select(&self, store: &dyn OutboxAdmin, progress: Progress<'_>) -> Result<ToErase, OperationError> {
+        // Patterns are not supported. A `*` is accepted only if a topic really has that name.
         for topic in self.filter.search.topics.iter().filter(|topic| topic.contains('*')) {
             let exact = Search { topics: vec![topic.clone()], ..Search::default() };
             if find::all(store, &exact.into(), None, 1).await?.is_empty() {
@@ -72,18 +82,20 @@ impl ErasePlan {
         Ok(self.find(store, progress).await?)
     }
 
-    /// Deletes the messages. The result also has a warning for each remnant that had to stay.
+    /// Deletes the messages and their remnants. It also returns a warning for each kind of remnant
+    /// that could not be erased.
     pub async fn carry_out(
         &self,
         store: &dyn OutboxAdmin,
         person: &Person,
         found: ToErase,
         progress: Progress<'_>,
-    ) -> Result<(Done, Vec<String>), Broken> {
+    ) -> Result<(Done, Vec<String>), ChangeError> {
         let mut remnants = Remnants::new(store, &self.filter).await?;
         let delete = self.delete(store, found, &mut remnants, progress);
         let done = person.changes(store, ACTION, &self.description(), delete).await;
-        // After an error too, because the messages that lead to these remnants may be gone.
+        // Erase the remnants even after an error. Some messages may be gone, so a second run would
+        // not find their remnants.
         let warnings = remnants.erase(store).await;
         Ok((done?, warnings))
     }
@@ -94,40 +106,44 @@ impl ErasePlan {
         mut found: ToErase,
         remnants: &mut Remnants,
         progress: Progress<'_>,
-    ) -> Result<Done, Broken> {
+    ) -> Result<Done, ChangeError> {
         let mut changed = 0;
         for _ in 0..PASSES_MAX {
-            let before = changed;
-            remnants.note(store, &found.matches, &found.owners).await.map_err(|error| Broken { changed, error })?;
+            let changed_before = changed;
+            remnants.collect_from(store, &found.matches, &found.keys_and_endpoints).await.map_err(|error| ChangeError { changed, error })?;
             if self.includes_waiting || found.waiting == 0 {
-                remnants.note_replace_keys(&found.matches);
+                remnants.add_replace_keys(&found.matches);
             }
             for (ids, includes_waiting) in [(&found.events, true), (&found.matches, self.includes_waiting)] {
                 let erased = erase(store, ids, includes_waiting, &|count| progress(changed + count)).await;
-                changed += erased.map_err(|broken| Broken { changed: changed + broken.changed, ..broken })?;
+                changed += erased.map_err(|failure| ChangeError { changed: changed + failure.changed, ..failure })?;
             }
-            if !self.includes_waiting || (found.waiting == 0 && changed - before == found.count()) {
+            // Another pass is needed only if a relay may have copied a message meanwhile: some were
+            // waiting, or not all were deleted.
+            if !self.includes_waiting || (found.waiting == 0 && changed - changed_before == found.count()) {
                 return Ok(Done { changed, more: false });
             }
-            found = self.find(store, &|_| {}).await.map_err(|error| Broken { changed, error })?;
+            found = self.find(store, &|_| {}).await.map_err(|error| ChangeError { changed, error })?;
         }
         Ok(Done { changed, more: found.count() > 0 })
     }
 
     async fn find(&self, store: &dyn OutboxAdmin, progress: Progress<'_>) -> Result<ToErase, StoreError> {
-        let mut owners = Owners::default();
-        let mut note = |message: &Linked| {
+        let mut keys_and_endpoints = KeysAndEndpoints::default();
+        let mut on_match = |message: &LinkedMessage| {
             if self.includes_waiting || message.is_finished() {
-                owners.note(message);
+                keys_and_endpoints.add(message);
             }
         };
-        let found = self.filter.visit(store, &self.recipients, progress, &mut note).await?;
+        let found = self.filter.visit(store, &self.recipients, progress, &mut on_match).await?;
         let mut matches = found.finished;
         matches.extend(found.waiting.iter().filter(|_| self.includes_waiting));
         let events = self.dead_letter_events(store, &matches).await?;
-        Ok(ToErase { matches: Vec::from_iter(matches), events, owners, waiting: found.waiting.len() as u64 })
+        Ok(ToErase { matches: Vec::from_iter(matches), events, keys_and_endpoints, waiting: found.waiting.len() as u64 })
     }
 
+    /// Finds the dead-letter events that are about one of `matches`, or that match the filter by
+    /// their payload.
     async fn dead_letter_events(
         &self,
         store: &dyn OutboxAdmin,
@@ -137,9 +153,9 @@ impl ErasePlan {
         let mut events = Vec::new();
         for ids in find::all(store, &search.into(), None, usize::MAX).await?.chunks(PAYLOADS_AT_ONCE) {
             let payloads = store.contents()?.payloads(ids).await?;
-            for event in Linked::load(store, ids, Extent::CAUSES).await? {
-                let Some(dead) = Lineage::dead_letter_of(|name| event.header(name)) else { continue };
-                let is_about_a_match = matches.contains(&dead)
+            for event in LinkedMessage::load(store, ids, Extent::CAUSES).await? {
+                let Some(dead_letter) = Lineage::dead_letter_of(|name| event.header(name)) else { continue };
+                let is_about_a_match = matches.contains(&dead_letter)
                     || payloads.get(&event.id).is_some_and(|payload| self.describes_a_match(payload, matches));
                 if is_about_a_match && !matches.contains(&event.id) {
                     events.push(event.id);
@@ -149,23 +165,27 @@ impl ErasePlan {
         Ok(events)
     }
 
-    /// Retention may have deleted the dead letter, but its event still names its topic, key and tenant. For an endpoint's copy
-    /// those aren't the original's, so its ID decides.
+    /// Returns whether the payload of a dead-letter event describes a message that the filter
+    /// matches. Retention may have deleted the dead letter, but the payload still names its topic,
+    /// key and tenant. For an endpoint's copy, the topic and the key are not the original's, so the
+    /// message ID in the payload decides.
     fn describes_a_match(&self, payload: &[u8], matches: &BTreeSet<MessageId>) -> bool {
         let event: Value = serde_json::from_slice(payload).unwrap_or_default();
         let field = |name: &str| event["data"][name].as_str();
         let headers = Vec::from_iter(field("tenant").map(|tenant| (TENANT_HEADER.into(), tenant.into())));
         let search = &self.filter.search;
-        let others = Search { topics: vec![], keys: vec![], headers: BTreeMap::new(), ..search.clone() };
+        let other_filters = Search { topics: vec![], keys: vec![], headers: BTreeMap::new(), ..search.clone() };
         let is_copy_of_a_match =
             field("message_id").and_then(|id| id.parse().ok()).is_some_and(|id| matches.contains(&MessageId(id)));
         let is_match = search.headers.is_empty()
             && !self.recipients.narrows()
             && field("topic").is_some_and(|topic| self.filter.matches(topic, field("key"), &headers));
-        others == Search::default() && (is_copy_of_a_match || is_match)
+        // The payload cannot be checked against any other filter, such as a state or a time.
+        other_filters == Search::default() && (is_copy_of_a_match || is_match)
     }
 
-    /// Names the filters. The audit log must not keep their values.
+    /// Describes the erasure for the audit log. It names only the kinds of filters, because their
+    /// values are what is being erased.
     fn description(&self) -> String {
         let Erasure { search, tenant } = &self.filter;
         let counts = [

@@ -2,24 +2,24 @@
 
 use outboxd_store::StoreError;
 
-use crate::bulk::Broken;
+use crate::bulk::ChangeError;
 
 #[derive(Debug)]
 pub enum OperationError {
-    /// The request has a mistake. The text says what would be right.
+    /// The request is invalid. The message says how to fix it.
     Invalid(String),
     NotFound(String),
-    Store(Broken),
+    Store(ChangeError),
 }
 
-impl From<Broken> for OperationError {
-    fn from(broken: Broken) -> Self {
-        OperationError::Store(broken)
+impl From<ChangeError> for OperationError {
+    fn from(failure: ChangeError) -> Self {
+        OperationError::Store(failure)
     }
 }
 
 impl From<StoreError> for OperationError {
     fn from(error: StoreError) -> Self {
-        OperationError::Store(Broken { changed: 0, error })
+        OperationError::Store(ChangeError { changed: 0, error })
     }
 }

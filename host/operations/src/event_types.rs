@@ -1,4 +1,8 @@
-//! The event types of messages, as their plugins see them. The released [`Routing`] has no field for those.
+//! Looks up the event type of a message, according to its plugin's manifest.
+//!
+//! A manifest's `event_type` names the header that holds the type, and `subscribe_types` lists the
+//! types that a subscriber wants. [`Routing`] is a released type that cannot get fields for those,
+//! so [`PluginTypes`] keeps them beside it.
 
 use outboxd_core::{EventTypes, Lineage, Routing};
 use outboxd_store::MessageDetail;
@@ -8,7 +12,7 @@ use outboxd_store::MessageDetail;
 pub struct PluginTypes(Vec<(Routing, Option<EventTypes>)>);
 
 impl PluginTypes {
-    /// `types` takes the name of a plugin.
+    /// `types` returns a plugin's event type settings, given its name.
     pub fn new(plugins: Vec<Routing>, types: impl Fn(&str) -> Option<EventTypes>) -> PluginTypes {
         let types = Vec::from_iter(plugins.iter().map(|plugin| types(&plugin.plugin)));
         PluginTypes(plugins.into_iter().zip(types).collect())
@@ -18,11 +22,13 @@ impl PluginTypes {
         self.0.iter().find(|(plugin, _)| plugin.plugin == name)?.1.as_ref()
     }
 
+    /// Returns the plugin that owns the topic.
     pub(crate) fn owner(&self, topic: &str) -> Option<&Routing> {
         self.0.iter().map(|(plugin, _)| plugin).find(|plugin| plugin.owns(topic))
     }
 
-    /// Returns the types of the topic's owner, or of its first subscriber that has any.
+    /// Returns the settings of the first plugin that owns or subscribes to the topic, and has
+    /// `event_type`.
     pub(crate) fn of_topic(&self, topic: &str) -> Option<&EventTypes> {
         let mut plugins = self.0.iter().filter(|(plugin, _)| plugin.owns(topic) || plugin.subscribes_to(topic));
         plugins.find_map(|(_, types)| types.as_ref())
@@ -30,13 +36,14 @@ impl PluginTypes {
 
     /// Returns the type that is shown for a message or a copy, if its plugin has `event_type`.
     pub(crate) fn of_row(&self, topic: &str, lineage: Lineage<'_>, headers: &[(String, String)]) -> Option<String> {
-        let published_to = lineage.original().map_or(topic, |of| of.topic);
+        let published_to = lineage.original().map_or(topic, |original| original.topic);
         self.of_topic(topic)?.of(published_to, headers).map(Into::into)
     }
 
+    /// Returns the type of a message, if its plugin has `event_type`.
     pub fn of_message(&self, message: &MessageDetail) -> Option<String> {
         let summary = &message.summary;
-        // A plain insert can write a header as a number.
+        // A producer that inserts with plain SQL can write a header's value as a JSON number.
         let text = |value: &serde_json::Value| value.as_str().map_or_else(|| value.to_string(), Into::into);
         let headers = message.headers.as_object()?.iter().filter(|(_, value)| !value.is_null());
         let headers = Vec::from_iter(headers.map(|(name, value)| (name.clone(), text(value))));
@@ -45,12 +52,13 @@ impl PluginTypes {
     }
 
     /// Returns whether the plugin's `subscribe_types` leave out a message that was published to `topic`.
-    pub(crate) fn declines(&self, plugin: &Routing, topic: &str, headers: &[(String, String)]) -> bool {
+    pub(crate) fn filters_out(&self, plugin: &Routing, topic: &str, headers: &[(String, String)]) -> bool {
         plugin.subscribes_to(topic) && self.of_plugin(&plugin.plugin).is_some_and(|types| !types.wants(topic, headers))
     }
 
-    /// Returns what the plugin matches its endpoints' patterns against: the type, or the topic if it has no `event_type`.
-    pub(crate) fn matched<'a>(
+    /// Returns the name that the plugin matches against its endpoints' patterns: the event type, or
+    /// the topic if the plugin has no `event_type`.
+    pub(crate) fn name_for_endpoints<'a>(
         &self,
         plugin: &Routing,
         topic: &'a str,

@@ -1,7 +1,12 @@
 //! The filters of the CLI, the API and the admin UI. Flags, URLs and JSON use the same names.
 //!
-//! The key, the topic, the headers and the payload are those of an event, so they also select the copies for its recipients. The
-//! state, the cause, the plugin, the tenant and the endpoint are those of a recipient.
+//! [`Terms`] are the names and values as an operator typed them. They are parsed into a [`Query`],
+//! or into a [`Filter`], which is a query that also knows about fan-out.
+//!
+//! With fan-out, a published message is an *event*, and each of its copies belongs to a
+//! *recipient*. The key, the topic, the headers and the payload describe the event, so filters on
+//! them also select its copies. The state, the cause, the plugin, the tenant and the endpoint
+//! describe a recipient.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -20,7 +25,7 @@ const TERMS_MAX: usize = 100;
 const VALUE_BYTES_MAX: usize = 4096;
 /// The longest topic that can be paused, which is also the longest that MySQL stores. Bytes.
 const TOPIC_BYTES_MAX: usize = 1000;
-/// The length of a short id. Hexadecimal digits.
+/// The length of a short ID. Hexadecimal digits.
 pub const SHORT_ID_DIGITS: usize = 8;
 
 /// Each filter's name, whether it can be repeated, and what it matches.
@@ -46,7 +51,8 @@ pub const FILTERS: [(&str, bool, &str); 11] = [
     ("until", false, "The end of the range that `since` starts, written the same way."),
 ];
 
-/// The same for the newer filters. The length of [`FILTERS`] is part of a released type.
+/// More filters, in the format of [`FILTERS`]. That array cannot grow, because its length is part
+/// of a released type.
 #[doc(hidden)]
 pub const MORE_FILTERS: [(&str, bool, &str); 4] = [
     (
@@ -59,6 +65,7 @@ pub const MORE_FILTERS: [(&str, bool, &str); 4] = [
     ("endpoint", true, "The ID of the endpoint that gets the message."),
 ];
 
+/// Returns the first `N` names of [`FILTERS`] followed by [`MORE_FILTERS`].
 const fn names<const N: usize>() -> [&'static str; N] {
     let mut names = [""; N];
     let mut index = 0;
@@ -104,7 +111,7 @@ impl Terms {
         self.0.is_empty()
     }
 
-    /// The same terms with these values for `name`.
+    /// Returns a copy of the terms in which `values` replace those of `name`.
     pub fn with(&self, name: &str, values: &[&str]) -> Terms {
         self.pairs().filter(|(given, _)| *given != name).chain(values.iter().map(|value| (name, *value))).collect()
     }
@@ -123,7 +130,7 @@ impl Terms {
         if recipients.narrows() { Err("the filter endpoint is not supported here".into()) } else { Ok(query) }
     }
 
-    /// Whether they name a plugin, a tenant or an endpoint.
+    /// Returns whether the terms name a plugin, a tenant or an endpoint.
     #[doc(hidden)]
     pub fn names_recipient(&self) -> bool {
         self.pairs().any(|(name, _)| matches!(name, "plugin" | "tenant" | "endpoint"))
@@ -134,9 +141,12 @@ impl Terms {
         self.filter_at(times::now_ms(), plugins)
     }
 
-    /// Like [`Self::query_at`], and follows an event to its recipients.
+    /// Like [`Self::query_at`], but the result also matches an event's copies, and the terms may
+    /// name one of `plugins`.
     #[doc(hidden)]
     pub fn filter_at(&self, now_ms: i64, plugins: &[Routing]) -> Result<Filter, String> {
+        // A delivered event already represents its delivered copies, so those match only if the
+        // terms ask about recipients.
         let is_about_recipients = self.names_recipient() || !self.values("state").is_empty();
         let copies = if is_about_recipients { Copies::All } else { Copies::Undelivered };
         let mut recipients = RecipientSearch { copies, ..RecipientSearch::default() };
@@ -145,7 +155,7 @@ impl Terms {
         }
         let mut query = Query::default();
         let mut in_doubt = false;
-        let moment = |name: &str, text: &str, parsed: Option<i64>| {
+        let checked_time = |name: &str, text: &str, parsed: Option<i64>| {
             let invalid =
                 || format!("{name} {text:?} is not a time; use 2h, or in UTC 02:14, 2026-11-30 or 2026-11-30T02:14");
             parsed.map(|ms| ms.clamp(Search::ALWAYS.start, Search::ALWAYS.end)).ok_or_else(invalid)
@@ -157,16 +167,19 @@ impl Terms {
                 return Err(format!("{name} contains a NUL or more than {VALUE_BYTES_MAX} bytes"));
             }
             match name {
-                "state" => search.states.extend(words::<State>(value)?),
-                "reason" => search.reasons.append(&mut words(value)?),
+                "state" => search.states.extend(parse_list::<State>(value)?),
+                "reason" => search.reasons.append(&mut parse_list(value)?),
                 "topic" => search.topics.push(value.into()),
                 "key" => search.keys.push(value.into()),
-                // Routing is no delivery.
+                // A message that the plugin only copied for its endpoints doesn't count as
+                // delivered.
                 "plugin" if self.values("state") == [State::Delivered.as_str()] => {
                     recipients.topics.extend(delivered_topics_of(find_plugin(value, plugins)?));
                 }
                 "plugin" => recipients.topics.extend(topics_of(find_plugin(value, plugins)?)),
                 "endpoint" => recipients.endpoints.push(value.into()),
+                // The cause of a message in doubt is shown without its stored reason, so add that
+                // again.
                 "cause" if value.starts_with(in_doubt::PREFIX) => {
                     query.causes.push(format!("{}: {value}", in_doubt::REASON.as_str()));
                 }
@@ -177,6 +190,7 @@ impl Terms {
                         return Err(format!("header {name:?} is given twice; a message has one value for it"));
                     }
                 }
+                // The remaining filters cannot be repeated.
                 _ if self.values(name).len() > 1 => return Err(format!("{name} is given twice; give it once")),
                 "tenant" => drop(search.headers.insert(TENANT_HEADER.into(), value.into())),
                 "id" => query.id = Some(value.parse()?),
@@ -185,8 +199,9 @@ impl Terms {
                 "failed" | "in_doubt" => {
                     return Err(format!("{name} {value:?} is not supported; use {name}=true or omit it"));
                 }
-                "since" => search.time_ms.start = moment(name, value, times::parse_moment(value, now_ms))?,
-                "until" => search.time_ms.end = moment(name, value, times::parse_range_end(value, since, now_ms))?,
+                "since" => search.time_ms.start = checked_time(name, value, times::parse_moment(value, now_ms))?,
+                "until" => search.time_ms.end = checked_time(name, value, times::parse_range_end(value, since, now_ms))?,
+                // Only `text` is left.
                 _ if value.trim().is_empty() => return Err("the text to search for is empty".into()),
                 _ => search.text = Some(value.trim().into()),
             }
@@ -199,7 +214,8 @@ impl Terms {
         if query.search.states.is_empty() && in_doubt {
             query.search.states = vec![State::Dead];
         }
-        // Delivered messages have no reason, and the other states have small indexes.
+        // Only undelivered messages can have failed. Naming their states lets the database use the
+        // small indexes of those states.
         if query.search.states.is_empty() && (query.search.failed || !query.search.reasons.is_empty()) {
             query.search.states = UNDELIVERED.into();
         }
@@ -207,7 +223,7 @@ impl Terms {
     }
 }
 
-/// The error lists the plugins.
+/// Finds a plugin by its name. The error lists the known plugins.
 #[doc(hidden)]
 pub fn find_plugin<'a>(name: &str, plugins: &'a [Routing]) -> Result<&'a Routing, String> {
     plugins.iter().find(|plugin| plugin.plugin == name).ok_or_else(|| {
@@ -219,7 +235,8 @@ pub fn find_plugin<'a>(name: &str, plugins: &'a [Routing]) -> Result<&'a Routing
     })
 }
 
-/// Returns the topics that a plugin handles, with all of its copies: it may have subscribed to more in the past.
+/// Returns the topics that a plugin handles. For a subscriber, one pattern covers all of its
+/// copies, because it may have subscribed to other topics in the past.
 pub(crate) fn topics_of(plugin: &Routing) -> Vec<TopicPattern> {
     let copies = TopicPattern::Prefix(plugin.topic_of_copy(""));
     let mut topics = plugin.topics.clone();
@@ -230,12 +247,14 @@ pub(crate) fn topics_of(plugin: &Routing) -> Vec<TopicPattern> {
     topics
 }
 
-/// The same without the topics that it only routes to endpoints.
+/// Like [`topics_of`], but without the topics whose messages the plugin only copies for its
+/// endpoints.
 pub(crate) fn delivered_topics_of(plugin: &Routing) -> Vec<TopicPattern> {
     if plugin.tenant.is_none() {
         return topics_of(plugin);
     }
-    // It may have taken over the copies of a former name.
+    // A renamed plugin may also own the copies of its former name, so collect every `NAME` from its
+    // topics of the form `NAME/TOPIC`.
     let names = plugin.topics.iter().filter_map(|pattern| Some(pattern.to_string().split_once('/')?.0.to_owned()));
     let topics = BTreeSet::from_iter(names.map(|name| endpoint_topic(&name)));
     topics.into_iter().filter(|topic| plugin.owns(topic)).map(TopicPattern::Exact).collect()
@@ -254,7 +273,8 @@ pub fn check_pausable(topic: &str) -> Result<(), String> {
     Ok(())
 }
 
-fn words<T: FromStr<Err = String>>(list: &str) -> Result<Vec<T>, String> {
+/// Parses a comma-separated list.
+fn parse_list<T: FromStr<Err = String>>(list: &str) -> Result<Vec<T>, String> {
     list.split(',').map(|word| word.trim().parse()).collect()
 }
 
@@ -267,7 +287,7 @@ impl fmt::Display for Terms {
 
 pub const UNDELIVERED: [State; 4] = [State::Pending, State::Processing, State::Held, State::Dead];
 
-/// The terms as they are meant: the database's part, and the part that is decided here.
+/// Parsed [`Terms`]. The database evaluates `search`, and `find.rs` evaluates the other fields.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Query {
     pub search: Search,
@@ -278,7 +298,7 @@ pub struct Query {
 }
 
 impl Query {
-    /// The same query for those of its states that are among `states`, or nothing if none is.
+    /// Narrows the query to `states`. Returns `None` if it matches none of them.
     pub fn within(mut self, states: &[State]) -> Option<Query> {
         self.search.states = states.iter().copied().filter(|state| self.search.takes(*state)).collect();
         Some(self).filter(|query| !query.search.states.is_empty())
@@ -291,7 +311,7 @@ impl From<Search> for Query {
     }
 }
 
-/// A query with its part about recipients, which the released type lacks.
+/// A query with the conditions on recipients, which the released [`Query`] has no fields for.
 #[doc(hidden)]
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Filter {
@@ -312,14 +332,15 @@ impl Filter {
     }
 }
 
-/// Matches rows by their own topic and key.
+/// A plain query matches each row by its own topic and key, so it doesn't follow an event to its
+/// copies.
 impl<Q: Into<Query>> From<Q> for Filter {
     fn from(query: Q) -> Self {
         Filter { query: query.into(), ..Filter::default() }
     }
 }
 
-/// A message's id, its start or its end.
+/// A message's full ID, or some of its first or last hexadecimal digits.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct IdPart {
     value: u128,
@@ -330,8 +351,8 @@ impl FromStr for IdPart {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let whole = text.parse::<Uuid>().map(|id| id.simple().to_string());
-        let hex = whole.unwrap_or_else(|_| text.trim().replace(['-', '…'], ""));
+        let full_id = text.parse::<Uuid>().map(|id| id.simple().to_string());
+        let hex = full_id.unwrap_or_else(|_| text.trim().replace(['-', '…'], ""));
         match u128::from_str_radix(&hex, 16) {
             Ok(value) if (SHORT_ID_DIGITS..=32).contains(&hex.len()) && !hex.starts_with('+') => {
                 Ok(IdPart { value, digits: hex.len() })
@@ -344,20 +365,22 @@ impl FromStr for IdPart {
 }
 
 impl IdPart {
+    /// Returns the ID if all of its digits were given.
     pub fn whole(&self) -> Option<MessageId> {
         (self.digits == 32).then_some(MessageId(Uuid::from_u128(self.value)))
     }
 
-    /// The ids that start with it.
+    /// Returns the range of the IDs that start with these digits.
     pub fn as_start(&self) -> RangeInclusive<Uuid> {
         let free_bits = 4 * (32 - self.digits);
         let first = self.value << free_bits;
         Uuid::from_u128(first)..=Uuid::from_u128(first | ((1 << free_bits) - 1))
     }
 
-    /// The part as the end of an id, with its hyphens.
+    /// Formats the digits as the end of an ID, with the hyphens that a UUID has there.
     pub fn as_end(&self) -> String {
-        let hyphens = [12, 16, 20, 24].into_iter().filter(|behind| self.digits > *behind).count();
+        // A UUID has 36 characters, with a hyphen before its last 12, 16, 20 and 24 digits.
+        let hyphens = [12, 16, 20, 24].into_iter().filter(|position| self.digits > *position).count();
         Uuid::from_u128(self.value).to_string().split_off(36 - self.digits - hyphens)
     }
 }

@@ -1,4 +1,9 @@
-//! Finds messages, window by window: the outbox has no index for searches, since producers would pay for it.
+//! Searches for messages.
+//!
+//! The outbox has no index for searches, because it would slow down every insert. So each statement
+//! examines a limited number of messages, called a *window*, and reports the ID at which it
+//! stopped. [`page`] searches one window, for a list. [`all`] continues until it has examined the
+//! whole outbox.
 
 use std::collections::HashSet;
 use std::fmt;
@@ -10,17 +15,17 @@ use outboxd_core::{Lineage, MessageId, State, in_doubt};
 use outboxd_store::{Copies, EndpointFilter, Extent, Listed, OutboxAdmin, Scanned, Search, StoreError};
 use uuid::Uuid;
 
-use super::fields::Field;
+use super::fields::FieldSearch;
 use super::filter::{Filter, IdPart, Query, UNDELIVERED};
 use super::format::{counted, is_in_doubt, number};
 use super::linked::without_copies;
 use super::stable_ids::row_id;
 
-/// The messages that one search for text examines.
+/// The size of a window if the search is for text. Messages.
 const TEXT_WINDOW: u32 = 20_000;
-/// The messages that any other search examines.
+/// The size of a window for any other search. Messages.
 pub(super) const WINDOW: u32 = 50_000;
-/// The greatest exact count.
+/// Counting stops here, and a larger count is reported as "more than" this.
 pub const COUNT_MAX: usize = 10_000;
 
 /// One page of matches.
@@ -29,12 +34,12 @@ pub struct Found {
     pub messages: Vec<Listed>,
     /// The matches from this page on, among the messages that were searched.
     pub count: Count,
-    /// The value of `after` that goes on, if more messages may match.
+    /// The value of `after` for the next page, if more messages may match.
     pub next: Option<MessageId>,
-    /// The number of messages that were searched, if there are older ones.
+    /// The number of messages that were searched. Set only if older messages were not.
     pub searched: Option<u32>,
-    /// The first undelivered matches among those older ones. A flood of deliveries would otherwise hide the very message
-    /// that somebody misses.
+    /// The first undelivered matches among the older messages. A flood of deliveries would
+    /// otherwise hide the stuck message that the operator is looking for.
     pub older_undelivered: Vec<Listed>,
 }
 
@@ -67,7 +72,7 @@ pub async fn page(
     page_of(Rows::Messages, store, &query.clone().into(), after, limit, Duration::ZERO).await
 }
 
-/// What a page has one row for.
+/// Whether a page lists every message, or groups copies under their event.
 #[doc(hidden)]
 #[derive(Clone, Copy)]
 pub enum Rows {
@@ -77,8 +82,8 @@ pub enum Rows {
 }
 
 impl Rows {
-    /// Returns at least the first `enough` of the matches that get a row.
-    async fn among(
+    /// Returns the matches that get a row. It may stop once it has `enough` of them.
+    async fn select_rows(
         self,
         store: &dyn OutboxAdmin,
         ids: Vec<MessageId>,
@@ -91,7 +96,7 @@ impl Rows {
     }
 }
 
-/// Like [`page`], and searches further windows until the page is full or `patience` has passed.
+/// Like [`page`], but searches further windows until the page is full or `time_limit` has passed.
 #[doc(hidden)]
 pub async fn page_of(
     rows: Rows,
@@ -99,30 +104,31 @@ pub async fn page_of(
     filter: &Filter,
     after: Option<MessageId>,
     limit: usize,
-    patience: Duration,
+    time_limit: Duration,
 ) -> Result<Found, StoreError> {
-    let began = Instant::now();
-    let filter = resolved(store, filter).await?;
+    let started = Instant::now();
+    let filter = resolve_filter(store, filter).await?;
     let query = &filter.query;
-    let (Scanned { mut ids, mut stopped_at }, mut size) = window(store, &filter, after, COUNT_MAX + 1).await?;
-    while ids.len() < limit && stopped_at.is_some() && began.elapsed() < patience {
-        let (more, searched) = window(store, &filter, stopped_at, COUNT_MAX + 1).await?;
+    let (Scanned { mut ids, mut stopped_at }, mut size) = scan_window(store, &filter, after, COUNT_MAX + 1).await?;
+    while ids.len() < limit && stopped_at.is_some() && started.elapsed() < time_limit {
+        let (more, searched) = scan_window(store, &filter, stopped_at, COUNT_MAX + 1).await?;
         ids.extend(more.ids);
         stopped_at = more.stopped_at;
         size = size.saturating_add(searched);
     }
     let count = Count::of(ids.len());
-    let mut ids = rows.among(store, ids, limit.saturating_add(1)).await?;
+    let mut ids = rows.select_rows(store, ids, limit.saturating_add(1)).await?;
     let is_full = ids.len() > limit;
     ids.truncate(limit);
     let mut found = Found {
-        messages: listed(store, &ids).await?,
+        messages: load_rows(store, &ids).await?,
         count,
         next: if is_full { ids.last().copied() } else { stopped_at },
         searched: stopped_at.filter(|_| !count.more).map(|_| size),
         older_undelivered: vec![],
     };
-    // A text that is a whole key is found at any age.
+    // The text may be a key. If keys have an index, fill the page with older delivered messages of
+    // that key.
     if let Some(key) = query.search.text.clone().filter(|_| after.is_none() && query.search.keys.is_empty())
         && ids.len() < limit
         && stopped_at.is_some()
@@ -130,25 +136,26 @@ pub async fn page_of(
         && store.finds_keys().await?
     {
         by_key.query.search.keys = vec![key];
-        let (mut older, _) = window(store, &by_key, stopped_at, limit).await?;
+        let (mut older, _) = scan_window(store, &by_key, stopped_at, limit).await?;
         older.ids.truncate(limit - ids.len());
         found.count.count += older.ids.len() as u64;
-        older.ids = rows.among(store, older.ids, limit).await?;
+        older.ids = rows.select_rows(store, older.ids, limit).await?;
         found.messages.extend(store.listed(&older.ids, Extent::ROWS).await?);
     }
+    // If the page has room, look for undelivered matches beyond the windows that were searched.
     if ids.len() < limit
         && stopped_at.is_some()
         && query.search.takes(State::Delivered)
         && let Some(undelivered) = filter.clone().within(&UNDELIVERED)
     {
-        let (mut older, _) = window(store, &undelivered, stopped_at, limit).await?;
+        let (mut older, _) = scan_window(store, &undelivered, stopped_at, limit).await?;
         older.ids.truncate(limit - ids.len());
         found.older_undelivered = store.listed(&older.ids, Extent::ROWS).await?;
     }
     Ok(found)
 }
 
-async fn listed(store: &dyn OutboxAdmin, ids: &[MessageId]) -> Result<Vec<Listed>, StoreError> {
+async fn load_rows(store: &dyn OutboxAdmin, ids: &[MessageId]) -> Result<Vec<Listed>, StoreError> {
     let mut messages = Vec::new();
     for ids in ids.chunks(COUNT_MAX) {
         messages.extend(store.listed(ids, Extent::ROWS).await?);
@@ -170,7 +177,7 @@ impl<'a> Scan<'a> {
         filter: &Filter,
         after: Option<MessageId>,
     ) -> Result<Self, StoreError> {
-        Ok(Scan { store, filter: resolved(store, filter).await?, after, is_done: false })
+        Ok(Scan { store, filter: resolve_filter(store, filter).await?, after, is_done: false })
     }
 
     /// Returns the matches of the next window, which may end early at `enough` matches.
@@ -178,7 +185,7 @@ impl<'a> Scan<'a> {
         if self.is_done {
             return Ok(None);
         }
-        let (Scanned { ids, stopped_at }, _) = window(self.store, &self.filter, self.after, enough).await?;
+        let (Scanned { ids, stopped_at }, _) = scan_window(self.store, &self.filter, self.after, enough).await?;
         (self.after, self.is_done) = (stopped_at, stopped_at.is_none());
         Ok(Some(ids))
     }
@@ -194,6 +201,7 @@ pub async fn all(
     all_of(store, &query.clone().into(), after, limit).await
 }
 
+/// Like [`all`], for a filter.
 #[doc(hidden)]
 pub async fn all_of(
     store: &dyn OutboxAdmin,
@@ -212,7 +220,8 @@ pub async fn all_of(
     Ok(ids)
 }
 
-/// Counts the messages that a purge of `query` would delete: a dead letter that blocks its key is kept.
+/// Counts the messages that a purge of `query` would delete. A purge keeps a dead letter that
+/// blocks its key.
 pub async fn count_purgeable(store: &dyn OutboxAdmin, query: &Query) -> Result<Count, StoreError> {
     let (mut scan, mut count) = (Scan::new(store, &query.clone().into(), None).await?, 0);
     while count <= COUNT_MAX
@@ -225,26 +234,28 @@ pub async fn count_purgeable(store: &dyn OutboxAdmin, query: &Query) -> Result<C
 }
 
 /// Searches the window that follows `after`, and also returns its size. The search may stop at `enough` matches.
-async fn window(
+async fn scan_window(
     store: &dyn OutboxAdmin,
     Filter { query, recipients, in_doubt }: &Filter,
     after: Option<MessageId>,
     enough: usize,
 ) -> Result<(Scanned, u32), StoreError> {
     let size = if query.search.text.is_some() { TEXT_WINDOW } else { WINDOW };
-    let rest = match after.map(|after| after.0.as_u128()) {
+    let remaining = match after.map(|after| after.0.as_u128()) {
         None => Some((0, u128::MAX)),
         Some(after) if query.search.oldest_first => after.checked_add(1).map(|first| (first, u128::MAX)),
         Some(after) => after.checked_sub(1).map(|last| (0, last)),
     };
-    let Some((first, last)) = rest else { return Ok((Scanned::default(), size)) };
+    let Some((first, last)) = remaining else { return Ok((Scanned::default(), size)) };
     let ids = overlap(&query.search.ids, &(Uuid::from_u128(first)..=Uuid::from_u128(last)));
     let mut search = Search { ids, ..query.search.clone() };
     if *in_doubt && search.reasons.is_empty() {
         search.reasons = vec![in_doubt::REASON];
     }
+    // The database cannot evaluate these filters. They need each message's last failure, and are
+    // applied at the end.
     let needs_failures = !query.causes.is_empty() || query.redriven || *in_doubt;
-    let (mut scanned, mut listed, size) = if let Some(field) = search.text.as_deref().and_then(Field::parse) {
+    let (mut scanned, mut listed, size) = if let Some(field) = search.text.as_deref().and_then(FieldSearch::parse) {
         let (scanned, size) = field.scan(store, &search, recipients, size).await?;
         if !needs_failures {
             return Ok((scanned, size));
@@ -270,22 +281,24 @@ fn overlap(a: &RangeInclusive<Uuid>, b: &RangeInclusive<Uuid>) -> RangeInclusive
     *a.start().max(b.start())..=*a.end().min(b.end())
 }
 
-/// Completes a filter with what only the outbox can tell.
-async fn resolved(store: &dyn OutboxAdmin, given: &Filter) -> Result<Filter, StoreError> {
+/// Completes a filter with facts from the database: what its ID refers to, and whether there are
+/// any endpoints.
+async fn resolve_filter(store: &dyn OutboxAdmin, given: &Filter) -> Result<Filter, StoreError> {
     let query = &given.query;
-    let mut filter = Filter { query: with_id(store, query).await?, ..given.clone() };
+    let mut filter = Filter { query: resolve_id(store, query).await?, ..given.clone() };
     if given.recipients.copies == Copies::None {
         return Ok(filter);
     }
     let search = &mut filter.query.search;
     if search.takes(State::Delivered) && !search.keys.is_empty() {
-        // A role without the privilege can't tell.
+        // If the role may not read the endpoints, assume that there are some.
         filter.recipients.outbox_has_no_endpoints = !store.schema().await?.has_endpoints
             || store.list_endpoints(&EndpointFilter::default(), None, 1).await.is_ok_and(|found| found.is_empty());
     }
-    // An event is delivered or deleted once it has been routed, so any other state is that of its recipients.
+    // A routed event is delivered or deleted. So if the filter names its ID together with other
+    // states, the operator means its copies, and those are searched for instead.
     if let Some(part) = query.id.as_ref().filter(|_| !search.takes(State::Delivered))
-        && let Some(id) = named_by(store, part).await?
+        && let Some(id) = identified_id(store, part).await?
         && store.statuses(&[row_id(store, id).await?]).await?.iter().all(|status| status.state == State::Delivered)
     {
         search.ids = query.search.ids.clone();
@@ -295,39 +308,43 @@ async fn resolved(store: &dyn OutboxAdmin, given: &Filter) -> Result<Filter, Sto
     Ok(filter)
 }
 
-/// Returns a whole ID as it is, also if its message was deleted.
-async fn named_by(store: &dyn OutboxAdmin, part: &IdPart) -> Result<Option<MessageId>, StoreError> {
+/// Returns the ID that `part` identifies, if there is exactly one. A full ID is returned as it is,
+/// even if its message was deleted.
+async fn identified_id(store: &dyn OutboxAdmin, part: &IdPart) -> Result<Option<MessageId>, StoreError> {
     match part.whole() {
         Some(id) => Ok(Some(id)),
-        // The search for a part comes back here, without an ID.
+        // The future is boxed because the calls are recursive. The recursion ends, because the
+        // searches of `one` have no `id`.
         None => Ok(Box::pin(one(store, part)).await?.ok()),
     }
 }
 
-/// Decides whether the query's id is a start or an end. A text that starts an id is taken as that id, which the primary
-/// key finds at any age.
-async fn with_id(store: &dyn OutboxAdmin, query: &Query) -> Result<Query, StoreError> {
+/// Turns the query's `id` into a condition for the database. The digits are the start of an ID if
+/// any message starts with them, and otherwise the end. A search text that starts an ID is treated
+/// as that ID too, because the primary key finds it at any age.
+async fn resolve_id(store: &dyn OutboxAdmin, query: &Query) -> Result<Query, StoreError> {
     let mut query = query.clone();
     let Some(part) = query.id.clone().or_else(|| query.search.text.as_ref()?.parse().ok()) else { return Ok(query) };
-    let starting = Search { ids: starting_with(store, &part).await?, ..Search::default() };
-    let is_a_start = !store.scan(&starting, 1, 1).await?.ids.is_empty();
-    let ids = overlap(&query.search.ids, &starting.ids);
+    let by_prefix = Search { ids: id_range(store, &part).await?, ..Search::default() };
+    let is_prefix = !store.scan(&by_prefix, 1, 1).await?.ids.is_empty();
+    let ids = overlap(&query.search.ids, &by_prefix.ids);
     match query.id.take() {
-        Some(_) if is_a_start || part.whole().is_some() => query.search.ids = ids,
+        Some(_) if is_prefix || part.whole().is_some() => query.search.ids = ids,
         Some(_) => query.search.id_end = Some(part.as_end()),
-        None if is_a_start => (query.search.ids, query.search.text) = (ids, None),
+        None if is_prefix => (query.search.ids, query.search.text) = (ids, None),
         None => {}
     }
     Ok(query)
 }
 
-/// Returns the rows that start with a short ID, or the one that a whole ID stands for.
-async fn starting_with(store: &dyn OutboxAdmin, part: &IdPart) -> Result<RangeInclusive<Uuid>, StoreError> {
+/// Returns the range of the IDs that start with `part`. For a full ID, which may be a copy's stable
+/// ID, the range has only its row.
+async fn id_range(store: &dyn OutboxAdmin, part: &IdPart) -> Result<RangeInclusive<Uuid>, StoreError> {
     let Some(id) = part.whole() else { return Ok(part.as_start()) };
     row_id(store, id).await.map(|row| row.0..=row.0)
 }
 
-/// The reason why a short id names no single message.
+/// The error for a short ID that matches no message, or several.
 #[derive(Debug)]
 pub struct NotOne(IdPart, Vec<MessageId>);
 
@@ -344,7 +361,8 @@ impl fmt::Display for NotOne {
 
 impl std::error::Error for NotOne {}
 
-/// Finds the one message that a short id names. All ids are compared, since the message may be about to be changed.
+/// Finds the one message that a full or short ID identifies. It searches the whole outbox, because
+/// the caller may be about to change the message.
 pub async fn one(store: &dyn OutboxAdmin, part: &IdPart) -> Result<Result<MessageId, NotOne>, StoreError> {
     if let Some(id) = part.whole() {
         return row_id(store, id).await.map(Ok);
@@ -353,10 +371,11 @@ pub async fn one(store: &dyn OutboxAdmin, part: &IdPart) -> Result<Result<Messag
     Ok(if let [id] = ids[..] { Ok(id) } else { Err(NotOne(part.clone(), ids)) })
 }
 
-/// Returns enough of the messages that an ID fits to tell whether there is exactly one.
+/// Returns a few of the messages whose ID starts or ends with `part`: enough to know whether there
+/// is exactly one.
 pub async fn fitting(store: &dyn OutboxAdmin, part: &IdPart) -> Result<Vec<MessageId>, StoreError> {
     let mut ids =
-        all(store, &Search { ids: starting_with(store, part).await?, ..Search::default() }.into(), None, 2).await?;
+        all(store, &Search { ids: id_range(store, part).await?, ..Search::default() }.into(), None, 2).await?;
     if part.whole().is_none() {
         ids.extend(all(store, &Search { id_end: Some(part.as_end()), ..Search::default() }.into(), None, 2).await?);
     }
@@ -364,22 +383,24 @@ pub async fn fitting(store: &dyn OutboxAdmin, part: &IdPart) -> Result<Vec<Messa
     Ok(ids)
 }
 
-/// Says that a search has not seen all messages.
+/// Returns the note that a search has not examined all messages.
 pub fn only_searched(searched: u32, after: Option<MessageId>) -> String {
     format!("only the {} {} messages were searched", if after.is_some() { "next" } else { "newest" }, number(searched))
 }
 
-/// The same with the time that it has come back to, if the ID at which it continues has one.
+/// Like [`only_searched`], and adds how far back in time the search got, if the ID `next` contains
+/// a time.
 #[doc(hidden)]
-pub fn how_far(searched: u32, after: Option<MessageId>, next: Option<MessageId>) -> String {
+pub fn describe_search_extent(searched: u32, after: Option<MessageId>, next: Option<MessageId>) -> String {
     let time = next.filter(|id| id.0.get_version_num() == 7).map(|id| format!(", back to {} UTC", clock(id.time_ms())));
     only_searched(searched, after) + &time.unwrap_or_default()
 }
 
-/// Suggests the search for a field, if a text that has found nothing looks like one.
+/// Suggests the syntax `payload.NAME=VALUE` if the search text looks like a field with a value.
+/// Call it for a search that found nothing.
 #[doc(hidden)]
 pub fn field_advice(query: &Query) -> Option<String> {
-    let text = query.search.text.as_deref().filter(|text| Field::parse(text).is_none())?;
+    let text = query.search.text.as_deref().filter(|text| FieldSearch::parse(text).is_none())?;
     let (name, value) = text.split_once(['=', ':'])?;
     let name = name.trim().trim_start_matches("payload.").trim_matches('"');
     let is_name = name.starts_with(char::is_alphabetic)

@@ -32,13 +32,15 @@ pub fn sentence(text: &str) -> String {
     text.chars().take(1).flat_map(char::to_uppercase).chain(text.chars().skip(1)).collect()
 }
 
-/// The end of an id. Its start is a time, which many messages share.
+/// Returns the end of an ID. The start would not identify a message, because it is a time that many
+/// messages share.
 pub fn short_id(id: &str) -> &str {
     id.get(id.len().saturating_sub(SHORT_ID_DIGITS)..).unwrap_or(id)
 }
 
-/// Says how a message ended, or what it is waiting for. A summary does not show redrives, which restart the attempt count,
-/// so a delivery is described by its time.
+/// Describes how a message ended, or what it is waiting for. A delivery is described by its
+/// duration and not by its attempts, because a redrive restarts the attempt count and a summary
+/// does not show redrives.
 pub fn fate(message: &MessageSummary) -> String {
     let attempts = message.attempts;
     let is_due = message.available_at_ms <= now_ms();
@@ -54,7 +56,7 @@ pub fn fate(message: &MessageSummary) -> String {
         ("dead", Some(Reason::TooLarge)) => "too large to deliver".into(),
         ("dead", Some(Reason::Crashed)) => "its relay crashed or hung too often".into(),
         ("dead", _) if attempts == 0 => "dead, with no attempt since it was last pending".into(),
-        // The claim that found no attempt left has counted one more.
+        // The count includes the last claim, which found that no attempt was left.
         ("dead", Some(Reason::Exhausted)) => format!("gave up after {}", counted(attempts - 1, "attempt")),
         ("dead", _) => format!("gave up after {}", counted(attempts, "attempt")),
         ("processing", _) => format!("attempt {attempts} is in flight"),
@@ -69,13 +71,15 @@ pub(crate) fn is_in_doubt(message: &MessageSummary) -> bool {
     message.state == "dead" && in_doubt::is_in_doubt(message.reason.as_deref(), message.last_error.as_deref())
 }
 
-/// Replaces the stored reason of a message in doubt, which would say that it has no attempts left.
+/// Returns the reason to display. A message in doubt gets "in doubt", because its stored reason
+/// would say that it has no attempts left.
 #[doc(hidden)]
 pub fn shown_reason<'a>(reason: Option<&'a str>, error: Option<&str>) -> Option<&'a str> {
     if in_doubt::is_in_doubt(reason, error) { Some("in doubt") } else { reason }
 }
 
-/// The same for a cause. The filter `cause` accepts both forms.
+/// Returns the cause to display, which omits the stored reason for a message in doubt. The filter
+/// `cause` accepts both forms.
 #[doc(hidden)]
 pub fn shown_cause(cause: &str) -> &str {
     let parts = cause.split_once(": ").filter(|(reason, error)| in_doubt::is_in_doubt(Some(reason), Some(error)));
@@ -87,7 +91,8 @@ pub fn describe_in_doubt_skipped(count: u64) -> Option<String> {
     (count > 0).then(|| format!("skipping {} in doubt, which may have arrived", counted(count, "message")))
 }
 
-/// Says what a reason means. The usual one, a plugin's request for a retry, needs no words.
+/// Describes a stored reason in words. Returns `None` for the usual reason, a plugin's request for
+/// a retry, which needs no explanation.
 #[doc(hidden)]
 pub fn describe_reason(reason: &str) -> Option<&str> {
     Some(match reason.parse() {
@@ -109,16 +114,17 @@ pub fn describe_reason(reason: &str) -> Option<&str> {
     })
 }
 
-/// Puts its reason before an error, unless the error says it too.
+/// Returns `REASON: ERROR`, or only the error if the reason adds nothing.
 #[doc(hidden)]
-pub fn explained(reason: Option<&str>, error: &str) -> String {
+pub fn error_with_reason(reason: Option<&str>, error: &str) -> String {
     match shown_reason(reason, Some(error)).filter(|reason| !error.starts_with(reason)).and_then(describe_reason) {
         Some(reason) => format!("{reason}: {error}"),
         None => error.into(),
     }
 }
 
-/// Makes a heading of a cause, which is stored and filtered as it is.
+/// Turns a cause into a readable heading. It is only for display: filters need the cause as it is
+/// stored.
 #[doc(hidden)]
 pub fn cause_title(cause: &str) -> String {
     match cause.split_once(": ") {
@@ -126,7 +132,7 @@ pub fn cause_title(cause: &str) -> String {
             "410, which disables the endpoint".into()
         }
         Some(_) if is_disabled_endpoint(cause) => "endpoint disabled".into(),
-        Some((reason, error)) => explained(Some(reason), &error.replace('#', "…")),
+        Some((reason, error)) => error_with_reason(Some(reason), &error.replace('#', "…")),
         None => cause.into(),
     }
 }
@@ -152,7 +158,8 @@ pub fn pretty_json(text: &str, bytes_max: usize) -> String {
     while let Some(char) = chars.find(|char| !char.is_ascii_whitespace()) {
         let closes = matches!(char, '}' | ']');
         depth -= usize::from(closes);
-        // An empty object or array stays on one line.
+        // Start a new line after a comma, after an opening bracket and before a closing one. An
+        // empty object or array stays on one line.
         if previous == ',' || matches!(previous, '{' | '[') != closes {
             pretty.push('\n');
             pretty.push_str(&"  ".repeat(depth));
@@ -183,7 +190,8 @@ fn copy_rest_of_string(chars: &mut Chars, to: &mut String) {
     }
 }
 
-/// The trace of an attempt: the one that was recorded, else the producer's.
+/// Returns the trace ID that was recorded for an attempt, or else the one in the producer's
+/// `traceparent` header.
 pub fn trace_id<'a>(message: &'a MessageDetail, attempt: &'a HistoryEntry) -> Option<&'a str> {
     let header = || message.headers.as_object()?.iter().find(|(name, _)| name.eq_ignore_ascii_case("traceparent"));
     attempt.trace_id.as_deref().or_else(|| header()?.1.as_str()?.split('-').nth(1))
@@ -213,7 +221,7 @@ mod tests {
     }
 
     #[test]
-    fn other_text_and_json_that_would_grow_too_much_stay_as_they_are() {
+    fn invalid_json_and_json_that_would_grow_too_much_are_unchanged() {
         for text in ["]{a b", "", &("[".repeat(30_000) + &"]".repeat(30_000))] {
             assert_eq!(pretty_json(text, 1 << 20), text);
         }

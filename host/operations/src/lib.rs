@@ -1,9 +1,14 @@
 //! What operators do with an outbox, shared by the CLI, the API and the admin UI.
 //!
-//! A [`filter`] selects messages, [`find`] lists them, and [`act`] changes them in batches ([`bulk`]). Each change is
-//! recorded in the audit log with its [`actor`]. [`activity`] and [`causes`] show what fails. A [`dry_run`] passes dead
-//! letters to a fixed plugin, and a [`recording`] turns a message into a test case. [`across`] asks several outboxes,
-//! and [`merged`] joins their responses.
+//! - Searching: a [`filter`] selects messages, and [`find`] lists them. [`message_context`] loads
+//!   the details of one message.
+//! - Changing: [`act`] redrives, retries and discards messages in batches ([`bulk`]). [`replay`]
+//!   sends delivered messages again, and [`erase`] deletes messages. Changes are recorded in the
+//!   audit log with their [`actor`].
+//! - Monitoring: [`activity`] and [`causes`] show what fails, and why.
+//! - Testing plugins: a [`dry_run`] passes dead letters to a fixed plugin, and a [`recording`]
+//!   turns a message into a test case.
+//! - Several outboxes: [`across`] queries them, and [`merged`] joins their results.
 
 pub mod across;
 pub mod act;
@@ -38,6 +43,7 @@ pub mod find;
 pub mod format;
 mod linked;
 pub mod merged;
+pub mod message_context;
 pub mod orphans;
 #[doc(hidden)]
 pub mod pauses;
@@ -58,10 +64,11 @@ pub mod selected;
 pub mod shown_once;
 #[doc(hidden)]
 pub mod stable_ids;
-pub mod story;
 #[doc(hidden)]
 pub mod surplus;
 #[doc(hidden)]
 pub mod traffic;
 
 pub use error::OperationError;
+/// The released name of [`message_context`].
+pub use message_context as story;

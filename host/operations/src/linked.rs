@@ -1,4 +1,5 @@
-//! Listed messages together with their headers, which link a copy to its original.
+//! Loads listed messages together with their headers. A list omits the headers, but they are what
+//! links a copy to its original.
 
 use std::collections::{BTreeSet, HashMap};
 
@@ -8,22 +9,23 @@ use outboxd_store::{Extent, Listed, OutboxAdmin, StoreError};
 use super::bulk::BATCH;
 use super::copy_info::CopyInfo;
 
-pub(crate) struct Linked {
+pub(crate) struct LinkedMessage {
     pub id: MessageId,
     pub listed: Listed,
     pub headers: Vec<(String, String)>,
 }
 
-impl Linked {
-    /// Loads those of the messages that exist, in no order.
-    pub async fn load(store: &dyn OutboxAdmin, ids: &[MessageId], extent: Extent) -> Result<Vec<Linked>, StoreError> {
+impl LinkedMessage {
+    /// Loads the messages in no particular order, and skips IDs that don't exist. `extent` limits
+    /// the length of their errors and payloads.
+    pub async fn load(store: &dyn OutboxAdmin, ids: &[MessageId], extent: Extent) -> Result<Vec<LinkedMessage>, StoreError> {
         let mut messages = Vec::new();
         for ids in ids.chunks(BATCH as usize) {
             let facts = store.replays()?.replay_facts(ids).await?;
             let mut by_id: HashMap<_, _> = facts.into_iter().map(|facts| (facts.id.to_string(), facts)).collect();
             for listed in store.listed(ids, extent).await? {
                 let facts = by_id.remove(&listed.summary.id);
-                messages.extend(facts.map(|facts| Linked { id: facts.id, listed, headers: facts.headers }));
+                messages.extend(facts.map(|facts| LinkedMessage { id: facts.id, listed, headers: facts.headers }));
             }
         }
         Ok(messages)
@@ -42,10 +44,11 @@ impl Linked {
         Lineage::decode(&summary.topic, summary.key.as_deref(), |name| self.header(name))
     }
 
-    pub fn info(&self) -> Option<CopyInfo> {
+    pub fn copy_info(&self) -> Option<CopyInfo> {
         CopyInfo::decode(&self.listed.summary, |name| self.header(name))
     }
 
+    /// The published message that this one is a copy of.
     pub fn original(&self) -> Option<MessageId> {
         self.lineage().original()?.message_id()
     }
@@ -59,24 +62,25 @@ impl Linked {
     }
 }
 
-/// Returns at least the first `enough` of the messages whose original is not among them.
+/// Removes each copy whose original or parent is also in `ids`. It may stop once `enough` IDs are
+/// left, and omit the rest.
 pub(super) async fn without_copies(
     store: &dyn OutboxAdmin,
     ids: &[MessageId],
     enough: usize,
 ) -> Result<Vec<MessageId>, StoreError> {
     let all = BTreeSet::from_iter(ids.iter().copied());
-    let has_row = |copy: &&Linked| {
+    let has_ancestor_in_list = |copy: &&LinkedMessage| {
         [copy.original(), copy.parent()].into_iter().flatten().any(|id| id != copy.id && all.contains(&id))
     };
-    let mut kept = Vec::new();
+    let mut remaining = Vec::new();
     for ids in ids.chunks(BATCH as usize) {
-        let messages = Linked::load(store, ids, Extent::CAUSES).await?;
-        let copies = BTreeSet::from_iter(messages.iter().filter(has_row).map(|copy| copy.id));
-        kept.extend(ids.iter().filter(|id| !copies.contains(id)));
-        if kept.len() >= enough {
+        let messages = LinkedMessage::load(store, ids, Extent::CAUSES).await?;
+        let copies = BTreeSet::from_iter(messages.iter().filter(has_ancestor_in_list).map(|copy| copy.id));
+        remaining.extend(ids.iter().filter(|id| !copies.contains(id)));
+        if remaining.len() >= enough {
             break;
         }
     }
-    Ok(kept)
+    Ok(remaining)
 }

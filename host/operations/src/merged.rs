@@ -1,4 +1,5 @@
-//! Searches, keys, failures and the audit log of several outboxes, merged into one result.
+//! Merges the results of several outboxes into one: searches, keys, failure causes and the audit
+//! log. `across.rs` runs the queries.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -22,7 +23,8 @@ impl HasStore for Store {
     }
 }
 
-/// One page of the matches in several outboxes. IDs begin with their time, so one ID continues the search in all of them.
+/// One page of the matches in several outboxes. IDs begin with their time, so a single ID serves as
+/// the cursor for all outboxes.
 #[derive(Default)]
 pub struct Matches {
     /// Newest first.
@@ -32,8 +34,10 @@ pub struct Matches {
     pub count: Count,
     /// The count of each outbox that has matches.
     pub counts: BTreeMap<String, Count>,
+    /// The cursor for the next page, if more messages may match.
     pub next: Option<MessageId>,
-    /// The number of messages that were searched in an outbox that has older ones.
+    /// The number of messages that were searched in one outbox. Set only if that outbox has older
+    /// messages that were not searched.
     pub searched: Option<u32>,
 }
 
@@ -52,31 +56,36 @@ impl Matches {
         self.continue_at(found.next);
     }
 
-    /// The next page must start at the newest place where any outbox has more to show.
+    /// Moves the cursor to `id` if that is newer. The next page must start at the newest position
+    /// where any outbox has more to show.
     fn continue_at(&mut self, id: Option<MessageId>) {
         self.next = self.next.into_iter().chain(id).max_by_key(|id| id.0);
     }
 
-    fn cut(&mut self, limit: usize) {
+    /// Sorts the matches newest first, and keeps about `limit` of them.
+    fn sort_and_truncate(&mut self, limit: usize) {
         for list in [&mut self.messages, &mut self.older] {
             list.sort_by(|a, b| (&b.item.summary.id, &a.outbox).cmp(&(&a.item.summary.id, &b.outbox)));
         }
         if let Some(last) = self.messages.get(limit.saturating_sub(1)).map(|last| last.item.summary.id.clone()) {
-            // Databases that were copied from one another share IDs, and `next` cannot point between those.
-            let kept = self.messages.partition_point(|message| message.item.summary.id >= last);
-            if kept < self.messages.len() {
-                self.messages.truncate(kept);
+            // Keep all messages that have the last ID. Databases that were copied from one another
+            // share IDs, and the cursor cannot point between equal IDs.
+            let page_len = self.messages.partition_point(|message| message.item.summary.id >= last);
+            if page_len < self.messages.len() {
+                self.messages.truncate(page_len);
                 self.continue_at(last.parse().ok().map(MessageId));
             }
         }
         self.older.truncate(limit);
     }
 
+    /// Moves the matches beyond the cursor to `older`. Not every outbox was searched that far, and
+    /// the next page will list them.
     fn finish(&mut self, limit: usize) {
         let next = self.next.map(|id| id.to_string()).unwrap_or_default();
         let complete = self.messages.partition_point(|message| message.item.summary.id >= next);
         self.older.extend(self.messages.drain(complete..));
-        self.cut(limit);
+        self.sort_and_truncate(limit);
         self.older.truncate(limit.saturating_sub(self.messages.len()));
     }
 }
@@ -87,36 +96,36 @@ impl<S: HasStore> Across<S> {
     where
         Work: Future<Output = Result<Found, StoreError>>,
     {
-        let (mut matches, is_alone) = (Matches::default(), self.targets.len() == 1);
+        let (mut matches, is_single_outbox) = (Matches::default(), self.targets.len() == 1);
         self.each(page, |target, found| {
             matches.add(&target.name, found);
-            if !is_alone {
-                matches.cut(limit);
+            if !is_single_outbox {
+                matches.sort_and_truncate(limit);
             }
         })
         .await?;
-        if !is_alone {
+        if !is_single_outbox {
             matches.finish(limit);
         }
         Ok(matches)
     }
 
-    /// Finds the messages that an ID fits, at most a few in each outbox.
+    /// Finds the messages that a full or short ID matches, at most a few in each outbox.
     pub async fn locate(&mut self, id: &IdPart) -> Result<Vec<(Target<S>, MessageId)>, StoreError> {
         let mut found: Vec<(Target<S>, MessageId)> = Vec::new();
-        let fitting = |outbox: S| async move { find::fitting(outbox.store(), id).await };
-        self.each(fitting, |target, ids| found.extend(ids.into_iter().map(|id| (target.clone(), id)))).await?;
+        let find_matches = |outbox: S| async move { find::fitting(outbox.store(), id).await };
+        self.each(find_matches, |target, ids| found.extend(ids.into_iter().map(|id| (target.clone(), id)))).await?;
         found.sort_by(|a, b| a.0.name.cmp(&b.0.name));
         Ok(found)
     }
 
-    /// Longest wait first.
+    /// Lists the keys of all outboxes, the one with the longest wait first.
     pub async fn keys(&mut self, filter: &KeyFilter, limit: u32) -> Result<Vec<Named<KeySummary>>, StoreError> {
         let keys = |outbox: S| async move { outbox.store().keys(filter, limit).await };
         self.first(limit as usize, |key: &KeySummary| key.since_ms, keys).await
     }
 
-    /// Newest first.
+    /// Lists the audit log of all outboxes, newest first.
     pub async fn changes(&mut self, limit: u32) -> Result<Vec<Named<Intervention>>, StoreError> {
         let changes = |outbox: S| async move { outbox.store().interventions(limit).await };
         self.first(limit as usize, |change: &Intervention| Reverse(change.at_ms), changes).await
@@ -165,18 +174,19 @@ mod tests {
 
     use super::*;
 
-    /// What a store that examines `window` messages finds. An ID matches unless it is divisible by three.
+    /// Simulates the page of a store that examines `window` messages. An ID matches unless it is
+    /// divisible by three.
     fn page(ids: &[u128], after: Option<MessageId>, window: usize, limit: usize) -> Found {
         let id = |id: &u128| MessageId(Uuid::from_u128(*id));
-        let rest: Vec<u128> =
+        let remaining: Vec<u128> =
             ids.iter().rev().copied().filter(|id| after.is_none_or(|after| *id < after.0.as_u128())).collect();
-        let matches: Vec<u128> = rest.iter().take(window).copied().filter(|id| id % 3 != 0).collect();
+        let matches: Vec<u128> = remaining.iter().take(window).copied().filter(|id| id % 3 != 0).collect();
         let listed = |number: &u128| Listed {
             summary: MessageSummary { id: id(number).to_string(), ..MessageSummary::default() },
             last: None,
             payload_start: String::new(),
         };
-        let stopped_at = (rest.len() > window).then(|| id(&rest[window - 1]));
+        let stopped_at = (remaining.len() > window).then(|| id(&remaining[window - 1]));
         let next = if matches.len() > limit { Some(id(&matches[limit - 1])) } else { stopped_at };
         Found { messages: matches.iter().take(limit).map(listed).collect(), next, ..Found::default() }
     }
@@ -185,7 +195,7 @@ mod tests {
         let mut matches = Matches::default();
         for (name, ids) in outboxes.iter().enumerate() {
             matches.add(&name.to_string(), page(ids, after, window, limit));
-            matches.cut(limit);
+            matches.sort_and_truncate(limit);
         }
         matches.finish(limit);
         matches
@@ -200,7 +210,7 @@ mod tests {
             let (mut shown, mut after) = (Vec::new(), None);
             loop {
                 let matches = merged(&outboxes, after, window, limit);
-                shown.extend(matches.messages.iter().map(|one| one.item.summary.id.parse::<Uuid>().unwrap().as_u128()));
+                shown.extend(matches.messages.iter().map(|message| message.item.summary.id.parse::<Uuid>().unwrap().as_u128()));
                 after = matches.next;
                 if after.is_none() {
                     break;

@@ -1,4 +1,5 @@
-//! Finds subscribers' copies that no plugin handles, and says how to fix that.
+//! Finds *orphans*, which are subscribers' copies that no plugin handles, and says how to deliver
+//! or discard them. Copies are orphaned when their subscriber is removed, renamed or fails to load.
 
 use outboxd_core::CopyTopic;
 use outboxd_store::TopicStats;
@@ -10,14 +11,16 @@ use super::format::counted;
 pub struct Orphans {
     topic: String,
     count: u64,
-    /// The subscriber that they were made for, if it has a file that does not load.
+    /// The name of their subscriber, if its file exists but fails to load.
     broken: Option<String>,
 }
 
-/// Returns the copies without a plugin. `broken` names the plugins whose files do not load.
+/// Returns the topics of copies that no plugin handles. `is_routed` says whether a plugin handles a
+/// topic, and `broken` names the plugins that fail to load.
 ///
-/// No message is read: `NAME/TOPIC` counts as a topic of copies if `TOPIC` is handled or has messages, or if `NAME` is broken.
-/// Check the result with [`crate::copies::confirmed`] before you offer to discard anything.
+/// It reads no messages, so it guesses: `NAME/TOPIC` holds copies if `TOPIC` is handled or has
+/// messages, or if `NAME` is broken. Check the result with [`crate::copies::confirmed`] before you
+/// offer to discard anything.
 pub fn find(topics: &[TopicStats], is_routed: impl Fn(&str) -> bool, broken: &[String]) -> Vec<Orphans> {
     let unrouted = topics.iter().filter(|stats| stats.live() > 0 && !is_routed(&stats.topic));
     let orphans = unrouted.filter_map(|stats| {
@@ -70,7 +73,7 @@ mod tests {
     }
 
     #[test]
-    fn a_producers_topic_with_a_slash_is_not_taken_for_copies() {
+    fn a_producers_topic_with_a_slash_is_not_mistaken_for_copies() {
         let topics = ["crm/orders", "lake/orders", "mail/users", "old/bills", "bills", "sensors/heat"].map(waiting);
 
         let found = find(&topics, |topic| ["orders", "lake/orders"].contains(&topic), &["mail".into()]);
@@ -80,7 +83,7 @@ mod tests {
     }
 
     #[test]
-    fn a_topic_stays_text_in_the_command() {
+    fn the_discard_command_quotes_the_topic_for_the_shell() {
         let orphans = Orphans { topic: "crm/it's $HOME".into(), count: 1, broken: None };
 
         assert_eq!(orphans.to_discard(), r"outboxd messages discard --topic='crm/it'\''s $HOME'");

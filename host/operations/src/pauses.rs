@@ -1,7 +1,11 @@
 //! Pauses and resumes topics and plugins.
 //!
-//! A plugin's pause has two parts. Its patterns stop topics that first appear later. The known topics get an ordinary pause too,
-//! which older relays understand, and are noted so that a resume leaves earlier pauses alone.
+//! Pausing a plugin stores two kinds of [`PluginPause`] records:
+//!
+//! - One for each of its topic patterns. These also stop topics that first appear later.
+//! - One for each of its known topics that isn't paused yet. Such a topic also gets an ordinary
+//!   pause, which older relays understand. Resuming the plugin lifts only these pauses, so a topic
+//!   that was paused before stays paused.
 
 use std::collections::BTreeSet;
 
@@ -13,7 +17,8 @@ use super::actor::{Person, Switch};
 use super::bulk::Done;
 use super::filter::{check_pausable, delivered_topics_of, find_plugin};
 
-/// Pauses a topic, also one without messages. Fails if the name is only that of a plugin.
+/// Pauses a topic, even one without messages. Fails if the name belongs to a plugin and not to a
+/// topic.
 pub async fn pause_topic(
     store: &dyn OutboxAdmin,
     person: &Person,
@@ -23,22 +28,23 @@ pub async fn pause_topic(
     check_pausable(topic).map_err(OperationError::Invalid)?;
     check_is_topic(store, topic, plugins, "pause").await?;
     let mut changed = person.switches(store, topic, Switch::Pause).await?;
-    // The pause now outlasts that of its plugin.
-    for pause in pauses(store).await?.iter().filter(|pause| pause.paused == Paused::Topic(topic.into())) {
+    // If the topic was paused with its plugin, remove that record, so that resuming the plugin
+    // leaves the topic paused.
+    for pause in load_pauses(store).await?.iter().filter(|pause| pause.paused == Paused::Topic(topic.into())) {
         store.deploys()?.remove_plugin_pause(pause).await?;
         changed = Changed::Yes;
     }
     Ok(changed)
 }
 
-/// Fails if the topic would stay paused with its plugin.
+/// Resumes a topic. Fails if its plugin is paused, because the topic would stay paused.
 pub async fn resume_topic(
     store: &dyn OutboxAdmin,
     person: &Person,
     topic: &str,
     plugins: &[Routing],
 ) -> Result<Changed, OperationError> {
-    if let Some(PluginPause { plugin, .. }) = pauses(store).await?.iter().find(|pause| pause.covers(topic)) {
+    if let Some(PluginPause { plugin, .. }) = load_pauses(store).await?.iter().find(|pause| pause.covers(topic)) {
         return Err(OperationError::Invalid(format!(
             "topic {topic:?} is paused with its plugin; run \"outboxd resume --plugin {plugin}\" first"
         )));
@@ -50,14 +56,15 @@ pub async fn resume_topic(
     Ok(changed)
 }
 
-/// The error says how to give the `command` for a plugin.
+/// Fails if `name` belongs to a plugin and not to a topic. The error shows how to run `command` for
+/// a plugin.
 pub async fn check_is_topic(
     store: &dyn OutboxAdmin,
     name: &str,
     plugins: &[Routing],
     command: &str,
 ) -> Result<(), OperationError> {
-    // A plugin that takes every topic says nothing about this one.
+    // A plugin that handles every topic is no evidence that `name` is a topic.
     let is_handled = plugins.iter().any(|plugin| {
         let handles = |topic| plugin.owns(topic) || plugin.subscribes_to(topic);
         handles(name) && !handles("*")
@@ -70,104 +77,109 @@ pub async fn check_is_topic(
     )))
 }
 
+/// Returns whether the topic has a message in any state.
 pub async fn has_messages(store: &dyn OutboxAdmin, topic: &str) -> Result<bool, StoreError> {
     let topics = store.bounded_stats().await?;
     Ok(topics.iter().any(|stats| stats.topic == topic && stats.live() + stats.dead + stats.delivered > 0))
 }
 
-/// It is safe to repeat after an error.
+/// Pauses a plugin. After an error, it is safe to call this again.
 pub async fn pause_plugin(
     store: &dyn OutboxAdmin,
     person: &Person,
     plugin: &Routing,
 ) -> Result<Changed, OperationError> {
     let pause = async { Ok(Done { changed: u64::from(add_pauses(store, plugin).await?), more: false }) };
-    Ok(changed(person.changes(store, "pause", &format!("plugin {:?}", plugin.plugin), pause).await?))
+    Ok(to_changed(person.changes(store, "pause", &format!("plugin {:?}", plugin.plugin), pause).await?))
 }
 
-/// Extends the pauses of plugins to the topics that their manifests have gained since.
-pub async fn follow_manifests(store: &dyn OutboxAdmin, plugins: &[Routing]) -> Result<(), StoreError> {
-    let pauses = pauses(store).await?;
+/// Extends the pause of each paused plugin to the topics that were added to its manifest since.
+pub async fn extend_to_new_topics(store: &dyn OutboxAdmin, plugins: &[Routing]) -> Result<(), StoreError> {
+    let pauses = load_pauses(store).await?;
     for plugin in plugins {
-        let own =
+        let own_pauses =
             Vec::from_iter(pauses.iter().filter(|pause| pause.plugin == plugin.plugin).map(|pause| &pause.paused));
-        let is_new = |pattern: TopicPattern| !own.contains(&&Paused::Pattern(pattern));
-        if !own.is_empty() && delivered_topics_of(plugin).into_iter().any(is_new) {
+        let is_new = |pattern: TopicPattern| !own_pauses.contains(&&Paused::Pattern(pattern));
+        if !own_pauses.is_empty() && delivered_topics_of(plugin).into_iter().any(is_new) {
             add_pauses(store, plugin).await?;
         }
     }
     Ok(())
 }
 
-/// Returns whether any is new. Routing to endpoints continues, so that the waiting webhooks can be found by their tenant.
+/// Stores a plugin's pause, and returns whether anything was added. A plugin with endpoints
+/// continues to make their copies, so that the waiting webhooks can be found by their tenant.
 async fn add_pauses(store: &dyn OutboxAdmin, plugin: &Routing) -> Result<bool, StoreError> {
     let deploys = store.deploys()?;
-    let earlier = deploys.plugin_pauses().await?;
+    let existing = deploys.plugin_pauses().await?;
     let patterns = delivered_topics_of(plugin);
-    let topics = running_topics(store, &patterns).await?.into_iter().map(Paused::Topic);
+    let topics = unpaused_topics(store, &patterns).await?.into_iter().map(Paused::Topic);
     let mut has_changed = false;
     for paused in topics.chain(patterns.into_iter().map(Paused::Pattern)) {
         let pause = PluginPause { plugin: plugin.plugin.clone(), paused };
-        // In this order, no topic is ever paused without being noted.
+        // Store the record first. A topic that was paused without one would stay paused when the
+        // plugin is resumed.
         deploys.add_plugin_pause(&pause).await?;
         if let Paused::Topic(topic) = &pause.paused {
             store.pause(topic).await?;
         }
-        has_changed |= !earlier.contains(&pause);
+        has_changed |= !existing.contains(&pause);
     }
     Ok(has_changed)
 }
 
-/// Needs no manifest, so it also works for a plugin that was removed during its pause.
+/// Resumes a plugin. This needs no manifest, so it also works for a plugin that was removed during
+/// its pause.
 pub async fn resume_plugin(
     store: &dyn OutboxAdmin,
     person: &Person,
     name: &str,
     plugins: &[Routing],
 ) -> Result<Changed, OperationError> {
-    let mut own = pauses(store).await?;
-    own.retain(|pause| pause.plugin == name);
-    if own.is_empty() {
+    let mut own_pauses = load_pauses(store).await?;
+    own_pauses.retain(|pause| pause.plugin == name);
+    if own_pauses.is_empty() {
         find_plugin(name, plugins).map_err(OperationError::Invalid)?;
     }
     let resume = async {
-        for pause in &own {
+        for pause in &own_pauses {
             if let Paused::Topic(topic) = &pause.paused {
                 store.resume(topic).await?;
             }
             store.deploys()?.remove_plugin_pause(pause).await?;
         }
-        Ok(Done { changed: u64::from(!own.is_empty()), more: false })
+        Ok(Done { changed: u64::from(!own_pauses.is_empty()), more: false })
     };
-    Ok(changed(person.changes(store, "resume", &format!("plugin {name:?}"), resume).await?))
+    Ok(to_changed(person.changes(store, "resume", &format!("plugin {name:?}"), resume).await?))
 }
 
 pub async fn paused_plugins(store: &dyn OutboxAdmin) -> Result<BTreeSet<String>, StoreError> {
-    Ok(pauses(store).await?.into_iter().map(|pause| pause.plugin).collect())
+    Ok(load_pauses(store).await?.into_iter().map(|pause| pause.plugin).collect())
 }
 
-async fn pauses(store: &dyn OutboxAdmin) -> Result<Vec<PluginPause>, StoreError> {
+async fn load_pauses(store: &dyn OutboxAdmin) -> Result<Vec<PluginPause>, StoreError> {
     match store.deploys() {
         Ok(deploys) => deploys.plugin_pauses().await,
         Err(_) => Ok(Vec::new()),
     }
 }
 
-/// Returns the known topics of the patterns that aren't paused. The rollups know those whose messages are deleted on delivery.
-async fn running_topics(store: &dyn OutboxAdmin, patterns: &[TopicPattern]) -> Result<BTreeSet<String>, StoreError> {
-    let counted = store.bounded_stats().await?;
+/// Returns the known topics that match the patterns and aren't paused. It also reads the rollups,
+/// because a topic whose messages are deleted on delivery may have no rows.
+async fn unpaused_topics(store: &dyn OutboxAdmin, patterns: &[TopicPattern]) -> Result<BTreeSet<String>, StoreError> {
+    let topic_stats = store.bounded_stats().await?;
     let rollups = match store.tallies(Period::Day).await {
         Err(StoreError::Broken(_)) => Vec::new(),
         tallies => tallies?.rows,
     };
     let mut topics = BTreeSet::from_iter(patterns.iter().map(ToString::to_string));
     topics.extend(rollups.into_iter().map(|(_, tally)| tally.topic));
-    topics.extend(counted.iter().map(|stats| stats.topic.clone()));
+    topics.extend(topic_stats.iter().map(|stats| stats.topic.clone()));
     topics.retain(|topic| check_pausable(topic).is_ok() && patterns.iter().any(|pattern| pattern.matches(topic)));
-    topics.retain(|topic| !counted.iter().any(|stats| stats.paused && stats.topic == *topic));
+    topics.retain(|topic| !topic_stats.iter().any(|stats| stats.paused && stats.topic == *topic));
     Ok(topics)
 }
 
-fn changed(done: Done) -> Changed {
+fn to_changed(done: Done) -> Changed {
     if done.changed > 0 { Changed::Yes } else { Changed::No }
 }

@@ -1,4 +1,11 @@
-//! Turns the records of a message's attempts into the responses for a test case, a dry run or a comparison.
+//! Turns the recorded exchanges of a message's attempts into mock responses for a test case, a dry
+//! run or a comparison.
+//!
+//! - A *reply* is a mock HTTP response, and a *confirm* is the mock result of a broker send. Both
+//!   have the JSON format of a test case.
+//! - A *step* is the part of a handler's work that follows one checkpoint. The *prelude* is what
+//!   the handler does before it reads its checkpoint, so every attempt repeats it.
+//! - A *stand-in* is a dummy value in a reply, where the record has a masked one.
 
 use std::collections::BTreeMap;
 
@@ -8,28 +15,30 @@ use outboxd_core::{ENDPOINT_URL, MessageId};
 use outboxd_store::{EntryDetails, OutboxAdmin, StoreError};
 use serde_json::{Value, json};
 
-use super::attempts::history;
+use super::attempts::history_details;
 use super::recording::Recording;
-use super::responses::{is_json, is_truncated, restored};
+use super::responses::{is_json, is_truncated, parseable_body};
 
-/// Replaces a redacted value. A handler can put it into a URL, where it is masked like the token or the long ID that it replaces.
+/// The stand-in for a masked value. It looks like a token or a long ID, so if a handler puts it
+/// into a URL, it is masked there as the real value was.
 pub(super) const STAND_IN: &str = "redacted0123456789abcdef";
 
-/// They describe the connection, or the body before it was decoded and redacted.
+/// Headers that replies omit. They describe the connection, or the body before it was decoded and
+/// redacted.
 const DROPPED_HEADERS: [&str; 6] =
     ["connection", "content-encoding", "content-length", "date", "keep-alive", "transfer-encoding"];
 
 /// What the targets responded to a message, in the format of a test case.
 #[derive(Default)]
 pub struct Playback {
-    /// Each with its request line.
+    /// The replies, each with the method and URL of its request.
     pub replies: Vec<(String, Value)>,
     /// For each reply, whether it is incomplete.
-    pub are_cut: Vec<bool>,
+    pub are_incomplete: Vec<bool>,
     pub confirms: Vec<Value>,
-    /// For each reply, the index of its attempt and its record.
+    /// For each reply, the index of its attempt in the history, and the recorded exchange.
     pub(super) requests: Vec<(usize, Exchange)>,
-    /// The record of each confirm.
+    /// For each confirm, the recorded exchange.
     pub(super) sends: Vec<Exchange>,
     /// The number of replies that the record has left out before the last one.
     omitted: usize,
@@ -38,46 +47,54 @@ pub struct Playback {
 impl Playback {
     pub async fn load(store: &dyn OutboxAdmin, id: MessageId, recording: &Recording) -> Result<Playback, StoreError> {
         let first_step = recording.checkpoint.as_ref().map_or(0, |checkpoint| checkpoint.step);
-        Ok(Playback::of(&history(store, id, &recording.message).await?, first_step))
+        Ok(Playback::of(&history_details(store, id, &recording.message).await?, first_step))
     }
 
-    /// Returns the replies with a stand-in for each masked value, or a version that passes on the wrong token would count as the
-    /// same. A value that is known to recur keeps its stand-in, so that a handler finds an ID again.
+    /// Returns the replies with a different stand-in for each masked value. Otherwise, a plugin
+    /// version that passes on the wrong token would seem to behave the same. A value that the
+    /// record knows to recur gets the same stand-in each time, so that a handler can recognize an
+    /// ID. `salt` is appended to every stand-in.
     pub(super) fn with_distinct_stand_ins(&self, salt: &str) -> Vec<(String, Value)> {
-        let mut others = (0..).map(|count| format!("{count}{salt}"));
+        let mut unique_suffixes = (0..).map(|count| format!("{count}{salt}"));
         let mut replies = self.replies.clone();
         for ((_, reply), (attempt, exchange)) in replies.iter_mut().zip(&self.requests) {
-            let known = exchange.masks.iter().map(|number| format!("{attempt}x{number}{salt}"));
+            let recurring_suffixes = exchange.masks.iter().map(|number| format!("{attempt}x{number}{salt}"));
             if let Some(body) = reply.get_mut("body") {
-                extend_stand_ins(body, &mut known.chain(&mut others));
+                add_suffixes(body, &mut recurring_suffixes.chain(&mut unique_suffixes));
             }
             let headers = reply.get_mut("headers").and_then(Value::as_object_mut);
-            headers.into_iter().flatten().for_each(|(_, value)| extend_stand_ins(value, &mut others));
+            headers.into_iter().flatten().for_each(|(_, value)| add_suffixes(value, &mut unique_suffixes));
         }
         replies
     }
 
-    /// A handler with checkpoints spreads its requests over several attempts, so each step comes from the last one that ran it.
+    /// Builds the playback from the steps from `first_step` on. A handler with checkpoints spreads
+    /// its requests over several attempts, so each step is taken from the last attempt that ran it.
     fn of(history: &[EntryDetails], first_step: u32) -> Playback {
         let mut playback = Playback::default();
-        // Each with the index of its attempt.
+        // The prelude and the steps are each kept with the index of their attempt.
         let mut prelude: (usize, &[Exchange]) = (0, &[]);
         let mut steps = BTreeMap::<u32, (usize, &[Exchange])>::new();
         let last_with_prelude = history.iter().rposition(|details| !split_prelude(&details.transcript).0.is_empty());
         for (index, EntryDetails { entry, transcript, .. }) in history.iter().enumerate() {
-            // An older relay made this attempt, so the earlier records are out of date.
+            // An older relay made this attempt: it sent a request, but stored no transcript. The
+            // earlier transcripts are out of date.
             if transcript.is_empty() && (entry.http_status.is_some() || entry.unanswered) {
                 prelude.1 = &[];
                 steps.clear();
             }
-            let (own_prelude, rest) = split_prelude(transcript);
+            let (own_prelude, after_prelude) = split_prelude(transcript);
+            // An attempt that has no prelude, although a later one has, failed before it read its
+            // checkpoint.
             let has_failed_in_prelude = own_prelude.is_empty() && last_with_prelude.is_some_and(|last| index < last);
             if transcript.is_empty() || has_failed_in_prelude {
                 continue;
             }
             prelude = (index, own_prelude);
             playback.omitted = transcript.exchanges_omitted;
-            for exchanges in rest.chunk_by(|a, b| a.step == b.step) {
+            for exchanges in after_prelude.chunk_by(|a, b| a.step == b.step) {
+                // Running a step again makes the records of that step and of all later ones
+                // obsolete.
                 steps.retain(|step, _| *step < exchanges[0].step);
                 steps.insert(exchanges[0].step, (index, exchanges));
             }
@@ -85,19 +102,20 @@ impl Playback {
         for (attempt, exchanges) in [prelude].into_iter().chain(steps.split_off(&first_step).into_values()) {
             exchanges.iter().for_each(|exchange| playback.add(attempt, exchange));
         }
-        if let Some(is_cut) = playback.are_cut.last_mut() {
+        if let Some(is_incomplete) = playback.are_incomplete.last_mut() {
             // An omitted request with the same line would get the last response.
-            *is_cut |= playback.omitted > 0;
+            *is_incomplete |= playback.omitted > 0;
         }
         playback
     }
 
+    /// Adds the reply or the confirm for an exchange. A request that the host denied gets none.
     fn add(&mut self, attempt: usize, exchange: &Exchange) {
         if exchange.broker.is_some() {
             self.sends.push(exchange.clone());
-            return self
-                .confirms
-                .push(exchange.failure.as_ref().map_or(json!({}), |failure| json!({ "error": failure.kind })));
+            let confirm = exchange.failure.as_ref().map_or(json!({}), |failure| json!({ "error": failure.kind }));
+            self.confirms.push(confirm);
+            return;
         }
         let reply = match (exchange.status, &exchange.failure) {
             (Some(status), _) => reply(status, exchange),
@@ -110,27 +128,28 @@ impl Playback {
             _ => exchange.to.clone(),
         };
         self.replies.push((line, reply));
-        let has_cut_header = exchange.response_headers().iter().any(is_cut_header);
-        self.are_cut.push(exchange.cut || exchange.content_cut || has_cut_header);
+        let has_truncated_header = exchange.response_headers().iter().any(is_truncated_header);
+        self.are_incomplete.push(exchange.cut || exchange.content_cut || has_truncated_header);
     }
 
     pub fn is_empty(&self) -> bool {
         self.replies.is_empty() && self.confirms.is_empty()
     }
 
-    /// Makes the targets accept what they rejected last, for a test case that expects a failed message to succeed.
+    /// Makes the last request and all broker sends succeed. This is for a test case that expects a
+    /// failed message to succeed.
     pub fn accept(&mut self) {
         self.confirms.clear();
-        if let Some(((_, reply), is_cut)) = self.replies.last_mut().zip(self.are_cut.last_mut())
+        if let Some(((_, reply), is_incomplete)) = self.replies.last_mut().zip(self.are_incomplete.last_mut())
             && !matches!(reply["status"].as_u64(), Some(200..300))
         {
             *reply = json!({ "status": 200 });
-            *is_cut = true;
+            *is_incomplete = true;
         }
     }
 
     /// Returns a reply for each request, with 200 for those that were omitted.
-    pub fn in_order(&self) -> Vec<Value> {
+    pub fn replies_in_order(&self) -> Vec<Value> {
         const REQUESTS_MAX: usize = 10_000;
         let mut replies = Vec::from_iter(self.replies.iter().map(|(_, reply)| reply.clone()));
         if let Some(last) = replies.pop() {
@@ -141,16 +160,19 @@ impl Playback {
     }
 }
 
+/// Splits the exchanges into the prelude and the rest.
 fn split_prelude(Transcript { exchanges, .. }: &Transcript) -> (&[Exchange], &[Exchange]) {
     exchanges.split_at(exchanges.partition_point(|exchange| exchange.prelude))
 }
 
-/// Browsers' policies are often long, and no handler reads them.
-fn is_cut_header((name, value): &(String, String)) -> bool {
+/// Returns whether a header was truncated. Browser policies such as `content-security-policy` don't
+/// count: they are often long, and no handler reads them.
+fn is_truncated_header((name, value): &(String, String)) -> bool {
     is_truncated(value) && !name.contains("-policy")
 }
 
-fn extend_stand_ins(value: &mut Value, suffixes: &mut impl Iterator<Item = String>) {
+/// Appends the next suffix to each stand-in in a string.
+fn add_suffixes(value: &mut Value, suffixes: &mut impl Iterator<Item = String>) {
     if let Value::String(text) = value {
         let mut extended = String::new();
         for part in text.split_inclusive(STAND_IN) {
@@ -163,10 +185,11 @@ fn extend_stand_ins(value: &mut Value, suffixes: &mut impl Iterator<Item = Strin
     }
 }
 
+/// Builds the reply for a recorded response.
 fn reply(status: u16, exchange: &Exchange) -> Value {
     let body = exchange.response.as_ref().map(|stored| {
-        let closed = (exchange.cut && status < 300).then(|| restored(stored)).flatten();
-        closed.as_ref().unwrap_or(stored).replace(MASK, STAND_IN)
+        let completed = (exchange.cut && status < 300).then(|| parseable_body(stored)).flatten();
+        completed.as_ref().unwrap_or(stored).replace(MASK, STAND_IN)
     });
     let mut reply = json!({ "status": status, "body": body });
     let headers = exchange.response_headers();

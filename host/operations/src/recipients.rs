@@ -1,4 +1,7 @@
-//! Leads from the events that an action names to their recipients.
+//! Applies an action on fanned-out events to their recipients.
+//!
+//! An operator may name an event by its ID, but it is the event's copies that are dead or waiting.
+//! This module finds those copies. It also describes the copies that an action leaves out.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -6,12 +9,13 @@ use std::fmt;
 use outboxd_core::{Lineage, MessageId, Reason, State};
 use outboxd_store::{Extent, MessageSummary, OutboxAdmin, Search, StoreError};
 
-use super::events::recipients;
+use super::events::load_recipients;
 use super::find;
 use super::format::counted;
-use super::linked::Linked;
+use super::linked::LinkedMessage;
 
-/// The most events of one request whose copies are searched for among all undelivered messages.
+/// The most events of one request for which all undelivered messages are searched. That is the
+/// fallback if the quick search misses copies.
 const SEARCHES_MAX: usize = 20;
 
 /// The most recipients that a sentence names.
@@ -26,11 +30,12 @@ pub struct LeftOut {
 
 impl LeftOut {
     pub(crate) async fn of(store: &dyn OutboxAdmin, ids: &[MessageId]) -> Result<LeftOut, StoreError> {
-        let copies = Vec::from_iter(Linked::load(store, ids, Extent::CAUSES).await?.iter().filter_map(Linked::info));
+        let copies = Vec::from_iter(LinkedMessage::load(store, ids, Extent::CAUSES).await?.iter().filter_map(LinkedMessage::copy_info));
         Ok(LeftOut { count: copies.len() as u64, names: copies.iter().map(|copy| copy.recipient().into()).collect() })
     }
 
-    /// Writes ` for acme, crm`, or nothing if no name is known.
+    /// Returns the names as a suffix such as ` for acme, crm`, or an empty string if no name is
+    /// known.
     pub fn named(&self) -> String {
         let names = Vec::from_iter(self.names.iter().take(NAMES_MAX).map(String::as_str)).join(", ");
         match self.names.len() {
@@ -48,14 +53,15 @@ impl fmt::Display for LeftOut {
     }
 }
 
-/// Replaces each event by those of its recipients that have one of `states` and weren't discarded, if there are any. Returns
-/// sorted IDs.
-pub async fn instead_of_events(
+/// Replaces each event among `ids` with its copies that have one of `states` and weren't discarded.
+/// An ID without such copies is kept. Returns sorted IDs.
+pub async fn replace_events_with_copies(
     store: &dyn OutboxAdmin,
     ids: &[MessageId],
     states: &[State],
 ) -> Result<Vec<MessageId>, StoreError> {
     let mut all = BTreeSet::from_iter(ids.iter().copied());
+    // Only a message that is delivered or deleted can be a routed event.
     let mut events = all.clone();
     let mut delivered = Vec::new();
     for status in store.statuses(ids).await? {
@@ -64,13 +70,14 @@ pub async fn instead_of_events(
             _ => _ = events.remove(&status.id),
         }
     }
-    let mut routed = recipients(store, &delivered).await?;
+    let mut routed = load_recipients(store, &delivered).await?;
     let mut searches_left = SEARCHES_MAX;
     for event in events {
         let found = routed.remove(&event.to_string());
         let is_complete = found.as_ref().map_or(delivered.contains(&event), |found| found.unknown == 0);
         let mut copies = Vec::from_iter(found.into_iter().flat_map(|found| found.copies).map(|copy| copy.summary));
-        // The event was deleted when it was routed, or its copies are not where they usually are.
+        // The quick search may have missed copies: the event was deleted when it was routed, or its
+        // copies' IDs are outside the usual range. Search for them by their header.
         if !is_complete && searches_left > 0 && !states.contains(&State::Delivered) {
             searches_left -= 1;
             let search = Search {

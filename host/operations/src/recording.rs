@@ -1,4 +1,5 @@
-//! Turns a real message into a test case.
+//! Loads a real message with its checkpoint, and turns it into a plugin's test case. Dry runs and
+//! comparisons load their messages this way too.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,12 +7,15 @@ use outboxd_core::{Checkpoint, CopyTopic, EndpointCopy, Message, MessageId, Payl
 use outboxd_store::{HistoryEntry, MessageDetail, OutboxAdmin, StoreError};
 use serde_json::{Value, json};
 
-pub use super::anonymize::Strike;
-use super::anonymize::{REDACTED, each_text};
-use super::responses::{is_truncated, restored};
+pub use super::anonymize::Redaction;
+/// The released name of [`Redaction`].
+pub use super::anonymize::Redaction as Strike;
+use super::anonymize::{REDACTED, replace_strings};
+use super::responses::{is_truncated, parseable_body};
 use outboxd_base::exact_json::ExactJson;
 use outboxd_base::redact;
 
+/// A stored message, with everything that is needed to pass it to a plugin again.
 pub struct Recording {
     pub message: MessageDetail,
     pub checkpoint: Option<Checkpoint>,
@@ -48,7 +52,7 @@ impl Recording {
     }
 
     /// The message as a relay hands it to a plugin. An endpoint's copy has its original's ID, topic and key.
-    pub(crate) fn as_handled(&self, id: MessageId) -> Result<Message, String> {
+    pub(crate) fn message_for_plugin(&self, id: MessageId) -> Result<Message, String> {
         let summary = &self.message.summary;
         let message = Message {
             id,
@@ -65,10 +69,12 @@ impl Recording {
         })
     }
 
-    /// The latest attempt that sent a request, with the response as a test case's reply.
+    /// Returns the latest attempt that sent a request, and its response in the format of a test
+    /// case's reply.
     pub fn answer(&self) -> Option<(&HistoryEntry, Value)> {
         let attempt = self.message.history.iter().rfind(|entry| entry.unanswered || entry.http_status.is_some())?;
-        let reply = match (attempt.unanswered, attempt.http_status, attempt.response.as_deref().and_then(restored)) {
+        let reply = match (attempt.unanswered, attempt.http_status, attempt.response.as_deref().and_then(parseable_body)) {
+            // The request got no response.
             (true, ..) => json!({ "error": "connect" }),
             (_, Some(status @ 200..300), Some(body)) => json!({ "status": status, "body": body }),
             (_, status, _) => json!({ "status": status, "body": attempt.response }),
@@ -76,12 +82,14 @@ impl Recording {
         Some((attempt, reply))
     }
 
-    /// Whether the history has all of the response to that attempt.
+    /// Returns whether the history has the complete response of the attempt that [`Self::answer`]
+    /// returns.
     pub fn has_whole_response(&self) -> bool {
         self.answer().and_then(|(attempt, _)| attempt.response.as_deref()).is_some_and(|body| !is_truncated(body))
     }
 
-    /// The recorded response, unless a success is expected and the target rejected the message.
+    /// Returns the recorded response as a reply. Returns `None` if `outcome` is a success but the
+    /// target rejected the message.
     pub fn reply_for(&self, outcome: &str) -> Option<Value> {
         let is_accepted = |reply: &Value| matches!(reply["status"].as_u64(), Some(200..300));
         self.answer().map(|(_, reply)| reply).filter(|reply| outcome != "success" || is_accepted(reply))
@@ -89,22 +97,22 @@ impl Recording {
 
     /// Builds a test case that expects `outcome`, and returns it with the names of the redacted fields. The target
     /// responds as it did, or with 200 if a success is expected and it rejected the message.
-    pub fn golden(&self, outcome: &str, strike: &Strike) -> Result<(ExactJson, BTreeSet<String>), String> {
-        self.test_case(outcome, &[self.reply_for(outcome).unwrap_or_else(|| json!({ "status": 200 }))], strike)
+    pub fn golden(&self, outcome: &str, redaction: &Redaction) -> Result<(ExactJson, BTreeSet<String>), String> {
+        self.test_case(outcome, &[self.reply_for(outcome).unwrap_or_else(|| json!({ "status": 200 }))], redaction)
     }
 
-    /// The same, with other `replies`.
+    /// Like [`Self::golden`], but the target responds with `replies`.
     pub fn test_case(
         &self,
         outcome: &str,
         replies: &[Value],
-        strike: &Strike,
+        redaction: &Redaction,
     ) -> Result<(ExactJson, BTreeSet<String>), String> {
         let id = self.message.summary.id.parse().map_err(|_| "its ID is not a UUID")?;
-        let handled = self.as_handled(MessageId(id))?;
+        let handled = self.message_for_plugin(MessageId(id))?;
         let bytes = self.payload()?;
         let mut payload = match &self.message.content_type {
-            Some(_) if strike.usual || !strike.fields.is_empty() => {
+            Some(_) if redaction.usual || !redaction.fields.is_empty() => {
                 return Err("its payload is binary and cannot be redacted; record it without redaction".into());
             }
             Some(_) => ExactJson::Null,
@@ -120,12 +128,13 @@ impl Recording {
         let mut replies: Vec<Reply> = replies.iter().map(Reply::of).collect();
 
         // A handler may have saved a response that echoes a secret.
-        each_text(&mut saved, &mut |text| redact::text(text).into_owned());
+        replace_strings(&mut saved, &mut |text| redact::text(text).into_owned());
         let mut parts = vec![&mut payload, &mut key, &mut headers, &mut saved];
         parts.extend(replies.iter_mut().flat_map(|reply| reply.headers.iter_mut().chain(&mut reply.body)));
-        let redacted = strike.apply(&mut parts)?;
-        // The fields of a response that is truncated or not JSON cannot be told apart.
-        if strike.usual || !redacted.is_empty() {
+        let redacted = redaction.apply(&mut parts)?;
+        // A response that is truncated or not JSON has no fields to redact one by one, so its whole
+        // body is redacted.
+        if redaction.usual || !redacted.is_empty() {
             let bodies = replies.iter_mut().filter_map(|reply| reply.body.as_mut());
             bodies.filter(|body| matches!(body, ExactJson::String(_))).for_each(|body| *body = ExactJson::of(REDACTED));
         }
@@ -144,16 +153,17 @@ impl Recording {
         ]);
         let test_case = ExactJson::object([
             ("message", message.merged(Some(key)).merged(Some(payload))),
-            ("replies", ExactJson::Array(replies.into_iter().map(Reply::joined).collect())),
+            ("replies", ExactJson::Array(replies.into_iter().map(Reply::into_json).collect())),
             ("expect", ExactJson::of(json!({ "outcome": outcome }))),
         ]);
         Ok((test_case.merged(self.checkpoint.is_some().then(|| ExactJson::object([("saved", saved)]))), redacted))
     }
 }
 
-/// A reply of a test case, with the parts that may need redaction taken out.
+/// A reply of a test case. Its headers and its body are kept separately, so that they can be
+/// redacted.
 struct Reply {
-    whole: ExactJson,
+    original: ExactJson,
     headers: Option<ExactJson>,
     body: Option<ExactJson>,
 }
@@ -161,11 +171,12 @@ struct Reply {
 impl Reply {
     fn of(reply: &Value) -> Reply {
         let body = reply["body"].as_str().map(ExactJson::structured);
-        Reply { whole: ExactJson::of(reply), headers: reply.get("headers").map(ExactJson::of), body }
+        Reply { original: ExactJson::of(reply), headers: reply.get("headers").map(ExactJson::of), body }
     }
 
-    fn joined(self) -> ExactJson {
+    /// Puts the headers and the body back into the reply.
+    fn into_json(self) -> ExactJson {
         let field = |name, value: Option<ExactJson>| value.map(|value| ExactJson::object([(name, value)]));
-        self.whole.merged(field("headers", self.headers)).merged(field("body", self.body))
+        self.original.merged(field("headers", self.headers)).merged(field("body", self.body))
     }
 }

@@ -1,4 +1,8 @@
-//! Erases what outboxd has derived from erased messages, outside their own rows.
+//! Erases the *remnants* of erased messages: data that outboxd has derived from them, and stores
+//! outside their own rows.
+//!
+//! These are the rows of their keys and replace keys, the last errors of their endpoints, filters
+//! in the audit log, failure causes in the rollups, and the WAL.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,20 +18,20 @@ use super::erase::Erasure;
 use super::fields::PAYLOADS_AT_ONCE;
 use super::find::COUNT_MAX;
 use super::format::short_id;
-use super::linked::Linked;
+use super::linked::LinkedMessage;
 
 /// The most entries of the audit log that are read, newest first.
 const AUDIT_ENTRIES_MAX: u32 = 100_000;
 
 /// The keys and the endpoints of some messages.
 #[derive(Default)]
-pub(super) struct Owners {
+pub(super) struct KeysAndEndpoints {
     keys: BTreeSet<String>,
     endpoints: BTreeSet<String>,
 }
 
-impl Owners {
-    pub fn note(&mut self, message: &Linked) {
+impl KeysAndEndpoints {
+    pub fn add(&mut self, message: &LinkedMessage) {
         match message.lineage() {
             Lineage::EndpointCopy { endpoint, .. } => _ = self.endpoints.insert(endpoint.into()),
             _ => self.keys.extend(message.listed.summary.key.clone()),
@@ -35,13 +39,16 @@ impl Owners {
     }
 }
 
-/// What leads from the messages of an erasure to their remnants. It is collected before they are deleted.
+/// The information that is needed to find an erasure's remnants. It must be collected before the
+/// messages are deleted.
 #[derive(Default)]
 pub(super) struct Remnants {
-    /// The filter is about somebody, not only about a topic. Keys and the audit log are left alone otherwise.
+    /// The erasure is about a person: it names a key, a tenant or a header, and not only a topic.
+    /// Otherwise, keys and the audit log are left alone.
     is_personal: bool,
     keys: BTreeSet<String>,
     endpoints: BTreeSet<String>,
+    /// The messages whose replace keys are erased.
     replaced: Vec<MessageId>,
     audit_log: Vec<Intervention>,
     audit_filters: AuditFilters,
@@ -59,43 +66,46 @@ impl Remnants {
             entries => entries?,
         };
         let mut audit_filters = AuditFilters::of(audit_log.iter().map(|entry| entry.what.as_str()));
-        audit_filters.note_names(keys.iter().chain(search.headers.values()));
+        audit_filters.add_names(keys.iter().chain(search.headers.values()));
         Ok(Remnants { is_personal: true, keys, audit_log, audit_filters, ..Remnants::default() })
     }
 
-    pub async fn note(
+    /// Collects what is needed from messages that are about to be deleted. Their content is read
+    /// only while the audit log has searches that it might match.
+    pub async fn collect_from(
         &mut self,
         store: &dyn OutboxAdmin,
         ids: &[MessageId],
-        owners: &Owners,
+        keys_and_endpoints: &KeysAndEndpoints,
     ) -> Result<(), StoreError> {
-        self.endpoints.extend(owners.endpoints.iter().cloned());
+        self.endpoints.extend(keys_and_endpoints.endpoints.iter().cloned());
         if self.is_personal {
-            self.keys.extend(owners.keys.iter().cloned());
-            self.audit_filters.note_names(&owners.keys);
+            self.keys.extend(keys_and_endpoints.keys.iter().cloned());
+            self.audit_filters.add_names(&keys_and_endpoints.keys);
         }
         for ids in ids.chunks(PAYLOADS_AT_ONCE) {
             if !self.audit_filters.needs_content() {
                 break;
             }
             let mut texts = store.contents()?.dedup_keys(ids).await?;
-            for Linked { listed, headers, .. } in Linked::load(store, ids, Extent::ROWS).await? {
+            for LinkedMessage { listed, headers, .. } in LinkedMessage::load(store, ids, Extent::ROWS).await? {
                 texts.push(json!(BTreeMap::from_iter(headers)).to_string());
                 texts.extend(listed.summary.key.into_iter().chain(listed.summary.last_error));
             }
             let payloads = store.contents()?.payloads(ids).await?;
             texts.extend(payloads.into_values().map(|payload| String::from_utf8_lossy(&payload).into_owned()));
-            texts.iter().for_each(|text| self.audit_filters.note_content(text));
+            texts.iter().for_each(|text| self.audit_filters.match_content(text));
         }
         Ok(())
     }
 
-    /// Only call this if no copies of the messages keep waiting, since a replace finds those through their replace key.
-    pub fn note_replace_keys(&mut self, ids: &[MessageId]) {
+    /// Marks the replace keys of these messages for erasure. Only call this if none of their copies
+    /// is left waiting, because a later replace finds those copies through the replace key.
+    pub fn add_replace_keys(&mut self, ids: &[MessageId]) {
         self.replaced.extend(ids);
     }
 
-    /// Returns a warning for each kind of remnant that could not be erased.
+    /// Erases the remnants, and returns a warning for each kind that could not be erased.
     pub async fn erase(&self, store: &dyn OutboxAdmin) -> Vec<String> {
         let keys = Vec::from_iter(self.keys.iter().cloned());
         let endpoints = Vec::from_iter(self.endpoints.iter().cloned());
@@ -114,14 +124,14 @@ impl Remnants {
             ),
             ("the WAL", vec![Remnant::Wal]),
         ];
-        let mut errors =
-            vec![("the failure counts", async { LiveCauses::load(store).await?.erase_others(store).await }.await)];
-        for (place, remnants) in kinds {
-            errors.push((place, erase_all(store, remnants).await));
+        let erase_causes = async { LiveCauses::load(store).await?.erase_others(store).await };
+        let mut results = vec![("the failure counts", erase_causes.await)];
+        for (location, remnants) in kinds {
+            results.push((location, erase_all(store, remnants).await));
         }
-        errors
+        results
             .into_iter()
-            .filter_map(|(place, result)| Some(format!("data may remain in {place}: {}", result.err()?)))
+            .filter_map(|(location, result)| Some(format!("data may remain in {location}: {}", result.err()?)))
             .collect()
     }
 }
@@ -133,8 +143,11 @@ async fn erase_all(store: &dyn OutboxAdmin, remnants: Vec<Remnant<'_>>) -> Resul
     Ok(())
 }
 
-/// The causes of the messages that are still dead or failing. A count does not know its messages, so any other cause that
-/// quotes an error may quote an erased message.
+/// The failure causes of the messages that are still dead or failing.
+///
+/// A cause can quote an error, which can contain a message's data. The rollups don't record which
+/// messages they have counted. So every cause that quotes an error is erased, unless a remaining
+/// message still has it.
 pub struct LiveCauses(BTreeSet<String>);
 
 impl LiveCauses {
@@ -143,15 +156,16 @@ impl LiveCauses {
         Ok(LiveCauses(groups.into_iter().map(|group| group.cause).collect()))
     }
 
-    /// Returns what is left of a cause that must be erased.
-    pub fn remainder<'a>(&self, cause: &'a str) -> Option<&'a str> {
+    /// If `cause` must be erased, returns its reason, which is the part that may stay.
+    pub fn reason_if_erased<'a>(&self, cause: &'a str) -> Option<&'a str> {
         reason_of_quoting_cause(cause).filter(|_| !self.0.contains(cause))
     }
 
-    /// Renames the other causes in the rollups. Each gets a name of its own, so that no two rows have to be merged.
+    /// Renames the causes in the rollups that must be erased. Each gets a unique name, so that no
+    /// two rows have to be merged.
     pub async fn erase_others(&self, store: &dyn OutboxAdmin) -> Result<(), StoreError> {
-        for name in &store.contents()?.counted_causes().await? {
-            if let Some(reason) = self.remainder(name) {
+        for name in &store.contents()?.rollup_causes().await? {
+            if let Some(reason) = self.reason_if_erased(name) {
                 let replacement = &format!("{reason} (erased {})", short_id(&Uuid::new_v4().to_string()));
                 store.contents()?.erase_remnant(Remnant::Cause { name, replacement }).await?;
             }

@@ -25,6 +25,7 @@ pub async fn dead_letter(store: &dyn OutboxAdmin, id: MessageId) -> Result<Messa
     }
 }
 
+/// Returns the reasons why a repair of this message may have no effect.
 pub async fn warnings(store: &dyn OutboxAdmin, id: MessageId) -> Result<Vec<&'static str>, StoreError> {
     let mut warnings = vec!["the message keeps its ID, so a receiver that deduplicates may ignore the correction"];
     if store.checkpoint(id).await?.is_some() {
@@ -33,7 +34,8 @@ pub async fn warnings(store: &dyn OutboxAdmin, id: MessageId) -> Result<Vec<&'st
     Ok(warnings)
 }
 
-/// `payload` is JSON, or the bytes of a binary message.
+/// Replaces a dead letter's payload, redrives it, and records that in the audit log. `payload` is
+/// JSON, or the bytes of a binary message.
 pub async fn repair(
     store: &dyn OutboxAdmin,
     person: &Person,
@@ -50,6 +52,7 @@ pub async fn repair(
     if done.changed == 0 { Err(not_dead(id)) } else { Ok(Repaired { warnings }) }
 }
 
+/// Validates a new payload, and encodes it as the outbox stores it.
 fn stored_form(message: &MessageDetail, payload: &[u8], bytes_max: u64) -> Result<String, String> {
     if payload.len() as u64 > bytes_max {
         return Err(format!("the payload has {} bytes, but payload_max is {bytes_max}", payload.len()));

@@ -1,53 +1,63 @@
-//! Checks that a replay sends what its record says was sent. Pure.
+//! Checks that running a plugin again sends what the record of the real attempt says was sent. It
+//! does no I/O.
 //!
-//! A replay has another clock, other random numbers and stand-ins for secrets. So a second replay, the *control*, varies all of
-//! those again, and whatever differs between the two isn't compared with the record.
+//! That *replay* has another clock, other random numbers and stand-ins for secrets, so parts of its
+//! requests can never match the record. To find those parts, a second replay, the *control*, varies
+//! all of these again. Whatever differs between the two replays is not compared with the record.
 
-use outboxd_base::redact::{MASK, is_absent};
+use outboxd_base::redact::{MASK, is_missing_credential};
 use outboxd_core::transcript::{Content, Exchange};
 
 use super::playback::STAND_IN;
 
-/// A relay that exports traces sets them for each attempt.
+/// These headers are not compared, because a relay that exports traces sets them anew for each
+/// attempt.
 const TRACE_HEADERS: [&str; 2] = ["traceparent", "tracestate"];
 
-/// Returns the part of an exchange that the replay doesn't reproduce.
+/// Returns the name of the first part of an exchange that the replay doesn't reproduce, or `None`
+/// if it matches.
 pub(super) fn mismatch(recorded: &Exchange, replayed: &Exchange, control: &Exchange) -> Option<&'static str> {
     let all = [recorded, replayed, control];
     let destinations = all.map(|exchange| exchange.to.replace(['/', '?'], " "));
     // A replay doesn't know an endpoint's URL.
-    if recorded.broker != replayed.broker || !recorded.endpoint && !agree(destinations.each_ref().map(String::as_str)) {
+    if recorded.broker != replayed.broker || !recorded.endpoint && !texts_match(destinations.each_ref().map(String::as_str)) {
         return Some("destination");
     }
+    // `sent` is a checksum of the body. It can only be compared if both replays send the same body.
     if recorded.sent.is_some() && recorded.sent != replayed.sent && replayed.sent == control.sent {
         return Some("body");
     }
+    // Only a full record has the body and the headers.
     let [Some(recorded), Some(replayed), Some(control)] = all.map(|exchange| exchange.content.as_deref()) else {
         return None;
     };
     let all = [recorded, replayed, control];
     let texts =
         |field: fn(&Content) -> &Option<String>| all.map(|content| field(content).as_deref().unwrap_or_default());
-    let is_unknown = recorded.body_cut && recorded.body.is_none();
-    if !is_unknown && (recorded.payload != replayed.payload || !agree(texts(|content| &content.body))) {
+    let is_body_unknown = recorded.body_cut && recorded.body.is_none();
+    if !is_body_unknown && (recorded.payload != replayed.payload || !texts_match(texts(|content| &content.body))) {
         return Some("body");
     }
-    if !agree(texts(|content| &content.key)) || !agree(texts(|content| &content.id)) {
+    if !texts_match(texts(|content| &content.key)) || !texts_match(texts(|content| &content.id)) {
         return Some("key or ID");
     }
     let names = recorded.headers.iter().chain(&replayed.headers).map(|(name, _)| name.as_str());
     let mut compared = names.filter(|name| !TRACE_HEADERS.contains(name));
-    compared.any(|name| !agree(all.map(|content| header(content, name)))).then_some("header")
+    compared.any(|name| !texts_match(all.map(|content| header(content, name)))).then_some("header")
 }
 
-/// Whether a response may have a masked ID that the handler knows, for example from a setting. It would not find it again.
+/// Returns whether the recorded response may have masked an ID that the handler knows from
+/// elsewhere, such as a setting. The sign of that is a masked ID in the recorded URL that the
+/// replay didn't take from a stand-in. The handler would not recognize that ID in the replayed
+/// response.
 pub(super) fn may_hide_known_id(recorded: &Exchange, replayed_url: &str) -> bool {
     recorded.to.contains("/***")
         && !replayed_url.contains(STAND_IN)
         && recorded.response.as_ref().is_some_and(|response| response.contains(MASK))
 }
 
-/// Whether a request is known to be the recorded one, with no excuse for a timestamp or a masked query.
+/// Returns whether a request is certainly the recorded one. Unlike [`mismatch`], it tolerates
+/// neither a timestamp nor a masked query parameter.
 pub(super) fn is_identical(recorded: &Exchange, replayed: &Exchange) -> bool {
     recorded.to == replayed.to && !recorded.to.contains("=***") && recorded.sent == replayed.sent
 }
@@ -56,26 +66,30 @@ fn header<'a>(content: &'a Content, wanted: &str) -> &'a str {
     content.headers.iter().find(|(name, _)| name == wanted).map_or("", |(_, value)| value)
 }
 
-/// Compares the texts of the record, the replay and the control by their words, so that a timestamp doesn't excuse the amount
-/// next to it.
-fn agree(texts: [&str; 3]) -> bool {
+/// Returns whether a replayed text matches the recorded one. `texts` are those of the record, the
+/// replay and the control. They are compared word by word, so that a timestamp doesn't hide a
+/// changed amount next to it.
+fn texts_match(texts: [&str; 3]) -> bool {
     let is_separator = |char: char| char.is_whitespace() || "\",<>&;|".contains(char);
-    let is_cut = |text: &str| text.ends_with('…');
+    let is_truncated = |text: &str| text.ends_with('…');
     let is_masked = |word: &str| word.contains(MASK) || word.contains("***");
     let [recorded, replayed, control] =
         texts.map(|text| Vec::from_iter(text.split(is_separator).filter(|word| !word.is_empty())));
+    // A fully masked value matches anything but a missing value, such as `undefined`.
     if recorded == [MASK] {
-        return !is_absent(texts[1]);
+        return !is_missing_credential(texts[1]);
     }
-    let words_agree = recorded.iter().zip(&replayed).enumerate().all(|(index, (recorded, replayed))| {
+    // A word may differ from the record if it also differs between the replays, or if it is
+    // truncated or masked.
+    let words_match = recorded.iter().zip(&replayed).enumerate().all(|(index, (recorded, replayed))| {
         recorded == replayed
             || control.get(index) != Some(replayed)
-            || is_cut(recorded)
-            || is_cut(replayed)
+            || is_truncated(recorded)
+            || is_truncated(replayed)
             || is_masked(replayed)
-            || is_masked(recorded) && !is_absent(replayed)
+            || is_masked(recorded) && !is_missing_credential(replayed)
     });
-    words_agree && (recorded.len() == replayed.len() || is_cut(texts[0]) || is_cut(texts[1]))
+    words_match && (recorded.len() == replayed.len() || is_truncated(texts[0]) || is_truncated(texts[1]))
 }
 
 #[cfg(test)]
@@ -83,7 +97,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_what_differs_between_two_replays_is_excused() {
+    fn a_word_may_differ_from_the_record_only_if_it_varies_or_is_masked_or_truncated() {
         for (texts, expected) in [
             (["<at>1</at><sum>180</sum>", "<at>2</at><sum>180</sum>", "<at>3</at><sum>180</sum>"], true),
             (["<at>1</at><sum>180</sum>", "<at>2</at><sum>200</sum>", "<at>3</at><sum>200</sum>"], false),
@@ -93,7 +107,7 @@ mod tests {
             ([r#"{"id":"[secret]"}"#, r#"{"id":"undefined"}"#, r#"{"id":"undefined"}"#], false),
             (["[secret]", "Bearer undefined", "Bearer undefined"], false),
         ] {
-            assert_eq!(agree(texts), expected, "{texts:?}");
+            assert_eq!(texts_match(texts), expected, "{texts:?}");
         }
     }
 }

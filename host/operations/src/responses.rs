@@ -1,4 +1,6 @@
-//! The responses that a dry run or a test case gives to a plugin in place of the real target.
+//! Builds the simulated responses that a dry run or a test case gives to a plugin in place of the
+//! real target's. The operator supplies the body, or it is taken from a *sample*: a successful
+//! response in another message's history.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -8,13 +10,14 @@ use outboxd_store::{MessageDetail, OutboxAdmin, Search, StoreError};
 use serde::de::IgnoredAny;
 use serde_json::{Value, json};
 
-use super::attempts::history;
+use super::attempts::history_details;
 
-/// The newest messages that are examined for a delivered one of a topic.
+/// How many of the newest messages are searched for a sample.
 const WINDOW: u32 = 50_000;
-/// Most delivered messages whose history is read.
+/// The most delivered messages whose history is read for a sample.
 const CANDIDATES_MAX: u32 = 10;
-/// The history keeps 256 bytes of a response. One of at least this many that ends with an ellipsis was truncated.
+/// The history keeps 256 bytes of a response. A stored response was truncated if it has at least
+/// this many bytes and ends with an ellipsis.
 const TRUNCATED_BYTES_MIN: usize = 240;
 
 /// Simulated responses, as an operator describes them. The default is 200 without a body.
@@ -119,18 +122,19 @@ impl Sample {
                 Err(why) => first_error = first_error.or(Some(why)),
             }
         }
-        let none = || {
+        let no_message_error = || {
             format!(
                 "topic {topic:?} has no recently delivered message to take a response from; give a response body instead"
             )
         };
-        Ok(Err(first_error.unwrap_or_else(none)))
+        Ok(Err(first_error.unwrap_or_else(no_message_error)))
     }
 
     async fn load(store: &dyn OutboxAdmin, id: MessageId) -> Result<Result<Sample, String>, StoreError> {
         let Some(mut message) = store.show(id).await? else { return Ok(Err(format!("there is no message {id}"))) };
-        // A full record has the rest of a response that its entry has truncated.
-        for (details, entry) in history(store, id, &message).await?.into_iter().zip(&mut message.history) {
+        // The history entry has a truncated response. With `record = "full"`, the transcript has
+        // more of it, so prefer that.
+        for (details, entry) in history_details(store, id, &message).await?.into_iter().zip(&mut message.history) {
             let start = entry.response.as_deref().and_then(|response| response.strip_suffix('…'));
             let mut responses = details.transcript.exchanges.into_iter().filter_map(|exchange| exchange.response);
             let longer = responses.rfind(|response| start.is_some_and(|start| response.starts_with(start)));
@@ -139,17 +143,18 @@ impl Sample {
         Ok(Sample::of(&message))
     }
 
+    /// Takes the latest successful response with a body from the message's history.
     fn of(message: &MessageDetail) -> Result<Sample, String> {
         let id = message.summary.id.clone();
         let mut responses = message.history.iter().rev().filter(|entry| !entry.unanswered);
         let found = responses.find_map(|entry| {
             Some((entry.http_status.filter(|status| (200..300).contains(status))?, entry.response.clone()?))
         });
-        let instead = "give a response body instead";
+        let advice = "give a response body instead";
         let (status, stored) =
-            found.ok_or(format!("message {id} has no successful response with a body; {instead}"))?;
-        let truncated = format!("only the first 256 bytes of the response to message {id} were stored; {instead}");
-        Ok(Sample { body: restored(&stored).ok_or(truncated)?, is_partial: is_truncated(&stored), id, status })
+            found.ok_or(format!("message {id} has no successful response with a body; {advice}"))?;
+        let truncated = format!("only the first 256 bytes of the response to message {id} were stored; {advice}");
+        Ok(Sample { body: parseable_body(&stored).ok_or(truncated)?, is_partial: is_truncated(&stored), id, status })
     }
 }
 
@@ -157,14 +162,17 @@ pub(super) fn is_truncated(stored: &str) -> bool {
     stored.len() >= TRUNCATED_BYTES_MIN && stored.ends_with('…')
 }
 
-/// Makes a body from the history parse again. Truncated JSON is closed after its last complete value, which usually keeps
-/// the ID that a handler reads. Returns `None` for any other truncated body.
-pub(super) fn restored(stored: &str) -> Option<String> {
+/// Turns a response body from the history into one that a handler can parse. Truncated JSON is
+/// closed after its last complete value, which usually keeps the ID that a handler reads. Returns
+/// `None` for any other truncated body.
+pub(super) fn parseable_body(stored: &str) -> Option<String> {
     // The history escapes carriage returns.
     let body = stored.replace("\\u{d}\n", "\r\n");
     if !is_truncated(stored) {
         return Some(body);
     }
+    // `closers` holds the brackets that would close the JSON at the current position, and `closed`
+    // is the JSON up to the last comma, with those brackets added.
     let (mut closers, mut closed, mut in_string) = (String::new(), None, false);
     let mut chars = body.char_indices();
     while let Some((at, char)) = chars.next() {
@@ -192,10 +200,10 @@ mod tests {
 
     #[test]
     fn truncated_json_is_closed_after_its_last_complete_value() {
-        let cut = |start: &str| restored(&format!("{start}{}…", "x".repeat(250)));
+        let truncated_after = |start: &str| parseable_body(&format!("{start}{}…", "x".repeat(250)));
 
-        assert_eq!(cut(r#"{"id":"a\",]","in":[{"b":[]},"c,"#).as_deref(), Some(r#"{"id":"a\",]","in":[{"b":[]}]}"#));
-        assert_eq!([cut(r#"{"only":""#), cut("<p>a, b")], [None, None]);
-        assert_eq!(restored("wait, …").as_deref(), Some("wait, …"));
+        assert_eq!(truncated_after(r#"{"id":"a\",]","in":[{"b":[]},"c,"#).as_deref(), Some(r#"{"id":"a\",]","in":[{"b":[]}]}"#));
+        assert_eq!([truncated_after(r#"{"only":""#), truncated_after("<p>a, b")], [None, None]);
+        assert_eq!(parseable_body("wait, …").as_deref(), Some("wait, …"));
     }
 }

@@ -1,8 +1,11 @@
-//! The messages that an action was counted for.
+//! The messages that were selected for an action, and shown to the operator before they confirm it.
 //!
-//! A bound by time or by the greatest ID would not keep an action to them: a message can commit late with an older ID, or
-//! die after the count. A selection therefore lists its IDs. It travels through the client as a token, so that any relay
-//! behind a load balancer can complete the action.
+//! The confirmed action must change only those messages. A bound on the time or on the greatest ID
+//! would not ensure that, because a message can commit late with an older ID, or die after the
+//! count. So a selection lists its IDs.
+//!
+//! The client gets the selection as a token and sends it back, so any relay behind a load balancer
+//! can complete the action.
 
 use std::str::FromStr;
 
@@ -41,6 +44,7 @@ pub struct Caveats {
     pub scheduled: u64,
 }
 
+/// For serde's `skip_serializing_if`.
 pub fn is_zero(count: &u64) -> bool {
     *count == 0
 }
@@ -75,6 +79,7 @@ impl FromStr for Selected {
     fn from_str(token: &str) -> Result<Self, String> {
         let invalid = || "the selection is invalid; pass it unchanged, as the dry run returned it".to_owned();
         let bytes = BASE64_URL_SAFE_NO_PAD.decode(token).map_err(|_| invalid())?;
+        // The layout is 8 bytes of `at_ms`, 1 byte of `more`, and 16 bytes for each ID.
         let Some((at_ms, [more @ (0 | 1), ids @ ..])) = bytes.split_first_chunk() else { return Err(invalid()) };
         let (ids, []) = ids.as_chunks::<16>() else { return Err(invalid()) };
         let ids: Vec<MessageId> = ids.iter().map(|id| MessageId(Uuid::from_bytes(*id))).collect();

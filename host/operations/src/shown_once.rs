@@ -1,34 +1,40 @@
-//! Keeps a page from repeating an error or a response, as each retry of a message would.
+//! Avoids repeating a long error or response in the admin UI and the CLI. Each retry of a message
+//! often has the same one.
 
-/// Repeating a shorter text is clearer than a reference to it. Bytes.
+/// Shorter texts are always shown, because repeating them is clearer than "(shown above)". Bytes.
 const TEXT_BYTES_MIN: usize = 40;
 
-/// Any shorter part of an error could equal a response by chance. Bytes.
+/// How much of a response an error must contain to count as quoting it. Less could match by chance.
+/// Bytes.
 const QUOTE_BYTES_MIN: usize = 12;
 
-/// The long texts that a page has shown so far.
+/// The long texts that have been shown so far.
 #[derive(Default)]
 pub struct ShownOnce(Vec<String>);
 
 impl ShownOnce {
-    /// Returns the text, or a reference if an earlier one contains it.
+    /// Returns the text, or "(shown above)" if an earlier text contains it.
     pub fn text<'a>(&mut self, text: &'a str) -> &'a str {
         if self.is_new(text) { text } else { "(shown above)" }
     }
 
+    /// Returns whether the text should be shown, and remembers it if it is long.
     pub fn is_new(&mut self, text: &str) -> bool {
         let start = text.trim_end_matches('…');
         if start.len() < TEXT_BYTES_MIN {
             return true;
         }
         let is_new = !self.0.iter().any(|shown| shown.contains(start));
-        self.0.extend(is_new.then(|| text.into()));
+        if is_new {
+            self.0.push(text.into());
+        }
         is_new
     }
 }
 
-/// Shortens an error that quotes the start of a response, which is shown next to it.
-pub fn without_quote(error: &str, response: Option<&str>) -> String {
+/// Removes the part of an error that quotes the start of `response`, because the response is shown
+/// next to it.
+pub fn without_quoted_response(error: &str, response: Option<&str>) -> String {
     let response = response.unwrap_or_default().trim();
     let start =
         response.get(..response.ceil_char_boundary(QUOTE_BYTES_MIN)).filter(|start| start.len() >= QUOTE_BYTES_MIN);
@@ -36,8 +42,8 @@ pub fn without_quote(error: &str, response: Option<&str>) -> String {
         return error.into();
     };
     let common = quote.chars().zip(response.chars()).take_while(|(quoted, own)| quoted == own);
-    let rest = &quote[common.map(|(char, _)| char.len_utf8()).sum::<usize>()..];
-    format!("{}{}", before.trim_end_matches([':', ' ']), rest.trim_start_matches('…'))
+    let after_quote = &quote[common.map(|(char, _)| char.len_utf8()).sum::<usize>()..];
+    format!("{}{}", before.trim_end_matches([':', ' ']), after_quote.trim_start_matches('…'))
 }
 
 #[cfg(test)]
@@ -53,7 +59,7 @@ mod tests {
             [trace, &format!("{}…", &trace[..45]), "short", "short"].map(|text| shown.text(text).to_owned())[1..],
             ["(shown above)", "short", "short"]
         );
-        assert_eq!(without_quote("422: the currency is wr… (hint)", Some("the currency is wrong")), "422 (hint)");
-        assert_eq!(without_quote("410 gone", Some("gone")), "410 gone");
+        assert_eq!(without_quoted_response("422: the currency is wr… (hint)", Some("the currency is wrong")), "422 (hint)");
+        assert_eq!(without_quoted_response("410 gone", Some("gone")), "410 gone");
     }
 }

@@ -1,16 +1,20 @@
-//! Finds a subscriber's copy by the stable ID that its handler saw.
+//! Finds a subscriber's copy by its *stable ID*, which is the ID that its handler and its target
+//! see.
 //!
-//! No index has that ID. It begins with the time of the original, though, and the copy's row usually follows that closely.
+//! That ID differs from the ID of the copy's row, and is stored in a header, which has no index.
+//! But it begins with the time of the original, and the copy's row is usually inserted soon after
+//! that. So the search starts at that time and moves forward.
 
 use outboxd_core::{Lineage, MessageId};
 use outboxd_store::{OutboxAdmin, Search, StoreError};
 use uuid::Uuid;
 
-/// The messages that the first statement examines. Each further one examines four times as many.
+/// How many messages the first statement examines. Each further statement examines four times as
+/// many, up to [`WINDOW_MAX`].
 const WINDOW_MIN: u32 = 500;
 const WINDOW_MAX: u32 = 50_000;
 
-/// Returns the ID of the row that `id` stands for, or `id` itself if no copy has it.
+/// Returns the row ID of the copy that has the stable ID `id`, or `id` itself if no copy has it.
 pub async fn row_id(store: &dyn OutboxAdmin, id: MessageId) -> Result<MessageId, StoreError> {
     row_id_before(store, id, Uuid::max()).await
 }
@@ -26,12 +30,13 @@ pub async fn row_ids(store: &dyn OutboxAdmin, ids: &[MessageId]) -> Result<Vec<M
 
 /// Like [`row_id`], but the search for later rows ends at `last`.
 pub(crate) async fn row_id_before(store: &dyn OutboxAdmin, id: MessageId, last: Uuid) -> Result<MessageId, StoreError> {
-    // A producer may use UUIDs of the same version.
+    // A producer's own IDs may look like stable IDs, so first check whether a row has this ID.
     if !id.may_be_stable() || !store.statuses(&[id]).await?.is_empty() {
         return Ok(id);
     }
     // The oldest match is the copy. Endpoint copies that were made from it inherit its header.
     let search = Search { headers: [Lineage::header_of_stable_id(id)].into(), oldest_first: true, ..Search::default() };
+    // The lowest ID with that time. An ID starts with 48 bits of time.
     let published = Uuid::from_u128((id.time_ms() as u128) << 80);
     let mut next = Some(published);
     let mut window = WINDOW_MIN;
@@ -43,7 +48,8 @@ pub(crate) async fn row_id_before(store: &dyn OutboxAdmin, id: MessageId, last: 
         next = scanned.stopped_at.map(|row| row.0);
         window = WINDOW_MAX.min(window * 4);
     }
-    // A producer may have written a creation time that was ahead of the database's clock.
+    // Finally, search backward: a producer may have written a creation time that was ahead of the
+    // database's clock.
     let earlier = Search { ids: Uuid::nil()..=published, oldest_first: false, ..search };
     Ok(store.scan(&earlier, WINDOW_MAX, WINDOW_MAX).await?.ids.pop().unwrap_or(id))
 }

@@ -1,4 +1,7 @@
-//! Discards the copies that a relay made for a missing subscriber that has not returned.
+//! Discards the copies of a subscriber that was removed.
+//!
+//! When a subscriber's manifest disappears, a relay continues to make its copies for a while, in
+//! case it returns, as it would during a deploy. If it doesn't return, those copies are *surplus*.
 
 use std::time::Duration;
 
@@ -12,28 +15,31 @@ use super::bulk::{self, Change};
 use super::format::counted;
 
 /// The most IDs that are read at once.
-const PAGE: u32 = 100_000;
+const IDS_MAX: u32 = 100_000;
 
-/// Discards the topic's messages that were added `since` then and have had no attempt.
+/// Discards the topic's messages that were added after `since` and have had no attempt. It discards
+/// nothing if the topic had attempts in the second half of that time, because another relay then
+/// still has the subscriber.
 pub async fn discard(store: &dyn OutboxAdmin, topic: &str, since: Instant) -> Result<(), StoreError> {
     if had_attempts(store, topic, since.elapsed() / 2).await? {
         info!("the copies in {topic:?} are not discarded, because another relay delivers them");
         return Ok(());
     }
     loop {
-        let ids = store.deploys()?.untried(topic, since.elapsed(), PAGE).await?;
+        let ids = store.deploys()?.unattempted_messages(topic, since.elapsed(), IDS_MAX).await?;
         if ids.is_empty() {
             return Ok(());
         }
         let done = bulk::change(store, Change::Discard, &Selection::Found(ids), u64::MAX, &|_| {}).await;
-        match done.map_err(|broken| broken.error)?.changed {
+        match done.map_err(|failure| failure.error)?.changed {
             0 => return Ok(()),
-            count => record(store, topic, count).await,
+            count => write_audit_entry(store, topic, count).await,
         }
     }
 }
 
-/// Looks at the whole minutes `within` this time. Without the rollups, as on schema 4, no attempt is known.
+/// Returns whether the rollups show an attempt for the topic in the last `within`, rounded down to
+/// whole minutes. Returns false if the outbox has no rollups, as on schema 4.
 async fn had_attempts(store: &dyn OutboxAdmin, topic: &str, within: Duration) -> Result<bool, StoreError> {
     let rollups = match store.tallies(Period::Hour).await {
         Err(error) if error.is_missing_object() => return Ok(false),
@@ -44,7 +50,7 @@ async fn had_attempts(store: &dyn OutboxAdmin, topic: &str, within: Duration) ->
     Ok([curves.delivered, curves.failed].iter().any(|curve| curve.iter().rev().take(slots).any(|count| *count > 0)))
 }
 
-async fn record(store: &dyn OutboxAdmin, topic: &str, count: u64) {
+async fn write_audit_entry(store: &dyn OutboxAdmin, topic: &str, count: u64) {
     let what = format!("topic {topic:?}, whose subscriber was removed");
     info!("discarded {} of {what}; a redrive with --reason discarded restores them", counted(count, "untried message"));
     let entry = Intervention {

@@ -1,4 +1,7 @@
-//! Tells routing from delivering in the [`Activity`] of a period, whose released curves count both as `delivered`.
+//! Separates routing from real deliveries in the charts.
+//!
+//! A message is *routed* when it is copied for its subscribers or endpoints. The released
+//! [`Activity`] counts that as `delivered`, so [`Traffic`] adds the routed counts beside it.
 
 use std::collections::BTreeMap;
 
@@ -37,7 +40,7 @@ impl Traffic {
         }
     }
 
-    /// Returns curves in which `delivered` means that a plugin delivered.
+    /// Returns the activity with the routed messages subtracted from `delivered`.
     pub fn without_routing(&self) -> Activity {
         let mut activity = self.activity.clone();
         for (topic, routed) in &self.routed {

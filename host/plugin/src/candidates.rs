@@ -17,6 +17,7 @@ pub(crate) const FOLDER: &str = "candidates";
 #[derive(Default)]
 pub struct Candidates {
     options: Option<PluginOptions>,
+    /// Locked during a dry run, so that only one runs at a time.
     running: Mutex<()>,
 }
 
@@ -32,8 +33,8 @@ impl Candidates {
         tokio::task::spawn_blocking(list).await.unwrap_or_default()
     }
 
-    /// Loads a file into a separate sandbox, so that it takes no capacity from deliveries. No other can be loaded until
-    /// the guard is dropped.
+    /// Loads a file into a separate sandbox, so that it takes no capacity from deliveries. No other
+    /// file can be loaded until the returned guard is dropped.
     pub async fn load(&self, file: &str) -> Result<(MutexGuard<'_, ()>, OnePlugin), String> {
         let is_listed = self.files().await.iter().any(|listed| listed == file);
         let options = self.options.as_ref().filter(|_| is_listed).ok_or("it is not in the plugins folder")?;
@@ -55,6 +56,7 @@ impl Candidates {
     }
 }
 
+/// Lists the plugin files in the subfolder `folder` of `dir`, as sorted paths relative to `dir`.
 fn plugins_in(dir: &Path, folder: &str) -> Vec<String> {
     let entries = std::fs::read_dir(dir.join(folder)).into_iter().flatten().flatten();
     let plugins =

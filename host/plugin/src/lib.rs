@@ -12,6 +12,9 @@
 //!
 //! Other crates use [`PluginHost`] for a folder of plugins, or [`OnePlugin`] for a single component. `outboxd-files` reads
 //! their files and manifests. This crate runs no SQL, and does not decide a message's next state.
+//!
+//! As in WebAssembly generally, the *guest* is a plugin's code, and the *host* is outboxd. A
+//! *version* is one combination of a plugin's code and manifest, identified by its digest.
 
 mod bundle;
 mod cache;
@@ -63,8 +66,12 @@ pub use reload::{
 pub use runtime::script::EngineState;
 pub use runtime::{POOLED_CALLS_MAX, Pooling, SandboxOptions};
 #[doc(hidden)]
-pub use serving::Holds;
-pub use test_cases::{Golden, read_goldens};
+pub use serving::OverrideGuard;
+/// The former name of [`TestCase`].
+pub use test_cases::TestCase as Golden;
+/// The former name of [`read_test_cases`].
+pub use test_cases::read_test_cases as read_goldens;
+pub use test_cases::{TestCase, read_test_cases};
 
 /// The engine that runs the guests.
 pub const ENGINE_NAME: &str = "wasmtime";
@@ -72,5 +79,5 @@ pub const ENGINE_NAME: &str = "wasmtime";
 /// The version of the engine in this program.
 pub const ENGINE_VERSION: &str = env!("OUTBOXD_WASMTIME");
 
-/// The oldest engine without a known hole that a plugin could reach.
+/// The oldest version of the engine that has no known vulnerability that a plugin could exploit.
 pub const ENGINE_VERSION_MIN: &str = "48.0.11";

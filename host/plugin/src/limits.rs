@@ -2,7 +2,7 @@
 
 pub use outboxd_files::{Limits, MEMORY_BYTES_MAX};
 
-/// The largest table that any plugin may have. Elements.
+/// The most elements that a plugin may have in one WebAssembly table.
 pub(crate) const TABLE_ELEMENTS_MAX: usize = 100_000;
 
 /// The most tables and memories in one component. Each pool slot reserves this many, so that one guest cannot use up

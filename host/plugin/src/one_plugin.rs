@@ -19,8 +19,8 @@ use super::manifest::Manifest;
 use super::reload::prepare;
 use super::runtime::call::Report;
 use super::runtime::{Sandbox, SandboxOptions};
-use super::serving::Guest;
-use super::test_cases::{Golden, resumed_from};
+use super::serving::VersionHandler;
+use super::test_cases::{TestCase, control_with_checkpoint};
 
 /// A plugin that was loaded outside of a plugin folder.
 pub struct OnePlugin {
@@ -28,10 +28,10 @@ pub struct OnePlugin {
     /// The version's digest, as a relay shows it.
     pub digest: String,
     pub handler: Arc<dyn Handler>,
-    guest: Arc<Guest>,
+    version_handler: Arc<VersionHandler>,
     brokers: Brokers,
     /// The time it took to validate and start the plugin, including compilation on a cache miss.
-    loading: Duration,
+    load_time: Duration,
 }
 
 /// The outcome of one call, and the resources that it used.
@@ -52,13 +52,15 @@ pub struct Invoked {
     pub memory_bytes: u64,
 }
 
-/// Where the responses to a call come from. Replies and confirms have the format of a test case.
+/// Where the responses to a call's requests come from. As in a test case, a *reply* is a mock HTTP
+/// response, and a *confirm* is a broker's mock response to a send.
 #[derive(Clone, Copy)]
 pub enum Responses<'a> {
     /// The requests are really sent.
     Live,
+    /// The requests get these replies, in order.
     InOrder(&'a [Value]),
-    /// Each reply has its request line.
+    /// The responses that an earlier attempt recorded. Each reply is paired with its request line.
     Recorded {
         replies: &'a [(String, Value)],
         confirms: &'a [Value],
@@ -66,16 +68,16 @@ pub enum Responses<'a> {
     },
 }
 
-/// A call with its full record.
+/// The result of a call, with a transcript of what it sent.
 pub struct Run {
     pub invoked: Invoked,
     pub transcript: Transcript,
-    /// The mock targets, which have what they got without redaction.
+    /// The mock targets, if the call used any. They hold the requests without redaction.
     pub script: Option<Arc<Script>>,
 }
 
 impl Run {
-    fn of(report: Report, exchanges: &Exchanges, script: Option<Arc<Script>>) -> Run {
+    fn new(report: Report, exchanges: &Exchanges, script: Option<Arc<Script>>) -> Run {
         let invoked = Invoked {
             outcome: report.verdict.outcome,
             requests: exchanges.take(),
@@ -101,8 +103,8 @@ pub struct Measured {
     pub start: Duration,
 }
 
-/// The number of starts that are timed.
-const STARTS: usize = 10;
+/// How many instantiations [`OnePlugin::measure`] times.
+const TIMED_STARTS: usize = 10;
 
 impl OnePlugin {
     /// Validates, compiles, links and instantiates `content` as the plugin `name`. The error is one line.
@@ -118,21 +120,22 @@ impl OnePlugin {
         let sandbox = Arc::new(Sandbox::new(options)?);
         let started = Instant::now();
         let version = prepare(&sandbox, cache, name, &content, manifest.clone()).await?;
-        let loading = started.elapsed();
-        let guest = Arc::new(Guest::new(sandbox, Arc::default(), version));
-        Ok(OnePlugin { manifest, digest: content.digest, handler: Arc::new(guest.clone()), guest, brokers, loading })
+        let load_time = started.elapsed();
+        let version_handler = Arc::new(VersionHandler::new(sandbox, Arc::default(), version));
+        Ok(OnePlugin { manifest, digest: content.digest, handler: Arc::new(version_handler.clone()), version_handler, brokers, load_time })
     }
 
     #[doc(hidden)]
     pub fn event_types(&self) -> Option<&EventTypes> {
-        self.guest.version.extras.event_types.as_ref()
+        self.version_handler.version.extras.event_types.as_ref()
     }
 
-    /// Puts a message's event type into its header, as a relay does. The error says why a relay would not call the plugin.
+    /// Puts a message's event type into its header, as a relay does. The error says why a relay
+    /// would not call the plugin with this message.
     #[doc(hidden)]
     pub fn check_type(&self, message: &mut Message) -> Result<(), String> {
         let Some(types) = self.event_types() else { return Ok(()) };
-        let topic = self.guest.version.code.setup.shown_topic(message);
+        let topic = self.version_handler.version.code.setup.shown_topic(message);
         let Some(event_type) = types.of(topic, &message.headers).map(String::from) else {
             return Err(format!("a relay would dead-letter it: it has no event type in the header {:?}", types.header));
         };
@@ -168,6 +171,7 @@ impl OnePlugin {
         Ok(self.run(claim, checkpoint, replies.map_or(Responses::Live, Responses::InOrder)).await?.invoked)
     }
 
+    /// Like [`Self::replay`], but also accepts recorded responses and returns the transcript.
     #[doc(hidden)]
     pub async fn run(
         &self,
@@ -175,17 +179,18 @@ impl OnePlugin {
         checkpoint: Option<Checkpoint>,
         responses: Responses<'_>,
     ) -> Result<Run, String> {
-        let Guest { sandbox, version, .. } = &*self.guest;
-        let script = self.script(responses).map_err(|error| format!("a reply is not valid: {error}"))?.map(Arc::new);
-        let own = &version.code.setup.gateway;
-        let gateway = script.clone().map_or_else(|| own.clone(), |script| own.rehearsal(script));
+        let VersionHandler { sandbox, version, .. } = &*self.version_handler;
+        let script = self.mock_targets(responses).map_err(|error| format!("a reply is not valid: {error}"))?.map(Arc::new);
+        let live_gateway = &version.code.setup.gateway;
+        let gateway = script.clone().map_or_else(|| live_gateway.clone(), |script| live_gateway.rehearsal(script));
         let exchanges = Arc::new(Exchanges::default());
-        let (gateway, control) = (gateway.watched(exchanges.clone()), resumed_from(checkpoint));
+        let (gateway, control) = (gateway.watched(exchanges.clone()), control_with_checkpoint(checkpoint));
         let report = version.code.call(sandbox, Arc::new(claim.clone()), control, Some(gateway)).await?;
-        Ok(Run::of(report, &exchanges, script))
+        Ok(Run::new(report, &exchanges, script))
     }
 
-    fn script(&self, responses: Responses<'_>) -> serde_json::Result<Option<Script>> {
+    /// Builds the mock targets for `responses`. Returns `None` if the requests are really sent.
+    fn mock_targets(&self, responses: Responses<'_>) -> serde_json::Result<Option<Script>> {
         let protocol = |name: &String| Some((name.clone(), self.brokers.get(name)?.options().protocol));
         let protocols = self.manifest.grants.brokers.keys().filter_map(protocol).collect();
         Ok(match responses {
@@ -212,38 +217,40 @@ impl OnePlugin {
         self.run_batch(claims).await.map(|(outcomes, run)| (outcomes, run.invoked))
     }
 
+    /// Like [`Self::invoke_batch`], but also returns the transcript.
     #[doc(hidden)]
     pub async fn run_batch(&self, claims: Vec<Claim>) -> Result<(Vec<Outcome>, Run), String> {
-        let Guest { sandbox, version, .. } = &*self.guest;
+        let VersionHandler { sandbox, version, .. } = &*self.version_handler;
         let exchanges = Arc::new(Exchanges::default());
         let (gateway, claims) =
             (version.code.setup.gateway.watched(exchanges.clone()), claims.into_iter().map(Arc::new).collect());
         let report = version.code.call_batch(sandbox, claims, CallControl::default(), Some(gateway)).await?;
-        let outcomes = report.each.into_iter().map(|judged| judged.verdict.outcome).collect();
-        Ok((outcomes, Run::of(report.call, &exchanges, None)))
+        let outcomes = report.per_message.into_iter().map(|message_report| message_report.verdict.outcome).collect();
+        Ok((outcomes, Run::new(report.call, &exchanges, None)))
     }
 
     /// Lists the component's imports and exports, and times its instantiation.
     pub async fn measure(&self) -> Result<Measured, String> {
-        let Guest { sandbox, version, .. } = &*self.guest;
+        let VersionHandler { sandbox, version, .. } = &*self.version_handler;
         let mut start = Duration::MAX;
-        for _ in 0..STARTS {
+        for _ in 0..TIMED_STARTS {
             start = start.min(version.code.test_start(sandbox).await?);
         }
         let component = &version.code.component;
-        let (exports, imports) = compile::surface(component);
+        let (exports, imports) = compile::exports_and_imports(component);
         let memory_bytes_at_start = compile::memory_at_start(component);
-        let compile = self.loading.saturating_sub(start);
+        let compile = self.load_time.saturating_sub(start);
         Ok(Measured { exports, imports, memory_bytes_at_start, compile, start })
     }
 
     /// Runs a test case. The error describes how the result differs from the expected one.
-    pub async fn rehearse(&self, golden: &Golden) -> Result<(), String> {
-        golden.verify(&self.guest.sandbox, &self.guest.version).await.map(drop)
+    pub async fn rehearse(&self, test_case: &TestCase) -> Result<(), String> {
+        test_case.verify(&self.version_handler.sandbox, &self.version_handler.version).await.map(drop)
     }
 
-    /// Like [`Self::rehearse`], and runs it again as a retry. Returns a warning if an idempotency key or its body differs.
-    pub async fn rehearse_with_retry(&self, golden: &Golden) -> Result<Option<String>, String> {
-        golden.verify_with_retry(&self.guest.sandbox, &self.guest.version).await
+    /// Runs a test case, and then runs it again as a retry. Returns a warning if an idempotency
+    /// key, or the body that was sent with it, differs between the two.
+    pub async fn rehearse_with_retry(&self, test_case: &TestCase) -> Result<Option<String>, String> {
+        test_case.verify_with_retry(&self.version_handler.sandbox, &self.version_handler.version).await
     }
 }

@@ -1,4 +1,12 @@
-//! Warns when a destination or a key implies an order that the manifests don't keep.
+//! Logs a warning when a plugin seems to rely on an order that outboxd doesn't guarantee.
+//!
+//! Order holds only for the messages of one key within one topic, and only if the manifest asks for
+//! it. So a relay warns, once each, in these cases:
+//!
+//! - A plugin without `ordered` sends keyed messages to a destination that keeps them in order,
+//!   such as a Kafka topic or a FIFO queue.
+//! - Two ordered topics feed the same such destination.
+//! - An ordered plugin gets the same key in two topics.
 
 use std::collections::{HashMap, HashSet};
 use std::hash::BuildHasher as _;
@@ -14,16 +22,18 @@ const DESTINATION_BYTES_MAX: usize = 400;
 /// A plugin's keys are forgotten once there are this many.
 const KEYS_MAX: usize = 10_000;
 
-/// What a relay has seen and logged, across plugins and reloads.
+/// What a relay has seen and warned about. All plugins share it, and it outlives reloads.
 #[derive(Default)]
 pub(crate) struct OrderWarnings {
     unordered_plugins: Mutex<HashSet<String>>,
-    destinations: Mutex<HashMap<String, FedBy>>,
+    destinations: Mutex<HashMap<String, SourceTopics>>,
     plugins_with_split_keys: Mutex<HashSet<String>>,
 }
 
-enum FedBy {
+/// The ordered topics that have sent to a destination.
+enum SourceTopics {
     One(String),
+    /// The warning has been logged.
     Several,
 }
 
@@ -43,10 +53,11 @@ impl OrderCheck {
         Arc::new(OrderCheck { plugin: plugin.into(), is_ordered, topics_of_keys, warnings: warnings.clone() })
     }
 
-    /// Notes the topic that a keyed message was published to.
-    pub(crate) fn note_key(&self, key: &str, topic: &str) {
-        let mut watched = self.topics_of_keys.lock();
-        let Some(topics) = watched.as_mut() else { return };
+    /// Records the topic of a keyed message, and warns if its key was recently seen in another
+    /// topic.
+    pub(crate) fn check_key(&self, key: &str, topic: &str) {
+        let mut topics_of_keys = self.topics_of_keys.lock();
+        let Some(topics) = topics_of_keys.as_mut() else { return };
         if topics.len() >= KEYS_MAX {
             topics.clear();
         }
@@ -63,11 +74,12 @@ impl OrderCheck {
                  event_type = \"{{header.type}}\" in {plugin}.toml"
             );
         }
-        *watched = None;
+        *topics_of_keys = None;
     }
 
-    /// Notes a keyed send. In a batch, the message that it was made from may be unknown.
-    pub(crate) fn note(&self, destination: impl Fn() -> String, source: Option<&Message>) {
+    /// Records a keyed send, and warns if its order isn't guaranteed. `source` is the message that
+    /// it was made from, which may be unknown in a batch.
+    pub(crate) fn check_send(&self, destination: impl Fn() -> String, source: Option<&Message>) {
         let plugin = &self.plugin;
         let destination = || safe_text(&destination(), DESTINATION_BYTES_MAX);
         if !self.is_ordered {
@@ -99,17 +111,18 @@ impl OrderWarnings {
         if destinations.len() >= DESTINATIONS_MAX && !destinations.contains_key(&destination) {
             return None;
         }
-        let fed_by = destinations.entry(destination).or_insert_with(|| FedBy::One(topic.into()));
-        let other = match fed_by {
-            FedBy::One(other) if other != topic => other.clone(),
+        let sources = destinations.entry(destination).or_insert_with(|| SourceTopics::One(topic.into()));
+        let other = match sources {
+            SourceTopics::One(other) if other != topic => other.clone(),
             _ => return None,
         };
-        *fed_by = FedBy::Several;
+        *sources = SourceTopics::Several;
         Some(other)
     }
 }
 
-/// A copy counts under its original's topic, since a renamed subscriber keeps the order between its two names.
+/// Returns the topic that the producer used. A copy counts under its original's topic, because a
+/// renamed subscriber has copies in two topics and keeps the order between them.
 fn published_topic(message: &Message) -> &str {
     match Lineage::of(message) {
         Lineage::Copy { of, .. } => of.topic,

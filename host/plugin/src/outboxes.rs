@@ -1,4 +1,10 @@
-//! What the plugin host needs from the outboxes that it delivers for. The relay attaches each one when it opens it.
+//! Gives the plugin host access to the databases of the outboxes that it delivers for.
+//!
+//! This crate runs no SQL. The daemon implements [`PluginStore`] and attaches each outbox when it
+//! opens it. The plugin host keeps two kinds of records there:
+//!
+//! - A *proof* says that a plugin version has delivered a message (see `serving/proof.rs`).
+//! - A *sighting* says that a relay has recently seen a subscriber (see `sightings.rs`).
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::{Arc, Weak};
@@ -13,29 +19,33 @@ use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 use tracing::{Instrument as _, Span, debug};
 
-use crate::sightings::{Roster, Subscriber, Synced};
+use crate::sightings::{Roster, Subscriber, SightingsSync};
 
-/// The longest that an attempt waits for one of these statements.
+/// The longest time that a delivery attempt waits for a [`PluginStore`].
 const WAIT_MAX: Duration = Duration::from_secs(1);
 /// The shortest interval between two reads of an outbox's proofs or sightings.
-pub(crate) const READ_EVERY: Duration = Duration::from_secs(5);
+pub(crate) const READ_INTERVAL_MIN: Duration = Duration::from_secs(5);
 
-/// The errors are one line each.
+/// The database operations that the plugin host needs from one outbox. Each error is one line.
 #[async_trait]
 pub trait PluginStore: Send + Sync {
-    /// Returns the IDs of the versions that have delivered a message.
+    /// Returns the proof IDs of the versions that have delivered a message.
     async fn proofs(&self) -> Result<Vec<String>, String>;
 
+    /// Records that the version with this proof ID has delivered a message.
     async fn add_proof(&self, plugin: &str, id: &str) -> Result<(), String>;
 
     /// Returns the database's time in milliseconds, and the records of [`crate::sightings`].
     async fn sightings(&self) -> Result<(i64, Vec<String>), String>;
 
+    /// Inserts and deletes sightings.
     async fn change_sightings(&self, add: &[String], remove: &[String]) -> Result<(), String>;
 
+    /// Returns whether `topic` has unfinished messages of `key` that precede the message `before`.
     async fn key_backlog(&self, topic: &str, key: &str, before: MessageId) -> Result<KeyBacklog, String>;
 
-    /// Discards the messages that were added to some topics `since` then, and have had no attempt.
+    /// Discards the messages that have had no attempt and were added after `since`, in the topics
+    /// for which `topics` returns true.
     async fn discard_untried(
         &self,
         topics: &(dyn for<'a> Fn(&'a str) -> bool + Sync),
@@ -43,28 +53,33 @@ pub trait PluginStore: Send + Sync {
     ) -> Result<(), String>;
 }
 
+/// The attached outboxes, and what the plugin host has read from them.
 #[derive(Default)]
 pub(crate) struct Outboxes {
-    /// By name. The only outbox of a relay has none.
+    /// The outboxes by name. The name is `None` if the relay has only one outbox.
     attached: Mutex<HashMap<Option<Arc<str>>, Weak<AttachedOutbox>>>,
     /// The proofs of all outboxes, since they share the plugins.
     proofs: Arc<Mutex<HashSet<String>>>,
+    /// The subscribers in this relay's plugin folder.
     pub(crate) roster: watch::Sender<Arc<Roster>>,
-    /// The subscribers that any outbox remembers. A topic's order is the same in all of them.
+    /// The subscribers that have a sighting in any outbox. They are combined because a topic's
+    /// order is the same in all outboxes.
     pub(crate) remembered: ArcSwap<BTreeSet<Subscriber>>,
 }
 
-/// Dropping it detaches the outbox.
+/// An outbox that the plugin host can use. Dropping it detaches the outbox.
 pub struct AttachedOutbox {
     pub(crate) store: Arc<dyn PluginStore>,
     pub(crate) span: Span,
     /// The relay's runtime, which owns the connections.
-    threads: Handle,
-    /// Locked during a read.
+    runtime: Handle,
+    /// When the proofs were last read. It is locked during a read, so callers can wait for one.
     proofs_read_at: Arc<tokio::sync::Mutex<Option<Instant>>>,
-    /// When each topic of a subscriber's former name was last seen empty.
+    /// When each topic that holds copies for a renamed subscriber's former name was last seen
+    /// empty.
     pub(crate) empty_at: Mutex<HashMap<String, Instant>>,
-    synced: Mutex<Option<Arc<Synced>>>,
+    last_sync: Mutex<Option<Arc<SightingsSync>>>,
+    /// Locked during [`Outboxes::sync_sightings`].
     syncing: tokio::sync::Mutex<()>,
 }
 
@@ -73,10 +88,10 @@ impl Outboxes {
         let outbox = Arc::new(AttachedOutbox {
             store,
             span: Span::current(),
-            threads: Handle::current(),
+            runtime: Handle::current(),
             proofs_read_at: Arc::default(),
             empty_at: Mutex::default(),
-            synced: Mutex::default(),
+            last_sync: Mutex::default(),
             syncing: Default::default(),
         });
         let mut attached = self.attached.lock();
@@ -94,26 +109,30 @@ impl Outboxes {
         self.attached.lock().values().filter_map(Weak::upgrade).collect()
     }
 
-    /// Compares the outbox's sightings with the folder, unless that was done within `age_max` and the folder hasn't changed.
-    pub(crate) async fn sync(&self, outbox: &AttachedOutbox, age_max: Duration) -> Result<Arc<Synced>, String> {
+    /// Reads and renews the outbox's sightings. Returns the last result instead if that is younger
+    /// than `age_max` and the roster hasn't changed since.
+    pub(crate) async fn sync_sightings(&self, outbox: &AttachedOutbox, age_max: Duration) -> Result<Arc<SightingsSync>, String> {
         let _one_at_a_time = outbox.syncing.lock().await;
         let roster = self.roster.borrow().clone();
-        let last = outbox.synced.lock().clone();
+        let last = outbox.last_sync.lock().clone();
         if let Some(last) = last.clone().filter(|last| last.is_current(&roster, age_max)) {
             return Ok(last);
         }
-        let synced = Arc::new(Synced::run(&*outbox.store, roster, last.as_deref()).await?);
-        *outbox.synced.lock() = Some(synced.clone());
-        if last.map_or(!synced.remembered.is_empty(), |last| last.remembered != synced.remembered) {
-            // The lock keeps an older union from replacing a newer one.
+        let synced = Arc::new(SightingsSync::run(&*outbox.store, roster, last.as_deref()).await?);
+        *outbox.last_sync.lock() = Some(synced.clone());
+        let has_changed = last.map_or(!synced.remembered.is_empty(), |last| last.remembered != synced.remembered);
+        if has_changed {
+            // Combine the subscribers of all outboxes. Holding the lock keeps a concurrent sync
+            // from overwriting this result with an older one.
             let attached = self.attached.lock();
-            let all = attached.values().filter_map(Weak::upgrade).filter_map(|outbox| outbox.synced.lock().clone());
+            let all = attached.values().filter_map(Weak::upgrade).filter_map(|outbox| outbox.last_sync.lock().clone());
             self.remembered.store(Arc::new(all.flat_map(|synced| synced.remembered.clone()).collect()));
         }
         Ok(synced)
     }
 
-    /// Returns whether any outbox has the proof. `outbox` is read again, since another relay may have added it.
+    /// Returns whether any outbox has the proof. If none is known to, `outbox` is read again, since
+    /// another relay may have added it.
     pub(crate) async fn has_proof(&self, id: &str, outbox: &AttachedOutbox) -> bool {
         if !self.proofs.lock().contains(id) {
             self.start_reading_proofs(outbox);
@@ -122,17 +141,20 @@ impl Outboxes {
         self.proofs.lock().contains(id)
     }
 
+    /// Reads the outbox's proofs in the background, unless a read is in progress or was done
+    /// recently.
     fn start_reading_proofs(&self, outbox: &AttachedOutbox) {
         let Ok(mut read_at) = outbox.proofs_read_at.clone().try_lock_owned() else { return };
-        if read_at.is_some_and(|at| at.elapsed() < READ_EVERY) {
+        if read_at.is_some_and(|at| at.elapsed() < READ_INTERVAL_MIN) {
             return;
         }
         let store = outbox.store.clone();
         let proofs = self.proofs.clone();
-        outbox.threads.spawn(async move {
+        outbox.runtime.spawn(async move {
             match store.proofs().await {
                 Ok(read) => proofs.lock().extend(read),
-                // The delivery loop reports an outage, and an unproven version only spares more attempts.
+                // The delivery loop already reports an outage. A missing proof is harmless: it only
+                // means that more of the version's faults use no attempt.
                 Err(error) => debug!("cannot read which plugin versions have delivered: {error}"),
             }
             *read_at = Some(Instant::now());
@@ -141,13 +163,14 @@ impl Outboxes {
 }
 
 impl AttachedOutbox {
-    /// Runs statements for an attempt. Only the wait times out: they run to their end.
+    /// Runs statements for a delivery attempt, and waits for at most [`WAIT_MAX`]. After a timeout
+    /// they still run to completion in their own task.
     pub(crate) async fn run<T, F>(&self, statements: impl FnOnce(Arc<dyn PluginStore>) -> F) -> Result<T, String>
     where
         T: Send + 'static,
         F: Future<Output = Result<T, String>> + Send + 'static,
     {
-        let task = self.threads.spawn(statements(self.store.clone()).instrument(self.span.clone()));
+        let task = self.runtime.spawn(statements(self.store.clone()).instrument(self.span.clone()));
         let joined = timeout(WAIT_MAX, task).await.map_err(|_| "the database is slow to respond")?;
         joined.map_err(|error| error.to_string())?
     }

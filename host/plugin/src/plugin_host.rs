@@ -16,11 +16,11 @@ use tracing::warn;
 
 use super::cache::Cache;
 use super::manifest::Ceiling;
-use super::outboxes::{AttachedOutbox, PluginStore, READ_EVERY};
+use super::outboxes::{AttachedOutbox, PluginStore, READ_INTERVAL_MIN};
 use super::plugin_info::PluginInfo;
-use super::reload::{Loader, ManifestRules, MissingInsert, Problem, Read, Trust, Validator, Watch};
+use super::reload::{Loader, ManifestRules, MissingInsert, Problem, ScanScope, Trust, Validator, Watch};
 use super::runtime::{Sandbox, SandboxOptions};
-use super::serving::{Holds, Registry};
+use super::serving::{OverrideGuard, Registry};
 
 /// The settings of a [`PluginHost`].
 #[derive(Clone)]
@@ -84,7 +84,7 @@ impl PluginHost {
     /// Loads a folder as a new relay would, and reports on it.
     pub async fn check(options: PluginOptions) -> Result<FolderCheck, String> {
         let cache = Cache::open(options.cache_dir.as_deref(), options.sandbox.compiler.clone());
-        let host = PluginHost::with_cache(options, cache.without_versions())?;
+        let host = PluginHost::with_cache(options, cache.without_last_good())?;
         host.scan_once().await;
         let (errors, warnings) = host.loader.errors_and_warnings().await;
         Ok(FolderCheck { plugins: host.list(), errors, warnings })
@@ -114,16 +114,17 @@ impl PluginHost {
     /// when this returns.
     pub async fn scan_once(&self) {
         self.registry.is_loading.store(true, Relaxed);
-        self.loader.scan_and_wait(Read::Changed, self.watch).await;
+        self.loader.scan_and_wait(ScanScope::Changed, self.watch).await;
         self.registry.is_loading.store(false, Relaxed);
     }
 
     /// Scans the folder and also retries rejected files, whose errors may have had an external cause.
     pub async fn scan_anew(&self) {
-        self.loader.scan_and_wait(Read::All, self.watch).await;
+        self.loader.scan_and_wait(ScanScope::All, self.watch).await;
     }
 
-    /// Waits until more than `count` plugins are live while others are still loading, and returns how many are live.
+    /// Waits until more than `count` plugins are live while other plugins are still loading.
+    /// Returns how many are live.
     #[doc(hidden)]
     pub async fn more_live_than(&self, count: usize) -> usize {
         let live = || self.registry.set.load().plugins.len();
@@ -131,18 +132,20 @@ impl PluginHost {
         live()
     }
 
-    /// Returns the plugins in the folder that have no live version, because they are loading, rejected or lack their code.
+    /// Returns the plugins in the folder that have no live version, because they are loading, were
+    /// rejected, or have a manifest but no code.
     #[doc(hidden)]
     pub fn not_live(&self) -> Vec<String> {
         let list = self.list();
         let mut names = BTreeSet::from_iter(list.iter().map(|info| info.name.clone()));
         let progress = self.loader.progress.borrow();
         names
-            .extend(progress.lone_manifests.iter().filter_map(|path| Some(path.file_stem()?.to_string_lossy().into())));
+            .extend(progress.manifests_without_code.iter().filter_map(|path| Some(path.file_stem()?.to_string_lossy().into())));
         names.into_iter().filter(|name| !list.iter().any(|info| info.name == *name && info.is_live())).collect()
     }
 
-    /// Lets the plugins use an outbox for as long as the result is kept. `name` is the one that its calls have.
+    /// Lets the plugin host use an outbox's database until the result is dropped. `name` is the
+    /// outbox's name in `CallControl::outbox`.
     #[doc(hidden)]
     pub fn attach(&self, name: Option<Arc<str>>, store: Arc<dyn PluginStore>) -> Arc<AttachedOutbox> {
         self.registry.outboxes.attach(name, store)
@@ -151,10 +154,11 @@ impl PluginHost {
     /// Records the folder's subscribers in the outbox, and reads those of other relays.
     #[doc(hidden)]
     pub async fn sync_subscribers(&self, outbox: &AttachedOutbox) -> Result<(), String> {
-        self.registry.outboxes.sync(outbox, READ_EVERY).await?.error.clone().map_or(Ok(()), Err)
+        self.registry.outboxes.sync_sightings(outbox, READ_INTERVAL_MIN).await?.error.clone().map_or(Ok(()), Err)
     }
 
-    /// Syncs whenever the folder's subscribers change, and at an interval while it has any.
+    /// Calls [`Self::sync_subscribers`] whenever the folder's subscribers change, and at the
+    /// interval `every` while the folder has any. Returns when `end` is cancelled.
     #[doc(hidden)]
     pub async fn sync_subscribers_until(
         &self,
@@ -171,7 +175,7 @@ impl PluginHost {
             let wait = match synced {
                 Ok(()) if has_subscribers => every,
                 Ok(()) => Duration::MAX,
-                Err(_) => READ_EVERY,
+                Err(_) => READ_INTERVAL_MIN,
             };
             if end.run_until_cancelled(timeout(wait, roster.changed())).await.is_none() {
                 return;
@@ -179,9 +183,10 @@ impl PluginHost {
         }
     }
 
+    /// Returns the guard that blocks plugins which may have lost their overrides.
     #[doc(hidden)]
-    pub fn holds(&self) -> &watch::Sender<Holds> {
-        &self.registry.holds
+    pub fn override_guard(&self) -> &watch::Sender<OverrideGuard> {
+        &self.registry.override_guard
     }
 
     /// Forgets the last error of each plugin and broker, which may quote an erased message.
@@ -204,14 +209,16 @@ impl PluginHost {
         self.registry.clone()
     }
 
-    /// Returns the signal that a version was activated, so that its waiting messages can be delivered. It has one listener.
+    /// Returns a signal that is notified when a version is activated, so that its waiting messages
+    /// can be delivered. It wakes only one listener.
     pub fn activations(&self) -> Arc<Notify> {
         self.loader.activated.clone()
     }
 
     /// Lists every plugin that is running, loading or rejected, sorted by name.
     pub fn list(&self) -> Vec<PluginInfo> {
-        // Read first, because a plugin leaves it only after it was activated or rejected.
+        // Read the loading plugins first. A plugin leaves that list only after it was activated or
+        // rejected, so none is missed below.
         let mut upcoming = self.loader.progress.borrow().upcoming.clone();
         let set = self.registry.set.load_full();
         let mut problems = self.loader.problems.all();
@@ -220,8 +227,8 @@ impl PluginHost {
             let problem = Problem { file: file.clone(), digest: Some(digest.clone()), error: why.clone() };
             problems.entry(file).or_insert(problem);
         }
-        let mut list: Vec<PluginInfo> = set.plugins.iter().map(|plugin| PluginInfo::of(plugin)).collect();
-        for (name, error) in self.holds().borrow().errors() {
+        let mut list: Vec<PluginInfo> = set.plugins.iter().map(|plugin| PluginInfo::running(plugin)).collect();
+        for (name, error) in self.override_guard().borrow().errors() {
             if let Some(info) = list.iter_mut().find(|info| info.name == name) {
                 *info =
                     PluginInfo::rejected(name, Problem { file: info.file.clone(), digest: info.digest.clone(), error });
@@ -234,7 +241,9 @@ impl PluginHost {
                 None => list.push(PluginInfo::rejected(name, problem)),
             }
         }
-        list.iter().for_each(|info| drop(upcoming.remove(&info.name)));
+        for info in &list {
+            upcoming.remove(&info.name);
+        }
         list.extend(
             upcoming
                 .into_iter()

@@ -1,3 +1,5 @@
+//! The status of a plugin, as the admin API and the CLI show it.
+
 use std::sync::atomic::Ordering;
 use std::time::{Duration, UNIX_EPOCH};
 
@@ -61,8 +63,8 @@ pub struct CanaryInfo {
 }
 
 impl PluginInfo {
-    /// A plugin that serves.
-    pub(super) fn of(plugin: &Plugin) -> PluginInfo {
+    /// Describes a plugin that has a live version.
+    pub(super) fn running(plugin: &Plugin) -> PluginInfo {
         let version = &plugin.version;
         let manifest = &version.manifest;
         let ms = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
@@ -90,7 +92,7 @@ impl PluginInfo {
                 (false, None) => "live",
             },
             canary: plugin.canary.as_ref().map(|canary| {
-                let (calls, faults) = canary.trial.so_far();
+                let (calls, faults) = canary.progress.calls_and_faults();
                 CanaryInfo { digest: canary.version.digest().to_string(), calls, faults }
             }),
             error: None,
@@ -101,13 +103,13 @@ impl PluginInfo {
         }
     }
 
-    /// Returns whether a version of it gets messages.
+    /// Returns whether a version of the plugin gets messages.
     #[doc(hidden)]
     pub fn is_live(&self) -> bool {
         !matches!(self.state, "loading" | "bad")
     }
 
-    /// Returns whether its topics wait for it to load.
+    /// Returns whether the plugin has no live version yet, and is loading.
     #[doc(hidden)]
     pub fn is_loading(&self) -> bool {
         self.state == "loading"

@@ -3,21 +3,22 @@
 /// An error for the operator, on one line.
 #[derive(Debug)]
 pub(crate) enum Rejection {
-    /// It follows from the plugin's files and the relay's configuration.
-    Lasting(String),
-    /// It may have a cause that nothing watches, such as a missing privilege or a machine that is short of memory.
+    /// The cause is in the plugin's files or the relay's configuration, so a retry wouldn't help.
+    Permanent(String),
+    /// The cause may go away without any file changing, like a missing privilege or a shortage of
+    /// memory. The load is retried later.
     Transient(String),
 }
 
 impl From<String> for Rejection {
     fn from(error: String) -> Self {
-        Rejection::Lasting(error)
+        Rejection::Permanent(error)
     }
 }
 
 impl From<Rejection> for String {
     fn from(rejection: Rejection) -> Self {
-        let (Rejection::Lasting(error) | Rejection::Transient(error)) = rejection;
+        let (Rejection::Permanent(error) | Rejection::Transient(error)) = rejection;
         error
     }
 }

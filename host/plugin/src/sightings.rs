@@ -1,7 +1,11 @@
-//! Remembers subscribers in the database, so that a relay copies events for those that it doesn't see in its own folder. It may
-//! have started during a deploy, or another relay may have other plugins.
+//! Records subscribers in the database, so that a relay also makes copies for subscribers that are
+//! not in its own plugin folder. That matters if the relay has started in the middle of a deploy,
+//! or if another relay has different plugins.
 //!
-//! Each relay renews a *sighting* of every subscription in its folder. All times are the database's.
+//! A *sighting* is a heartbeat for one subscription: a record that says when a relay last saw it.
+//! Each relay renews the sightings for its *roster*, which is the list of subscriptions in its own
+//! folder. A subscriber gets copies until its sighting expires or is removed. The stored times come
+//! from the database's clock.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -28,11 +32,12 @@ pub(crate) struct Subscriber {
     pub(crate) name: String,
     topics: String,
     order: StoredOrder,
-    /// Its name before a rename, which relays with the older folder still use.
+    /// The plugin's name before a rename, which relays with the older folder still use.
     pub(crate) former_name: Option<String>,
 }
 
-/// Only a strict order has to be kept while copying.
+/// A subscriber's order as it is stored. A per-key concurrency limit is stored as `None`, since
+/// only a strict order has to be kept while copies are made.
 #[derive(Clone, Copy, Debug, Deserialize, Serialize, PartialEq, Eq, PartialOrd, Ord)]
 #[serde(rename_all = "lowercase")]
 enum StoredOrder {
@@ -41,6 +46,7 @@ enum StoredOrder {
     Skip,
 }
 
+/// The record that is stored, as JSON.
 #[derive(Deserialize, Serialize)]
 struct Sighting {
     subscriber: Subscriber,
@@ -50,20 +56,23 @@ struct Sighting {
 /// What this relay's folder says about subscribers.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Roster {
+    /// The subscriptions whose sightings this relay renews.
     pub(crate) present: BTreeSet<Subscriber>,
-    /// The names that have no other subscriptions: their manifest is valid, disabled or renamed.
-    pub(crate) decided: BTreeSet<String>,
+    /// The plugin names whose subscriptions this folder knows completely, because their manifest is
+    /// valid, disabled or renamed. Any subscription of theirs that is not in `present` has ended.
+    pub(crate) fully_known: BTreeSet<String>,
 }
 
 /// The result of comparing an outbox's sightings with the roster.
-pub(crate) struct Synced {
+pub(crate) struct SightingsSync {
     roster: Arc<Roster>,
     at: Instant,
     /// The subscribers that some relay has seen lately.
     pub(crate) remembered: BTreeSet<Subscriber>,
     /// When some relay last saw each subscriber, even if its sighting has been removed since.
     pub(crate) seen_at: BTreeMap<String, Instant>,
-    /// When the last long outage ended. No relay could renew a sighting before, so none expires for a while.
+    /// When the last long outage of the database ended. No relay could renew its sightings during
+    /// the outage, so none expires until [`RENEWED_WITHIN`] after it.
     resumed_at: Option<Instant>,
     /// Why this relay's own sightings were not written.
     pub(crate) error: Option<String>,
@@ -79,8 +88,8 @@ impl Subscriber {
         Subscriber { name, topics: subscription.to_string(), order, former_name }
     }
 
-    /// Returns the order of its copies of `topic`, or `None` if it gets none.
-    pub(crate) fn wants(&self, topic: &str) -> Option<Order> {
+    /// Returns the order of this subscriber's copies of `topic`, or `None` if it gets no copies.
+    pub(crate) fn order_of_copies(&self, topic: &str) -> Option<Order> {
         if !Subscription(TopicPattern::parse(&self.topics).ok()?).matches(topic) {
             return None;
         }
@@ -92,36 +101,39 @@ impl Subscriber {
     }
 }
 
-impl Synced {
+impl SightingsSync {
     pub(crate) fn is_current(&self, roster: &Arc<Roster>, age_max: Duration) -> bool {
         Arc::ptr_eq(&self.roster, roster) && self.at.elapsed() < age_max
     }
 
-    /// Reads the sightings, and writes those of the roster. It fails only if it can't read.
+    /// Reads the sightings, renews those of the roster, and removes those that have ended. It fails
+    /// only if the read fails. A failed write is reported in the field `error`.
     pub(crate) async fn run(
         store: &dyn PluginStore,
         roster: Arc<Roster>,
-        last: Option<&Synced>,
-    ) -> Result<Synced, String> {
+        last: Option<&SightingsSync>,
+    ) -> Result<SightingsSync, String> {
         let (now_ms, records) = store.sightings().await?;
         let now = Instant::now();
-        let is_new = last.is_none_or(|last| !Arc::ptr_eq(&last.roster, &roster) || last.error.is_some());
+        let is_roster_new = last.is_none_or(|last| !Arc::ptr_eq(&last.roster, &roster) || last.error.is_some());
         let resumed_at = last.and_then(|last| last.resumed_at(now));
         let gap_max = if resumed_at.is_some() { Duration::MAX } else { GAP_MAX };
-        let Plan { add, remove, remembered, ages } = plan(records, &roster, is_new, gap_max, now_ms);
+        let Plan { add, remove, remembered, ages } = plan(records, &roster, is_roster_new, gap_max, now_ms);
         let mut seen_at = last.map(|last| last.seen_at.clone()).unwrap_or_default();
         seen_at.extend(ages.into_iter().filter_map(|(name, age)| Some((name, now.checked_sub(age)?))));
         let error = store.change_sightings(&add, &remove).await.err();
-        Ok(Synced { roster, at: Instant::now(), remembered, seen_at, resumed_at, error })
+        Ok(SightingsSync { roster, at: Instant::now(), remembered, seen_at, resumed_at, error })
     }
 
-    /// A relay with subscribers syncs regularly, so a longer break was an outage.
+    /// Returns the value of the field `resumed_at` for a sync at `now`. A relay with subscribers
+    /// syncs regularly, so a long break since this sync means that there was an outage.
     fn resumed_at(&self, now: Instant) -> Option<Instant> {
-        let was_cut_off = !self.roster.present.is_empty() && now > self.at + RENEWED_WITHIN;
-        if was_cut_off { Some(now) } else { self.resumed_at.filter(|at| now < *at + RENEWED_WITHIN) }
+        let had_outage = !self.roster.present.is_empty() && now > self.at + RENEWED_WITHIN;
+        if had_outage { Some(now) } else { self.resumed_at.filter(|at| now < *at + RENEWED_WITHIN) }
     }
 }
 
+/// The records that a sync adds and removes, and the subscribers that remain.
 #[derive(Default)]
 struct Plan {
     add: Vec<String>,
@@ -131,19 +143,23 @@ struct Plan {
     ages: BTreeMap<String, Duration>,
 }
 
-/// A subscription is ended only once, when the roster `is_new`. If it returns, another relay still has it.
-fn plan(records: Vec<String>, roster: &Roster, is_new: bool, gap_max: Duration, now_ms: i64) -> Plan {
+/// Decides which sightings to add and remove. A sighting is renewed by replacing its record.
+///
+/// A subscription that has ended in this folder is removed only once, in the first sync after the
+/// roster has changed. If its sighting comes back, another relay still has that subscription.
+fn plan(records: Vec<String>, roster: &Roster, is_roster_new: bool, gap_max: Duration, now_ms: i64) -> Plan {
     let mut plan = Plan::default();
     for record in records {
-        // A newer relay may have written it.
+        // Ignore a record that doesn't parse, since a newer relay may have written it.
         let Ok(Sighting { subscriber, seen_ms }) = serde_json::from_str(&record) else { continue };
         let age = Duration::from_millis(now_ms.abs_diff(seen_ms));
         plan.ages.entry(subscriber.name.clone()).and_modify(|least| *least = age.min(*least)).or_insert(age);
-        let is_over = match roster.present.contains(&subscriber) {
-            true => age >= RENEW_AFTER,
-            false => age >= gap_max || is_new && roster.decided.contains(&subscriber.name),
+        let is_obsolete = if roster.present.contains(&subscriber) {
+            age >= RENEW_AFTER
+        } else {
+            age >= gap_max || (is_roster_new && roster.fully_known.contains(&subscriber.name))
         };
-        if is_over {
+        if is_obsolete {
             plan.remove.push(record);
         } else {
             plan.remembered.insert(subscriber);
@@ -163,30 +179,30 @@ mod tests {
 
     const MINUTE_MS: i64 = 60_000;
 
-    fn with_crm() -> Roster {
+    fn roster_with_crm() -> Roster {
         let crm =
             Subscriber { name: "crm".into(), topics: "orders".into(), order: StoredOrder::Block, former_name: None };
-        Roster { present: [crm].into(), decided: ["crm".into()].into() }
+        Roster { present: [crm].into(), fully_known: ["crm".into()].into() }
     }
 
-    fn seen_at_zero() -> Vec<String> {
-        plan(vec![], &with_crm(), true, GAP_MAX, 0).add
+    fn sightings_at_time_zero() -> Vec<String> {
+        plan(vec![], &roster_with_crm(), true, GAP_MAX, 0).add
     }
 
     #[test]
     fn a_subscriber_is_remembered_for_ten_minutes_after_its_last_sighting() {
-        let before = plan(seen_at_zero(), &Roster::default(), true, GAP_MAX, 10 * MINUTE_MS - 1);
-        let after = plan(seen_at_zero(), &Roster::default(), false, GAP_MAX, 10 * MINUTE_MS);
+        let before = plan(sightings_at_time_zero(), &Roster::default(), true, GAP_MAX, 10 * MINUTE_MS - 1);
+        let after = plan(sightings_at_time_zero(), &Roster::default(), false, GAP_MAX, 10 * MINUTE_MS);
 
-        assert!(before.remembered == with_crm().present && before.remove.is_empty());
-        assert!(after.remembered.is_empty() && after.remove == seen_at_zero());
+        assert!(before.remembered == roster_with_crm().present && before.remove.is_empty());
+        assert!(after.remembered.is_empty() && after.remove == sightings_at_time_zero());
     }
 
     #[test]
     fn no_sighting_expires_until_the_other_relays_could_renew_it_after_an_outage() {
         let at = Instant::now();
-        let synced = |at, resumed_at| Synced {
-            roster: Arc::new(with_crm()),
+        let synced = |at, resumed_at| SightingsSync {
+            roster: Arc::new(roster_with_crm()),
             at,
             remembered: BTreeSet::new(),
             seen_at: BTreeMap::new(),
@@ -203,18 +219,18 @@ mod tests {
 
     #[test]
     fn a_sighting_is_replaced_only_when_it_is_old() {
-        let fresh = plan(seen_at_zero(), &with_crm(), true, GAP_MAX, 1000);
-        let old = plan(seen_at_zero(), &with_crm(), false, GAP_MAX, MINUTE_MS);
+        let fresh = plan(sightings_at_time_zero(), &roster_with_crm(), true, GAP_MAX, 1000);
+        let old = plan(sightings_at_time_zero(), &roster_with_crm(), false, GAP_MAX, MINUTE_MS);
 
         assert!(fresh.add.is_empty() && fresh.remove.is_empty());
-        assert!(old.add.len() == 1 && old.remove == seen_at_zero());
+        assert!(old.add.len() == 1 && old.remove == sightings_at_time_zero());
     }
 
     #[test]
     fn a_disabled_subscriber_is_removed_once_and_respected_if_another_relay_adds_it_again() {
-        let disabled = Roster { present: BTreeSet::new(), ..with_crm() };
+        let disabled = Roster { present: BTreeSet::new(), ..roster_with_crm() };
 
-        assert_eq!(plan(seen_at_zero(), &disabled, true, GAP_MAX, 0).remove, seen_at_zero());
-        assert_eq!(plan(seen_at_zero(), &disabled, false, GAP_MAX, 0).remembered, with_crm().present);
+        assert_eq!(plan(sightings_at_time_zero(), &disabled, true, GAP_MAX, 0).remove, sightings_at_time_zero());
+        assert_eq!(plan(sightings_at_time_zero(), &disabled, false, GAP_MAX, 0).remembered, roster_with_crm().present);
     }
 }

@@ -1,7 +1,7 @@
-//! The relay: the delivery loop, the scheduler, table maintenance, metrics and traces.
+//! The relay: the delivery loop, scheduled messages, table maintenance, metrics and traces.
 //!
-//! It calls plugins only through `outboxd_base::plugins`, so it builds and is simulated without wasmtime and without
-//! broker clients.
+//! It calls plugins only through `outboxd_base::plugins`, so it can be built and simulated without
+//! wasmtime and without broker clients.
 
 mod capacity;
 mod compat;

@@ -1,11 +1,12 @@
-//! Publishes the ticks of the plugins' schedules.
+//! Publishes the ticks of the plugins' schedules. (Which claimed message starts when is decided in
+//! `capacity/`.)
 //!
-//! There is no leader. Every relay computes the same ticks from the database's clock, and the store accepts each only
-//! once.
+//! There is no leader. Every relay computes the same ticks from the database's clock, and the store
+//! accepts each only once, by advancing the schedule's row in the transaction that publishes the
+//! tick. A dedup key would not be enough, since it is deleted with its message.
 //!
-//! It does so by advancing the schedule's row in the same transaction. A dedup key would not do, since it ends with its
-//! message. The row also records since when its timetable applies, so that a changed expression does not look like a
-//! missed tick.
+//! The row also records the schedule's *timetable*, which is its cron expression, and since when
+//! that applies. So a changed expression does not look like a missed tick.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -23,40 +24,49 @@ use tokio_util::sync::CancellationToken;
 use tracing::{debug, info};
 
 /// The longest time between two readings of the database's clock, which can jump or drift against ours.
-const CLOCK_EVERY: Duration = Duration::from_secs(30);
+const READ_CLOCK_EVERY: Duration = Duration::from_secs(30);
 /// How often the plugins' schedules are compared with the known ones.
 const RELOAD_EVERY: Duration = Duration::from_secs(1);
 /// A schedule counts as stopped if the database's clock is this far behind its last tick. Milliseconds.
 const CLOCK_BEHIND_MS: i64 = 60_000;
 
+/// Publishes the ticks of one outbox's schedules.
 #[derive(Default)]
 pub struct Scheduler {
-    /// By schedule name, the timetable that this relay registered, and when.
+    /// For each schedule's name, the timetable that this relay has written to its row, and when.
+    /// The time is in milliseconds on the database's clock.
     registered: HashMap<String, (String, i64)>,
     stopped: StoppedSchedules,
     /// The outbox's name, if the relay has several.
     outbox: Option<Arc<str>>,
 }
 
-/// One part of the gauge of stopped schedules, which the schedulers of all outboxes add to. Dropping it takes that part
-/// back.
+/// The schedules whose ticks one scheduler can't publish. The schedulers of all outboxes add theirs
+/// to the same gauge, and dropping this subtracts them again.
 #[derive(Default)]
-pub struct StoppedSchedules(Vec<String>, Option<Report>);
+pub struct StoppedSchedules {
+    names: Vec<String>,
+    /// Lists them among the relay's problems, while there are any.
+    report: Option<Report>,
+}
 
 impl StoppedSchedules {
     /// Replaces the stopped schedules. The others get a series too, which shows that this relay publishes them.
     pub fn set(&mut self, schedules: &[Schedule], is_stopped: impl Fn(&Schedule) -> bool) {
-        let before = std::mem::take(&mut self.0);
+        let before = std::mem::take(&mut self.names);
         for schedule in schedules {
             let is_stopped = is_stopped(schedule);
             add_stopped(&schedule.name, f64::from(u8::from(is_stopped)));
-            self.0.extend(is_stopped.then(|| schedule.name.clone()));
+            self.names.extend(is_stopped.then(|| schedule.name.clone()));
         }
-        self.1 = (!self.0.is_empty()).then(|| self.1.take().unwrap_or_else(|| Reports::of_process().add("schedules")));
-        if let Some(report) = &self.1 {
-            report.set(Some(format!("these schedules publish no ticks: {}; see the relay's log", self.0.join(", "))));
+        if self.names.is_empty() {
+            self.report = None;
+        } else {
+            let report = self.report.get_or_insert_with(|| Reports::of_process().add("schedules"));
+            report.set(Some(format!("these schedules publish no ticks: {}; see the relay's log", self.names.join(", "))));
         }
-        // This comes last, so that a scrape in between doesn't see a stopped schedule run.
+        // Subtract the old ones last, so that a scrape in between doesn't see a stopped schedule as
+        // running.
         before.iter().for_each(|name| add_stopped(name, -1.0));
     }
 }
@@ -71,7 +81,8 @@ fn add_stopped(schedule: &str, count: f64) {
     gauge!("outboxd_schedule_stopped", "schedule" => schedule.to_owned()).increment(count);
 }
 
-/// Passes the plugins' schedules on whenever they change, so that thousands of outboxes need not compare them.
+/// Sends the plugins' schedules to `known` whenever they change, until `end` is cancelled. The
+/// schedulers of thousands of outboxes then need not each compare them.
 pub async fn follow_until(handlers: Arc<dyn Handlers>, known: watch::Sender<Vec<Schedule>>, end: CancellationToken) {
     while end.run_until_cancelled(sleep(RELOAD_EVERY)).await.is_some() {
         let schedules = handlers.schedules();
@@ -88,8 +99,8 @@ impl Scheduler {
         Scheduler { outbox, ..Scheduler::default() }
     }
 
-    /// Publishes the ticks of the schedules that name `outbox`, until `end` is cancelled. While there is none, it has no
-    /// timer.
+    /// Publishes the ticks of the schedules that name `outbox`, until `end` is cancelled. While no
+    /// schedule does, the task sleeps without a timer.
     pub async fn run_for(
         mut self,
         outbox: Arc<str>,
@@ -109,6 +120,7 @@ impl Scheduler {
                 }
                 Err(error) => outage.note(&error),
             };
+            // Stop if `end` is cancelled, or the sender of `known` is gone.
             if let None | Some(Ok(Err(_))) = end.run_until_cancelled(timeout(wait, known.changed())).await {
                 return;
             }
@@ -150,7 +162,8 @@ impl Scheduler {
         wait
     }
 
-    /// Adds the names of the schedules that are up to date to `running`.
+    /// Does the work of [`Scheduler::publish_due`], and adds the names of the schedules that are up
+    /// to date to `running`.
     async fn publish_each(
         &mut self,
         store: &dyn OutboxAdmin,
@@ -159,7 +172,7 @@ impl Scheduler {
     ) -> Result<Duration, StoreError> {
         self.registered.retain(|name, _| schedules.iter().any(|schedule| schedule.name == *name));
         if schedules.is_empty() {
-            return Ok(CLOCK_EVERY);
+            return Ok(READ_CLOCK_EVERY);
         }
         let stored = store.schedules().await?;
         let (read_at, mut rejected) = (Instant::now(), None);
@@ -176,10 +189,12 @@ impl Scheduler {
             }
         }
         let next = schedules.iter().filter_map(|schedule| schedule.timetable.next_after(stored.now_ms)).min();
-        let wait = next.map_or(CLOCK_EVERY, |next| Duration::from_millis(next.abs_diff(stored.now_ms)));
-        rejected.map_or(Ok(wait.saturating_sub(read_at.elapsed()).min(CLOCK_EVERY)), Err)
+        let wait = next.map_or(READ_CLOCK_EVERY, |next| Duration::from_millis(next.abs_diff(stored.now_ms)));
+        rejected.map_or(Ok(wait.saturating_sub(read_at.elapsed()).min(READ_CLOCK_EVERY)), Err)
     }
 
+    /// Registers the schedule's timetable if this relay hasn't yet, and publishes its latest tick
+    /// if that is still missing.
     async fn publish_latest(
         &mut self,
         store: &dyn OutboxAdmin,
@@ -187,20 +202,18 @@ impl Scheduler {
         stored: &StoredSchedules,
     ) -> Result<(), StoreError> {
         let Schedule { name, timetable, expires, .. } = schedule;
-        let (row, now_ms, ours) = (stored.get(name), stored.now_ms, timetable.to_string());
+        let (row, now_ms, our_timetable) = (stored.get(name), stored.now_ms, timetable.to_string());
         let registered_ms = match self.registered.get(name) {
-            Some((registered, at)) if *registered == ours && row.is_some() => *at,
+            Some((registered, at)) if *registered == our_timetable && row.is_some() => *at,
             // Register only once, or relays with different manifests would keep overwriting each other.
             _ => {
-                store.register_schedule(name, &ours).await?;
-                self.registered.insert(name.clone(), (ours.clone(), now_ms));
+                store.register_schedule(name, &our_timetable).await?;
+                self.registered.insert(name.clone(), (our_timetable.clone(), now_ms));
                 now_ms
             }
         };
-        let Some(at_ms) = row.and_then(|row| timetable.latest(ticks_count_after(row, &ours, registered_ms), now_ms))
-        else {
-            return Ok(());
-        };
+        let missing_tick = row.and_then(|row| timetable.latest(up_to_date_until(row, &our_timetable, registered_ms), now_ms));
+        let Some(at_ms) = missing_tick else { return Ok(()) };
         let expires_at_ms = expires.map(|expires| at_ms.saturating_add_unsigned(expires.as_millis() as u64));
         let tick = Tick { schedule: name.clone(), at_ms, message: schedule.message(at_ms), expires_at_ms };
         let is_published = match store.stable_ids() {
@@ -213,17 +226,18 @@ impl Scheduler {
                 _ => info!("schedule {name:?} published its latest missed tick, of {}", timetable.local(at_ms)),
             }
             // A relay with an older manifest may have registered last. Our next start would then look like a change.
-            if row.is_some_and(|row| row.timetable != ours) {
-                store.register_schedule(name, &ours).await?;
+            if row.is_some_and(|row| row.timetable != our_timetable) {
+                store.register_schedule(name, &our_timetable).await?;
             }
         }
         Ok(())
     }
 }
 
-/// Returns the time up to which a timetable owes no tick. A new or changed one has missed nothing. If the row has
-/// another relay's timetable, as during a rolling deployment, ours counts from when we registered it.
-fn ticks_count_after(row: &StoredSchedule, timetable: &str, registered_ms: i64) -> i64 {
+/// Returns the time up to which no tick is missing. A new or changed timetable has missed nothing,
+/// so it counts from when it was registered. If the row has another relay's timetable, as during a
+/// rolling deployment, that is `registered_ms`, when this relay registered its own.
+fn up_to_date_until(row: &StoredSchedule, timetable: &str, registered_ms: i64) -> i64 {
     let since_ms = if row.timetable == timetable { row.since_ms } else { registered_ms };
     since_ms.max(row.last_tick_ms.unwrap_or(since_ms))
 }
@@ -360,7 +374,7 @@ mod tests {
         tokio::time::sleep(MINUTE).await;
 
         store.advance(5 * HOUR);
-        tokio::time::sleep(CLOCK_EVERY + RELOAD_EVERY).await;
+        tokio::time::sleep(READ_CLOCK_EVERY + RELOAD_EVERY).await;
 
         assert_eq!(ticks(&store).await, ["01T03:00:00"]);
     }

@@ -27,10 +27,11 @@ pub fn parse() -> Cli {
     command.try_get_matches().and_then(|matches| Cli::from_arg_matches(&matches)).unwrap_or_else(|error| exit(&error))
 }
 
-/// Prints help or a usage error. The error quotes an argument, which may be a URL with credentials.
+/// Prints the help or a usage error, and exits. An error is redacted first, because it quotes an
+/// argument, which may be a URL with credentials.
 fn exit(error: &clap::Error) -> ! {
     let args: Vec<_> = std::env::args_os().collect();
-    if let Some(line) = suggest::right_form(Cli::command(), &args, error) {
+    if let Some(line) = suggest::correction(Cli::command(), &args, error) {
         crate::process::logging::say_at("ERROR", &format!("outboxd: {line}"));
         std::process::exit(error.exit_code());
     }
@@ -43,6 +44,8 @@ fn exit(error: &clap::Error) -> ! {
     std::process::exit(error.exit_code())
 }
 
+/// Detaches each argument from its environment variable if that is empty, so that it counts as
+/// unset.
 fn without_empty_variables(command: clap::Command) -> clap::Command {
     let is_empty = |arg: &clap::Arg| arg.get_env().and_then(std::env::var_os).is_some_and(|value| value.is_empty());
     let command = command.mut_args(|arg| if is_empty(&arg) { arg.env(None::<&str>) } else { arg });
@@ -86,7 +89,7 @@ pub enum Command {
     /// To redrive a discarded message, pass its ID or --reason discarded. For pending messages, use "outboxd messages
     /// retry-now"
     #[command(visible_alias = "retry")]
-    Redrive(super::act::RedriveArgs),
+    Redrive(super::actions::RedriveArgs),
     /// Send messages that were already delivered again, under the same IDs
     ///
     /// A replay reaches back as far as retention does. A fanned-out message needs --subscriber or --endpoint. For dead
@@ -321,7 +324,7 @@ mod tests {
     }
 
     #[test]
-    fn every_argument_of_every_command_is_explained() {
+    fn every_argument_of_every_command_has_a_help_text() {
         let command = Cli::command();
         command.clone().debug_assert();
 

@@ -1,4 +1,4 @@
-//! `outboxd changes`: who changed what, and when.
+//! `outboxd changes`: lists the audit log, which records who changed what, and when.
 
 use clap::Args;
 use outboxd_admin::operations::format::number;
@@ -19,11 +19,11 @@ pub struct ChangesArgs {
 }
 
 pub async fn changes(global: &Global, args: ChangesArgs) -> anyhow::Result<()> {
-    let mut outboxes = outbox::all(global).await?;
+    let mut outboxes = outbox::open_all(global).await?;
     let changes = outboxes.changes(args.limit.saturating_add(1)).await?;
     outbox::note_unavailable(&outboxes.unavailable);
-    let head = ["when (UTC)", "who", "via", "action", "changed", "what"];
-    output::named_list("changes", changes, args.limit, args.json, &head, row)
+    let header = ["when (UTC)", "who", "via", "action", "changed", "what"];
+    output::named_list("changes", changes, args.limit, args.json, &header, row)
 }
 
 fn row(change: &Intervention) -> Vec<String> {

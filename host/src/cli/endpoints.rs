@@ -12,14 +12,14 @@ use outboxd_base::input;
 use outboxd_store::{Endpoint, OutboxAdmin};
 use serde_json::json;
 
-use super::change::{self, Effect, error};
+use super::change::{self, Effect, command_error};
 use super::options::Global;
-use super::replay::spread;
+use super::replay::describe_spread;
 use super::show_endpoints::{self, ListArgs, ShowArgs};
 use super::{filters, output, user};
 use crate::config::WrongSettings;
 
-/// The largest file with a secret. Bytes.
+/// The largest `--secret-file`, in bytes.
 const SECRET_BYTES_MAX: u64 = 4096;
 
 #[derive(Debug, Subcommand)]
@@ -102,7 +102,7 @@ pub struct Id {
 
 impl Id {
     pub async fn find(&self, store: &dyn OutboxAdmin) -> anyhow::Result<Endpoint> {
-        endpoints::find(store, &self.id, None).await.map_err(error)
+        endpoints::find(store, &self.id, None).await.map_err(command_error)
     }
 }
 
@@ -118,8 +118,9 @@ pub struct Fields {
 }
 
 impl Fields {
-    /// Headers are parsed here, because a usage error would quote a value that may be a credential.
-    fn with_url(self, url: Option<String>) -> anyhow::Result<Update> {
+    /// Combines the options with `url`. Headers are parsed here instead of by clap, whose error
+    /// would quote a value that may be a credential.
+    fn into_update(self, url: Option<String>) -> anyhow::Result<Update> {
         let header = |text: &String| text.split_once('=').map(|(name, value)| (name.to_owned(), value.to_owned()));
         let Some(headers) = self.headers.iter().map(header).collect() else {
             return Err(WrongSettings::one("write each --header as NAME=VALUE, for example x-api-key=abc"));
@@ -141,12 +142,14 @@ pub struct Secret {
 }
 
 impl Secret {
-    /// The error does not quote the path, in case the secret itself was passed.
+    /// Reads `--secret-file`, if it was given. The error doesn't quote the path, in case the user
+    /// passed the secret itself.
     fn read(&self) -> anyhow::Result<Option<String>> {
         let Some(path) = &self.secret_file else { return Ok(None) };
-        let text = match path == Path::new("-") {
-            true => input::stream(std::io::stdin().lock(), SECRET_BYTES_MAX).and_then(input::text),
-            false => input::text_file(path, SECRET_BYTES_MAX),
+        let text = if path == Path::new("-") {
+            input::stream(std::io::stdin().lock(), SECRET_BYTES_MAX).and_then(input::text)
+        } else {
+            input::text_file(path, SECRET_BYTES_MAX)
         };
         let text = text.map_err(|error| WrongSettings::one(format!("cannot read --secret-file: {error}")))?;
         Ok(Some(text.trim().to_owned()))
@@ -170,45 +173,45 @@ pub async fn endpoints(global: &Global, command: EndpointsCommand) -> anyhow::Re
         }
         _ => Effect::Reversible,
     };
-    let (admin, person) = (change::one(global, effect).await?.admin, user::person());
+    let (admin, operator) = (change::open_store(global, effect).await?.admin, user::operator());
     let store = &*admin;
     let report = |endpoint: &Endpoint, text: &str| output::line(format!("endpoint {:?} {text}", endpoint.id));
     match command {
         EndpointsCommand::List(args) => show_endpoints::list(store, args).await?,
         EndpointsCommand::Show(args) => show_endpoints::show(store, args).await?,
         EndpointsCommand::Add { tenant, url, fields, secret } => {
-            let (fields, imported) = (fields.with_url(Some(url))?, secret.read()?);
-            let (id, new) = endpoints::add(store, &person, &tenant, fields, imported).await.map_err(error)?;
-            secret.print(&id, &new)?;
+            let (fields, imported) = (fields.into_update(Some(url))?, secret.read()?);
+            let (id, signing_secret) = endpoints::add(store, &operator, &tenant, fields, imported).await.map_err(command_error)?;
+            secret.print(&id, &signing_secret)?;
         }
         EndpointsCommand::Update { endpoint, url, fields, no_headers } => {
-            let (mut update, endpoint) = (fields.with_url(url)?, endpoint.find(store).await?);
+            let (mut update, endpoint) = (fields.into_update(url)?, endpoint.find(store).await?);
             update.headers = update.headers.or(no_headers.then(Default::default));
-            endpoints::update(store, &person, &endpoint, update).await.map_err(error)?;
+            endpoints::update(store, &operator, &endpoint, update).await.map_err(command_error)?;
             report(&endpoint, "is updated");
         }
         EndpointsCommand::Rotate { endpoint, grace, secret } => {
-            let (grace, imported) = (endpoints::parse_grace(grace.as_deref()).map_err(error)?, secret.read()?);
+            let (grace, imported) = (endpoints::parse_grace(grace.as_deref()).map_err(command_error)?, secret.read()?);
             let endpoint = endpoint.find(store).await?;
-            let new = endpoints::rotate(store, &person, &endpoint, imported, grace).await.map_err(error)?;
-            secret.print(&endpoint.id, &new)?;
+            let signing_secret = endpoints::rotate(store, &operator, &endpoint, imported, grace).await.map_err(command_error)?;
+            secret.print(&endpoint.id, &signing_secret)?;
         }
         EndpointsCommand::Disable { endpoint, reason } => {
             let endpoint = endpoint.find(store).await?;
-            endpoints::disable(store, &person, &endpoint, reason.as_deref()).await.map_err(error)?;
+            endpoints::disable(store, &operator, &endpoint, reason.as_deref()).await.map_err(command_error)?;
             report(&endpoint, "is disabled");
         }
         EndpointsCommand::Enable { endpoint, resend: false, .. } => {
             let endpoint = endpoint.find(store).await?;
-            endpoints::enable(store, &person, &endpoint).await.map_err(error)?;
+            endpoints::enable(store, &operator, &endpoint).await.map_err(command_error)?;
             report(&endpoint, "is enabled; to send what it missed, repeat the command with --resend");
         }
         EndpointsCommand::Enable { endpoint, rate, .. } => {
             let endpoint = endpoint.find(store).await?;
             let resent =
-                endpoints::resend(store, &person, &endpoint, rate, filters::types(global)?).await.map_err(error)?;
+                endpoints::resend(store, &operator, &endpoint, rate, filters::event_types(global)?).await.map_err(command_error)?;
             let count = resent.count;
-            report(&endpoint, &format!("is enabled; resending {}{}", counted(count, "message"), spread(rate, count)));
+            report(&endpoint, &format!("is enabled; resending {}{}", counted(count, "message"), describe_spread(rate, count)));
             if let Some(note) = describe_in_doubt_skipped(resent.in_doubt_skipped) {
                 output::note(&format!(
                     "{note}; to send those, run: outboxd redrive --in-doubt --endpoint {:?}",
@@ -219,15 +222,15 @@ pub async fn endpoints(global: &Global, command: EndpointsCommand) -> anyhow::Re
         EndpointsCommand::Delete { endpoint, yes } => {
             let endpoint = endpoint.find(store).await?;
             let question = format!("Delete endpoint {:?} of tenant {:?}?", endpoint.id, endpoint.tenant);
-            if !yes && user::can_answer() && !user::agrees(&question) {
+            if !yes && user::is_interactive() && !user::ask_yes_no(&question) {
                 bail!("nothing was changed");
             }
-            endpoints::delete(store, &person, &endpoint).await.map_err(error)?;
+            endpoints::delete(store, &operator, &endpoint).await.map_err(command_error)?;
             report(&endpoint, "is deleted");
         }
         EndpointsCommand::Test(endpoint) => {
             let endpoint = endpoint.find(store).await?;
-            output::line(endpoints::send_test_event(store, &person, &endpoint).await.map_err(error)?);
+            output::line(endpoints::send_test_event(store, &operator, &endpoint).await.map_err(command_error)?);
         }
     }
     Ok(())

@@ -1,10 +1,14 @@
-//! `outboxd environment`: shows an outbox's stamp, stamps it, or adopts a copy.
+//! `outboxd environment`: keeps a copy of a database from delivering the original's messages.
+//!
+//! `stamp` records the name of the configured environment in the outbox, so a dump contains it too.
+//! Relays of other environments then refuse the outbox. `adopt` takes over a restored copy by
+//! replacing its stamp.
 
 use std::collections::BTreeSet;
 
 use anyhow::bail;
 use clap::{Args, Subcommand};
-use outboxd_admin::operations::bulk::{Broken, Done};
+use outboxd_admin::operations::bulk::{ChangeError, Done};
 use outboxd_admin::operations::environment::{self, NAME_CHARS_MAX};
 use outboxd_admin::operations::format::counted;
 use outboxd_store::OutboxAdmin;
@@ -13,7 +17,7 @@ use super::change::{self, ChangeGuard, Effect};
 use super::options::Global;
 use super::progress::Progress;
 use super::{outbox, output, settings, user};
-use crate::config::database_name::whole_name;
+use crate::config::database_name::canonical_name;
 use crate::config::{Config, OutboxConfig, WrongSettings};
 
 #[derive(Debug, Subcommand)]
@@ -40,16 +44,16 @@ pub struct AdoptArgs {
 }
 
 pub async fn environment(global: &Global, command: EnvironmentCommand) -> anyhow::Result<()> {
-    let own = settings::load_plain(global)?.environment;
-    if own.as_ref().is_some_and(|name| name.chars().count() > NAME_CHARS_MAX) {
+    let configured = settings::load_for_command(global)?.environment;
+    if configured.as_ref().is_some_and(|name| name.chars().count() > NAME_CHARS_MAX) {
         return Err(WrongSettings::one(format!("environment is too long; use at most {NAME_CHARS_MAX} characters")));
     }
     match command {
         EnvironmentCommand::Show => {
-            change::each(global, Effect::None, async |store: &dyn OutboxAdmin| show(store).await).await
+            change::for_each_outbox(global, Effect::None, async |store: &dyn OutboxAdmin| show(store).await).await
         }
         EnvironmentCommand::Stamp => {
-            change::each(global, Effect::Reversible, async |store: &dyn OutboxAdmin| stamp(store, own.as_deref()).await)
+            change::for_each_outbox(global, Effect::Reversible, async |store: &dyn OutboxAdmin| stamp(store, configured.as_deref()).await)
                 .await
         }
         EnvironmentCommand::Adopt(args) => adopt_all(global, &args).await,
@@ -64,23 +68,24 @@ async fn show(store: &dyn OutboxAdmin) -> anyhow::Result<()> {
     Ok(())
 }
 
-async fn stamp(store: &dyn OutboxAdmin, own: Option<&str>) -> anyhow::Result<()> {
-    let Some(name) = own else {
+async fn stamp(store: &dyn OutboxAdmin, configured: Option<&str>) -> anyhow::Result<()> {
+    let Some(name) = configured else {
         return Err(WrongSettings::one(
             "no environment is configured; set environment in outboxd.toml, or OUTBOXD_ENVIRONMENT",
         ));
     };
-    let change = async { Ok(store.stamp(own).await.map(|()| Done { changed: 1, more: false })?) };
-    user::person().changes(store, "stamp", &format!("environment {name:?}"), change).await?;
+    let change = async { Ok(store.stamp(configured).await.map(|()| Done { changed: 1, more: false })?) };
+    user::operator().changes(store, "stamp", &format!("environment {name:?}"), change).await?;
     show(store).await
 }
 
 async fn adopt_all(global: &Global, args: &AdoptArgs) -> anyhow::Result<()> {
     let guard = ChangeGuard::new(global)?;
-    check_database_is_the_files(global, &guard.config)?;
+    check_database_matches_file(global, &guard.config)?;
     guard.config.environment.as_deref().into_iter().for_each(outboxd_store::name_connections);
-    let mut outboxes = guard.select().await?;
-    // A tenant without a stamp counts as a copy only until a sibling is adopted, so those come first.
+    let mut outboxes = guard.open_selected().await?;
+    // A discovered outbox without a stamp inherits that of the others from the same query. It
+    // counts as a copy only until one of those is adopted, so outboxes without a stamp come first.
     let mut stamped = BTreeSet::new();
     for target in &outboxes.targets {
         if target.handle.1.admin.environments().await.is_ok_and(|stamps| !stamps.is_empty()) {
@@ -88,24 +93,25 @@ async fn adopt_all(global: &Global, args: &AdoptArgs) -> anyhow::Result<()> {
         }
     }
     outboxes.targets.sort_by_key(|target| stamped.contains(&target.name));
-    change::one_after_another(outboxes, async |outbox: &OutboxConfig, store: &dyn OutboxAdmin| {
+    change::run_sequentially(outboxes, async |outbox: &OutboxConfig, store: &dyn OutboxAdmin| {
         adopt(&guard, outbox, store, args).await
     })
     .await
 }
 
-/// A script that has just dumped `DATABASE_URL` may still have it set, and that variable wins over the file.
-fn check_database_is_the_files(global: &Global, config: &Config) -> anyhow::Result<()> {
-    // The user counts, since a pooler may choose the database by it.
-    let used = whole_name(&config.database);
-    let named = match settings::database_in_file(global) {
+/// Fails if a flag or a variable overrides the database in the configuration file. A script that
+/// has just dumped `DATABASE_URL` may still have it set, and would adopt the original.
+fn check_database_matches_file(global: &Global, config: &Config) -> anyhow::Result<()> {
+    // The comparison includes the user name, because a pooler may choose the database by it.
+    let used = canonical_name(&config.database);
+    let in_file = match settings::database_in_file(global) {
         _ if config.ignores_outboxes => "its own [outboxes]".into(),
-        Some(url) if whole_name(url.trim()) != used => whole_name(url.trim()),
+        Some(url) if canonical_name(url.trim()) != used => canonical_name(url.trim()),
         _ => return Ok(()),
     };
     let from = &config.database_from;
     bail!(
-        "the configuration file names {named}, but {from} names {used}; nothing was changed, so run this again without {from}"
+        "the configuration file names {in_file}, but {from} names {used}; nothing was changed, so run this again without {from}"
     )
 }
 
@@ -115,16 +121,19 @@ async fn adopt(
     store: &dyn OutboxAdmin,
     args: &AdoptArgs,
 ) -> anyhow::Result<()> {
-    let own = guard.config.environment.as_deref();
+    let configured = guard.config.environment.as_deref();
     let stamp = guard.owner(outbox, store).await?.other();
-    // With production's own configuration, or in a shell that lacks its variable, the command must not discard its messages.
-    if (args.discard_waiting || args.disable_endpoints) && (own.is_none() || stamp.is_none()) {
+    // Messages are discarded only if the outbox is clearly a copy. Otherwise, running this with
+    // production's own configuration, or without its environment variable, would discard
+    // production's messages.
+    if (args.discard_waiting || args.disable_endpoints) && (configured.is_none() || stamp.is_none()) {
         bail!(
-            "this outbox may be no copy: that needs a configured environment, and another one in the stamp; nothing was changed"
+            "this outbox may not be a copy: these options require a configured environment, and a different one in the stamp; nothing was changed"
         );
     }
-    let options = outbox::options(&guard.config, outbox)?;
-    if own.is_some()
+    let options = outbox::command_options(&guard.config, outbox)?;
+    // An outbox that another environment's relay is connected to may be the original.
+    if configured.is_some()
         && let Some(address) = outboxd_store::foreign_relay(&options, !guard.config.outboxes.is_empty()).await?
     {
         bail!(
@@ -132,27 +141,28 @@ async fn adopt(
             outbox.described()
         );
     }
-    change::announce(outbox);
+    change::note_database(outbox);
     let from = stamp.map_or("no other environment's stamp".into(), |stamp| format!("the stamp {stamp:?}"));
     user::confirm(&format!("This outbox has {from}. Is it a copy, and not the original?"), args.yes)?;
-    // The stamp changes last, so that no relay delivers before the copy is harmless.
+    // The stamp changes last, so that no relay delivers before the messages are discarded and the
+    // endpoints are disabled.
     let change = async {
         if args.discard_waiting {
             let progress = Progress::new("discarding");
-            let discarded = environment::discard_waiting(store, &|count| progress.at(count)).await?;
+            let discarded = environment::discard_waiting(store, &|count| progress.set_count(count)).await?;
             drop(progress);
             output::line(format!("discarded {}", counted(discarded, "waiting message")));
         }
         if args.disable_endpoints {
             output::line(format!("disabled {}", counted(environment::disable_endpoints(store).await?, "endpoint")));
         }
-        if let Some(own) = own {
+        if let Some(configured) = configured {
             // What the original has delivered says nothing about this environment's plugins.
-            store.deploys()?.add_loaded_plugin(own, None).await?;
+            store.deploys()?.add_loaded_plugin(configured, None).await?;
         }
-        store.stamp(own).await?;
-        Ok::<_, Broken>(Done { changed: 1, more: false })
+        store.stamp(configured).await?;
+        Ok::<_, ChangeError>(Done { changed: 1, more: false })
     };
-    user::person().changes(store, "adopt", &format!("an outbox with {from}"), change).await?;
+    user::operator().changes(store, "adopt", &format!("an outbox with {from}"), change).await?;
     show(store).await
 }

@@ -9,7 +9,7 @@ use outboxd_store::{OutboxAdmin, Search, Verdict};
 
 use super::args::PurgeArgs;
 use super::change::{self, Effect};
-use super::doctor::manifests::Folder;
+use super::doctor::manifests::PluginFolder;
 use super::options::{Global, name_and_value};
 use super::progress::Progress;
 use super::{filters, output, settings, user};
@@ -48,7 +48,8 @@ impl EraseFilters {
     }
 }
 
-/// `search` has the state and the age.
+/// Erases the messages that match the filters in `args`. `search` contains only the conditions from
+/// `--state` and `--older-than`.
 pub async fn run(global: &Global, args: &PurgeArgs, search: Search) -> anyhow::Result<()> {
     let EraseFilters { topic, key, header, tenant, plugin, endpoint } = &args.filters;
     let search =
@@ -58,9 +59,9 @@ pub async fn run(global: &Global, args: &PurgeArgs, search: Search) -> anyhow::R
     }
     let mut erasure = Erasure { search, tenant: None };
     if let Some(tenant) = tenant {
-        let config = settings::load_plain(global)?;
-        let folder = Folder::read(&config);
-        let (validity, plugins) = (folder.validity(), folder.routing);
+        let config = settings::load_for_command(global)?;
+        let folder = PluginFolder::read(&config);
+        let (validity, plugins) = (folder.check_manifests(), folder.routing);
         if validity.verdict == Verdict::Fail {
             return Err(WrongSettings::one(format!("--tenant needs every manifest to be valid: {}", validity.found)));
         }
@@ -72,18 +73,19 @@ pub async fn run(global: &Global, args: &PurgeArgs, search: Search) -> anyhow::R
         }
         erasure.tenant = Some((tenant.clone(), plugins));
     }
-    let known = if plugin.is_empty() { Vec::new() } else { filters::plugins(global)? };
+    let known = if plugin.is_empty() { Vec::new() } else { filters::routing(global)? };
     let recipients = ErasePlan::recipients(plugin, endpoint, &known).map_err(WrongSettings::one)?;
     let plan = ErasePlan { filter: erasure, recipients, includes_waiting: args.include_waiting };
-    change::each(global, Effect::destructive_unless(args.dry_run), async |store: &dyn OutboxAdmin| {
+    change::for_each_outbox(global, Effect::destructive_unless(args.dry_run), async |store: &dyn OutboxAdmin| {
         erase_in(store, &plan, args).await
     })
     .await
 }
 
+/// Finds the matching messages in one outbox, asks for confirmation, and deletes them.
 async fn erase_in(store: &dyn OutboxAdmin, plan: &ErasePlan, args: &PurgeArgs) -> anyhow::Result<()> {
     let progress = Progress::new("searching");
-    let found = plan.select(store, &|count| progress.at(count)).await.map_err(change::error)?;
+    let found = plan.select(store, &|count| progress.set_count(count)).await.map_err(change::command_error)?;
     drop(progress);
     if found.waiting > 0 && !args.include_waiting {
         output::note(&format!(
@@ -100,7 +102,7 @@ async fn erase_in(store: &dyn OutboxAdmin, plan: &ErasePlan, args: &PurgeArgs) -
         user::confirm(&format!("Delete {count} permanently?"), args.yes)?;
     }
     let progress = Progress::new("deleting");
-    let (done, warnings) = plan.carry_out(store, &user::person(), found, &|count| progress.at(count)).await?;
+    let (done, warnings) = plan.carry_out(store, &user::operator(), found, &|count| progress.set_count(count)).await?;
     drop(progress);
     warnings.iter().for_each(|warning| output::note(warning));
     output::line(format!("{} deleted", counted(done.changed, "message")));

@@ -9,7 +9,7 @@ use outboxd_admin::operations::format::{number, shown_cause};
 use outboxd_store::{Period, Store, StoreError, Tallies};
 
 use super::options::Global;
-use super::{filters, outbox, output, topics};
+use super::{filters, outbox, output, pause};
 
 #[derive(Debug, Args)]
 pub struct FailuresArgs {
@@ -28,11 +28,11 @@ pub struct FailuresArgs {
 }
 
 pub async fn failures(global: &Global, args: FailuresArgs) -> anyhow::Result<()> {
-    let (mut outboxes, named) = (outbox::all(global).await?, &args.topic);
-    let terms = named.iter().map(|topic| ("topic", topic)).chain(args.plugin.iter().map(|name| ("plugin", name)));
+    let (mut outboxes, wanted_topics) = (outbox::open_all(global).await?, &args.topic);
+    let terms = wanted_topics.iter().map(|topic| ("topic", topic)).chain(args.plugin.iter().map(|name| ("plugin", name)));
     let filter = &filters::parse(global, &terms.collect())?;
     let period = if args.day { Period::Day } else { Period::Hour };
-    let of_one = |Store { admin: store, .. }| async move {
+    let causes_in_outbox = |Store { admin: store, .. }| async move {
         let tallies = match store.tallies(period).await {
             Err(StoreError::Broken(why)) => {
                 static NOTED: Once = Once::new();
@@ -43,21 +43,21 @@ pub async fn failures(global: &Global, args: FailuresArgs) -> anyhow::Result<()>
         };
         causes_of(&*store, &activity_of(filter, tallies, period, true), filter).await
     };
-    let causes = outboxes.causes(of_one).await?;
+    let causes = outboxes.causes(causes_in_outbox).await?;
     outbox::note_unavailable(&outboxes.unavailable);
-    let store = outbox::alone(&outboxes);
+    let store = outbox::single_store(&outboxes);
     if args.json {
         output::json(&causes)?;
     } else if causes.groups.is_empty() {
         output::line("no failures");
         if let Some(store) = store {
-            topics::warn_if_unknown(store, named).await;
+            pause::warn_if_unknown(store, wanted_topics).await;
         }
     } else {
-        let head = ["dead", "waiting", &format!("last {}", period.as_str()), "topics", "cause"];
+        let header = ["dead", "waiting", &format!("last {}", period.as_str()), "topics", "cause"];
         let rows: Vec<Named<&Group>> =
             causes.groups.iter().map(|item| Named { outbox: outboxes_of(item), item }).collect();
-        output::line(output::named_table(&head, &rows, |group| row(group)));
+        output::line(output::named_table(&header, &rows, |group| row(group)));
     }
     if causes.more {
         output::note("only the newest undelivered messages were grouped; --topic narrows them");
@@ -65,6 +65,7 @@ pub async fn failures(global: &Global, args: FailuresArgs) -> anyhow::Result<()>
     Ok(())
 }
 
+/// Names the outboxes in which the cause occurs, or counts them if there are more than three.
 fn outboxes_of(group: &Group) -> String {
     match group.outboxes.len() {
         ..=3 => Vec::from_iter(group.outboxes.keys().cloned()).join(", "),

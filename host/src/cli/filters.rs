@@ -1,4 +1,8 @@
-//! Options that choose messages, for every command that lists, tries or changes some.
+//! The filter options, such as `--topic` and `--state`, which all commands that select messages
+//! share.
+//!
+//! They are converted to `Terms`: pairs of a name and a value, which the API and the admin UI use
+//! too.
 
 use clap::Args;
 use outboxd_admin::operations::event_types::PluginTypes;
@@ -7,7 +11,7 @@ use outboxd_admin::operations::find;
 use outboxd_core::{MessageId, Routing};
 use outboxd_store::OutboxAdmin;
 
-use super::doctor::manifests::Folder;
+use super::doctor::manifests::PluginFolder;
 use super::options::Global;
 use super::settings;
 use crate::config::WrongSettings;
@@ -24,13 +28,13 @@ pub struct Filters {
     endpoint: Vec<String>,
 }
 
-// All but `--endpoint`, which a replay has with a meaning of its own.
+// All filters except `--endpoint`, which has a different meaning in `outboxd replay`.
 #[derive(Clone, Debug, Args)]
 #[group(id = "filters")]
 pub struct CommonFilters {
     /// Only messages in this state: pending, processing, held (queued behind its key), delivered or dead.
     /// Repeat to match any of several
-    #[arg(long, value_parser = states, help_heading = HEADING)]
+    #[arg(long, value_parser = reject_failed_state, help_heading = HEADING)]
     pub state: Vec<String>,
     /// Only events of this topic. Repeat to match any of several
     #[arg(long, help_heading = HEADING)]
@@ -107,33 +111,37 @@ impl CommonFilters {
     }
 }
 
-/// Reads the manifests, if the terms name a plugin.
-pub fn plugins_for(global: &Global, terms: &Terms) -> anyhow::Result<Vec<Routing>> {
-    if terms.values("plugin").is_empty() { Ok(Vec::new()) } else { plugins(global) }
+/// Like [`routing`], but reads the manifests only if the terms have a `--plugin` filter.
+pub fn routing_for(global: &Global, terms: &Terms) -> anyhow::Result<Vec<Routing>> {
+    if terms.values("plugin").is_empty() { Ok(Vec::new()) } else { routing(global) }
 }
 
-pub fn plugins(global: &Global) -> anyhow::Result<Vec<Routing>> {
-    Ok(Folder::read(&settings::load_plain(global)?).routing)
+/// Reads from the manifests which topics each plugin gets.
+pub fn routing(global: &Global) -> anyhow::Result<Vec<Routing>> {
+    Ok(PluginFolder::read(&settings::load_for_command(global)?).routing)
 }
 
-pub fn types(global: &Global) -> anyhow::Result<PluginTypes> {
-    Ok(Folder::read(&settings::load_plain(global)?).types)
+/// Reads from the manifests which event types each plugin handles.
+pub fn event_types(global: &Global) -> anyhow::Result<PluginTypes> {
+    Ok(PluginFolder::read(&settings::load_for_command(global)?).types)
 }
 
 pub fn parse(global: &Global, terms: &Terms) -> anyhow::Result<Filter> {
-    terms.filter(&plugins_for(global, terms)?).map_err(WrongSettings::one)
+    terms.filter(&routing_for(global, terms)?).map_err(WrongSettings::one)
 }
 
-/// Catches the most common guess at a state. The query rejects other unknown ones.
-fn states(list: &str) -> Result<String, &'static str> {
-    match list.split(',').any(|state| state.trim().eq_ignore_ascii_case("failed")) {
-        true => Err("use --failed for dead letters and messages that wait for a retry, or --state dead"),
-        false => Ok(list.into()),
+/// Rejects `--state failed`, the most common mistake, with a hint. Other unknown states are
+/// rejected when the filter is parsed.
+fn reject_failed_state(list: &str) -> Result<String, &'static str> {
+    if list.split(',').any(|state| state.trim().eq_ignore_ascii_case("failed")) {
+        Err("use --failed for dead letters and messages that wait for a retry, or --state dead")
+    } else {
+        Ok(list.into())
     }
 }
 
-/// Finds the one message of each id, which may be short.
-pub async fn whole_ids(store: &dyn OutboxAdmin, parts: &[IdPart]) -> anyhow::Result<Vec<MessageId>> {
+/// Resolves IDs that may be shortened. Each must match exactly one message.
+pub async fn full_ids(store: &dyn OutboxAdmin, parts: &[IdPart]) -> anyhow::Result<Vec<MessageId>> {
     let mut ids = Vec::new();
     for part in parts {
         ids.push(find::one(store, part).await??);

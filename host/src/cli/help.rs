@@ -2,7 +2,8 @@
 
 use clap::Command;
 
-/// Every command, and the subcommands that are easily confused with one of them or with each other.
+/// Each heading with its commands. Every top-level command is listed, and so are the subcommands
+/// that are easy to confuse with another command.
 pub const GROUPS: [(&str, &[&str]); 7] = [
     ("Get started", &["init", "demo", "publish", "receive"]),
     ("Run a relay", &["run", "migrate", "privileges", "doctor", "environment"]),

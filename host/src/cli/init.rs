@@ -1,4 +1,4 @@
-//! `outboxd init`: writes a configuration, two small plugins, and an outbox to begin with.
+//! `outboxd init`: creates a project with a configuration, two small plugins and the outbox table.
 
 use std::fs::{self, OpenOptions};
 use std::io::{ErrorKind, Write as _};
@@ -14,7 +14,7 @@ use super::plugin::EDITOR_FILES;
 use super::{migrate, output, settings};
 use crate::config::DATABASE_DEFAULT;
 use crate::config::WrongSettings;
-use crate::config::database_name::{whole_name, without_password};
+use crate::config::database_name::{canonical_name, without_password};
 
 #[derive(Debug, Args)]
 pub struct InitArgs {
@@ -23,7 +23,7 @@ pub struct InitArgs {
     pub folder: PathBuf,
 }
 
-const PLUGIN: &str = r#"# A plugin: this file names its component, the topics that it handles, and what it may reach.
+const PRINT_MANIFEST: &str = r#"# A plugin: this file names its component, the topics that it handles, and what it may reach.
 component = "builtin:print"            # logs each message and reaches nothing
 topics = ["hello"]                     # "orders.*" takes every topic that begins with "orders."
 record = "full"                        # each attempt keeps its headers, bodies and log lines
@@ -36,9 +36,10 @@ record = "full"                        # each attempt keeps its headers, bodies 
 # url = "https://hooks.example.com/orders"
 "#;
 
-const HANDLER: &str = include_str!("../../../plugins/templates/source/greet.ts");
+const GREET_HANDLER: &str = include_str!("../../../plugins/templates/source/greet.ts");
 
-/// Writes the files and creates the outbox. After an error everything is as before, so that the command can be repeated.
+/// Writes the files and creates the outbox. After an error, the new files are removed so that the
+/// command can be repeated.
 pub async fn init(global: &Global, args: InitArgs) -> anyhow::Result<()> {
     if let Some(config) = &global.config {
         return Err(WrongSettings::one(format!(
@@ -46,25 +47,24 @@ pub async fn init(global: &Global, args: InitArgs) -> anyhow::Result<()> {
         )));
     }
     let is_here = args.folder == Path::new(".");
-    // A relative path must name the same file from inside the folder.
-    let database = global.database.as_ref().map(|url| match url.starts_with("sqlite:") && !is_here {
-        true => whole_name(url),
-        false => url.clone(),
+    // An SQLite path is made absolute, so that it names the same file from inside the folder.
+    let database = global.database.as_ref().map(|url| {
+        if url.starts_with("sqlite:") && !is_here { canonical_name(url) } else { url.clone() }
     });
     let url = std::env::var("DATABASE_URL").ok().filter(|url| !url.is_empty());
     let global = Global { config: None, database, table: global.table.clone(), outbox: None };
 
-    let mut made = Made::default();
-    let begun = begin(&global, url.is_some(), &args.folder, &mut made).await;
-    if begun.is_err() {
-        made.undo();
+    let mut created = CreatedPaths::default();
+    let result = create_project(&global, url.is_some(), &args.folder, &mut created).await;
+    if result.is_err() {
+        created.remove_all();
     }
-    begun?;
+    result?;
 
     let folder = args.folder.display();
     output::line(format!("outboxd.toml and the folder plugins were written to {:?}. Next:", args.folder));
     if !is_here {
-        output::line(format!("  cd {}", output::for_shell(&folder.to_string())));
+        output::line(format!("  cd {}", output::shell_quote(&folder.to_string())));
     }
     if url.is_some_and(|url| global.database.is_some_and(|database| database != url)) {
         output::line("  unset DATABASE_URL        # it would override outboxd.toml");
@@ -74,28 +74,30 @@ pub async fn init(global: &Global, args: InitArgs) -> anyhow::Result<()> {
     Ok(())
 }
 
-async fn begin(global: &Global, has_url: bool, folder: &Path, made: &mut Made) -> anyhow::Result<()> {
-    made.folder(folder)?;
-    made.folder(&folder.join("plugins"))?;
-    made.file(&folder.join("outboxd.toml"), &configuration(global, has_url))?;
-    made.file(&folder.join("plugins/print.toml"), PLUGIN)?;
-    for (name, text) in EDITOR_FILES.into_iter().chain([("greet.ts", HANDLER)]) {
+/// Writes the files, records them in `created`, and migrates. `has_url` says whether `DATABASE_URL`
+/// is set.
+async fn create_project(global: &Global, has_url: bool, folder: &Path, created: &mut CreatedPaths) -> anyhow::Result<()> {
+    created.create_folder(folder)?;
+    created.create_folder(&folder.join("plugins"))?;
+    created.create_file(&folder.join("outboxd.toml"), &configuration(global, has_url))?;
+    created.create_file(&folder.join("plugins/print.toml"), PRINT_MANIFEST)?;
+    for (name, text) in EDITOR_FILES.into_iter().chain([("greet.ts", GREET_HANDLER)]) {
         let path = folder.join("plugins").join(name);
         if !path.exists() {
-            made.file(&path, text)?;
+            created.create_file(&path, text)?;
         }
     }
     if !folder.join(".gitignore").exists() {
-        made.file(
+        created.create_file(
             &folder.join(".gitignore"),
             "# The outbox, and files with secrets\n/outbox.db*\n*.key\n*.pem\n.env\n",
         )?;
     }
     let here = std::env::current_dir().context("cannot find the current folder")?;
-    // The outbox is that of the next commands, which run inside the folder.
+    // Migrate from inside the folder, where the user will run the next commands.
     std::env::set_current_dir(folder).with_context(|| format!("cannot enter {folder:?}"))?;
     let migrated = migrate::migrate(global, MigrateArgs::default()).await;
-    let database = settings::load_plain(global).map(|config| crate::daemon::described(&config));
+    let database = settings::load_for_command(global).map(|config| crate::daemon::described(&config));
     std::env::set_current_dir(here).context("cannot return to the current folder")?;
     match (migrated, database) {
         (Err(error), Ok(database)) if !error.is::<WrongSettings>() => Err(error.context(format!(
@@ -105,7 +107,8 @@ async fn begin(global: &Global, has_url: bool, folder: &Path, made: &mut Made) -
     }
 }
 
-/// The text of `outboxd.toml`. A URL from the environment stays there.
+/// Returns the content of `outboxd.toml`. A URL from `DATABASE_URL` is not copied into it: the file
+/// refers to the variable instead.
 fn configuration(global: &Global, has_url: bool) -> String {
     let quoted = |text: &str| toml::Value::from(text).to_string();
     let database = match &global.database {
@@ -136,12 +139,13 @@ relay.concurrency = "auto"
     )
 }
 
-/// Files and folders that this command has made, in their order.
+/// The files and folders that this command has created, in order, so that they can be removed after
+/// an error.
 #[derive(Default)]
-struct Made(Vec<PathBuf>);
+struct CreatedPaths(Vec<PathBuf>);
 
-impl Made {
-    fn folder(&mut self, path: &Path) -> anyhow::Result<()> {
+impl CreatedPaths {
+    fn create_folder(&mut self, path: &Path) -> anyhow::Result<()> {
         match fs::create_dir(path) {
             Ok(()) => self.0.push(path.to_owned()),
             Err(error) if error.kind() == ErrorKind::AlreadyExists && path.is_dir() => {}
@@ -150,8 +154,8 @@ impl Made {
         Ok(())
     }
 
-    fn file(&mut self, path: &Path, text: &str) -> anyhow::Result<()> {
-        // A password is for the owner alone.
+    fn create_file(&mut self, path: &Path, text: &str) -> anyhow::Result<()> {
+        // A file with a database password is readable only by its owner.
         let mode = if text.lines().any(|line| without_password(line) != line && line.starts_with("database")) {
             0o600
         } else {
@@ -168,10 +172,10 @@ impl Made {
         file.write_all(text.as_bytes()).with_context(|| format!("cannot write {path:?}"))
     }
 
-    /// Removes them again. A folder that holds something else by now stays.
-    fn undo(self) {
+    /// Removes what was created. A folder that has gained other content is kept.
+    fn remove_all(self) {
         for path in self.0.into_iter().rev() {
-            // An error here is ignored: the first one says more.
+            // Errors are ignored here, so that the user sees the one that caused the cleanup.
             if path.is_dir() {
                 fs::remove_dir(path).ok()
             } else {
@@ -192,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn the_configuration_names_the_database_that_is_there() {
+    fn the_configuration_uses_the_flag_or_the_variable_or_the_default() {
         let database =
             |url, has_url| configuration(&global(url), has_url).parse::<toml::Table>().unwrap()["database"].clone();
 
@@ -202,17 +206,17 @@ mod tests {
     }
 
     #[test]
-    fn a_password_is_for_the_owner_alone_and_nothing_is_written_over() {
+    fn a_file_with_a_password_is_private_and_never_overwritten() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("outboxd.toml");
-        let mut made = Made::default();
+        let mut created = CreatedPaths::default();
 
-        made.file(&path, &configuration(&global(Some("postgres://shop:canary@db/shop")), false)).unwrap();
+        created.create_file(&path, &configuration(&global(Some("postgres://shop:canary@db/shop")), false)).unwrap();
 
         assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
-        assert!(made.file(&path, "other").unwrap_err().to_string().contains("exists already"));
+        assert!(created.create_file(&path, "other").unwrap_err().to_string().contains("exists already"));
         assert!(fs::read_to_string(&path).unwrap().contains("canary"));
-        made.undo();
+        created.remove_all();
         assert!(!path.exists());
     }
 }

@@ -9,13 +9,13 @@ use super::args::{KeysArgs, KeysCommand};
 use super::change::{self, Effect};
 use super::options::Global;
 use super::outbox;
-use super::settings::parsed;
+use super::settings::parse_argument;
 use super::{output, user};
 
 pub async fn keys(global: &Global, args: KeysArgs) -> anyhow::Result<()> {
     match args.command {
         Some(KeysCommand::Skip { topic, keys }) => {
-            return switch(
+            return change_keys(
                 global,
                 &topic,
                 &keys,
@@ -26,43 +26,45 @@ pub async fn keys(global: &Global, args: KeysArgs) -> anyhow::Result<()> {
             .await;
         }
         Some(KeysCommand::Resume { topic, keys }) => {
-            return switch(global, &topic, &keys, Switch::ResumeKey, "is resumed", "is neither paused nor waiting")
+            return change_keys(global, &topic, &keys, Switch::ResumeKey, "is resumed", "is neither paused nor waiting")
                 .await;
         }
         None => {}
     }
-    let state = args.state.as_deref().map(parsed::<KeyState>).transpose()?;
+    let state = args.state.as_deref().map(parse_argument::<KeyState>).transpose()?;
     let filter = KeyFilter { topic: args.topic, state };
-    let mut outboxes = outbox::all(global).await?;
+    let mut outboxes = outbox::open_all(global).await?;
     let mut keys = outboxes.keys(&filter, args.limit.saturating_add(1)).await?;
-    if let Some(store) = outbox::alone(&outboxes).filter(|_| !args.json) {
+    // The key of a webhook is its endpoint's ID, so the table adds the endpoint's tenant.
+    if let Some(store) = outbox::single_store(&outboxes).filter(|_| !args.json) {
         let tenants = tenants_of_keys(store, &Vec::from_iter(keys.iter().map(|key| key.item.clone()))).await;
         for key in keys.iter_mut().map(|key| &mut key.item.key) {
             key.extend(tenants.get(key).map(|tenant| format!(" ({tenant})")));
         }
     }
     outbox::note_unavailable(&outboxes.unavailable);
-    let head = ["topic", "key", "state", "since", "due in", "behind", "message", "reason", "error"];
-    output::named_list("keys", keys, args.limit, args.json, &head, row)
+    let header = ["topic", "key", "state", "since", "due in", "behind", "message", "reason", "error"];
+    output::named_list("keys", keys, args.limit, args.json, &header, row)
 }
 
-/// Changes all keys that can be changed, and then fails if one could not.
-async fn switch<'a>(
+/// Skips or resumes each key, and fails at the end if any of them was not changed. `if_changed` and
+/// `if_unchanged` complete the sentence that is printed about a key.
+async fn change_keys<'a>(
     global: &Global,
     topic: &str,
     keys: &'a [String],
-    how: fn(&'a str) -> Switch<'a>,
-    done: &str,
-    not: &str,
+    action: fn(&'a str) -> Switch<'a>,
+    if_changed: &str,
+    if_unchanged: &str,
 ) -> anyhow::Result<()> {
-    let (store, mut left) = (change::one(global, Effect::Reversible).await?.admin, Vec::new());
+    let (store, mut failures) = (change::open_store(global, Effect::Reversible).await?.admin, Vec::new());
     for key in keys {
-        match user::person().switches(&*store, topic, how(key)).await? {
-            Changed::Yes => output::line(format!("key {key:?} of topic {topic:?} {done}")),
-            Changed::No => left.push(format!("key {key:?} of topic {topic:?} {not}")),
+        match user::operator().switches(&*store, topic, action(key)).await? {
+            Changed::Yes => output::line(format!("key {key:?} of topic {topic:?} {if_changed}")),
+            Changed::No => failures.push(format!("key {key:?} of topic {topic:?} {if_unchanged}")),
         }
     }
-    if left.is_empty() { Ok(()) } else { bail!(left.join("; ")) }
+    if failures.is_empty() { Ok(()) } else { bail!(failures.join("; ")) }
 }
 
 fn row(key: &KeySummary) -> Vec<String> {
@@ -73,14 +75,14 @@ fn row(key: &KeySummary) -> Vec<String> {
         key.state.clone(),
         output::relative(key.since_ms),
         key.due_in_ms.map(output::span).unwrap_or_default(),
-        depth(key.depth),
-        output::id(&text(&key.head)),
+        format_depth(key.depth),
+        output::message_id(&text(&key.head)),
         text(&key.reason),
         text(&key.error),
     ]
 }
 
-/// Counts are exact below [`KEY_DEPTH_MAX`] only.
-fn depth(depth: u64) -> String {
+/// Formats the length of a key's queue, which is only counted up to [`KEY_DEPTH_MAX`].
+fn format_depth(depth: u64) -> String {
     if depth < KEY_DEPTH_MAX { depth.to_string() } else { format!("{KEY_DEPTH_MAX} or more") }
 }

@@ -1,4 +1,5 @@
-//! `outboxd messages`: finds messages, shows or records one, retries or discards some.
+//! `outboxd messages`: its subcommands, and `messages list`. The other subcommands have their own
+//! files.
 
 use std::time::{Duration, Instant};
 
@@ -11,15 +12,15 @@ use outboxd_base::times::clock;
 use outboxd_core::MessageId;
 use outboxd_store::Store;
 
-use super::act::{self, Choice, DiscardArgs};
+use super::actions::{self, SelectionArgs, DiscardArgs};
 use super::filters::{self, Filters};
 use super::options::Global;
 use super::record::{RecordArgs, record};
 use super::repair::{RepairArgs, repair};
-use super::{outbox, output, show_message, topics};
+use super::{outbox, output, pause, show_message};
 
-/// How long a search for a table continues before it says how far it has come.
-const PATIENCE: Duration = Duration::from_secs(1);
+/// How long a search continues before the table is printed with a note on how far it got.
+const SEARCH_TIME_MAX: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Subcommand)]
 pub enum MessagesCommand {
@@ -50,7 +51,7 @@ pub enum MessagesCommand {
     ///
     /// For dead letters, use "outboxd redrive"
     #[command(visible_alias = "retry")]
-    RetryNow(Choice),
+    RetryNow(SelectionArgs),
 }
 
 #[derive(Debug, Args)]
@@ -74,53 +75,55 @@ pub async fn messages(global: &Global, command: MessagesCommand) -> anyhow::Resu
         MessagesCommand::Show { id, json } => show_message::show(global, &id, json).await,
         MessagesCommand::Record(args) => record(global, args).await,
         MessagesCommand::Repair(args) => repair(global, args).await,
-        MessagesCommand::Discard(args) => act::discard(global, args).await,
-        MessagesCommand::RetryNow(choice) => act::retry_now(global, choice).await,
+        MessagesCommand::Discard(args) => actions::discard(global, args).await,
+        MessagesCommand::RetryNow(selection) => actions::retry_now(global, selection).await,
     }
 }
 
 pub async fn list(global: &Global, args: ListArgs) -> anyhow::Result<()> {
     let filter = &filters::parse(global, &args.filters.terms())?;
-    let (mut outboxes, after, limit) = (outbox::all(global).await?, args.after.map(MessageId), args.limit as usize);
+    let (mut outboxes, after, limit) = (outbox::open_all(global).await?, args.after.map(MessageId), args.limit as usize);
     let query = &filter.query;
-    // JSON can't say how far it has searched, so it waits for a full page.
-    let (rows, patience) = if args.json { (Rows::Messages, Duration::MAX) } else { (Rows::Events, PATIENCE) };
-    let patience = if query.search.text.is_some() { Duration::ZERO } else { patience };
-    let began = Instant::now();
-    let page = |store: Store| async move { find::page_of(rows, &*store.admin, filter, after, limit, patience).await };
+    // JSON output has no place to say how far the search got, so it waits for a full page.
+    let (rows, time_limit) = if args.json { (Rows::Messages, Duration::MAX) } else { (Rows::Events, SEARCH_TIME_MAX) };
+    let time_limit = if query.search.text.is_some() { Duration::ZERO } else { time_limit };
+    let started = Instant::now();
+    let page = |store: Store| async move { find::page_of(rows, &*store.admin, filter, after, limit, time_limit).await };
     let found = outboxes.search(limit, page).await?;
     let listed = found.messages.iter().chain(&found.older).cloned().collect();
-    let messages = Event::across(&mut outboxes, listed, &filters::types(global)?).await?;
+    let messages = Event::across(&mut outboxes, listed, &filters::event_types(global)?).await?;
     outbox::note_unavailable(&outboxes.unavailable);
     if args.json {
         output::json(&messages)?;
     } else if messages.is_empty() {
         output::line("no messages");
         find::field_advice(query).inspect(|advice| output::note(advice));
-        if let Some(store) = outbox::alone(&outboxes) {
-            topics::warn_if_unknown(store, &args.filters.common.topic).await;
+        if let Some(store) = outbox::single_store(&outboxes) {
+            pause::warn_if_unknown(store, &args.filters.common.topic).await;
         }
     } else {
         let has_copies = messages.iter().any(|event| event.item.copy.is_some());
         let has_types = messages.iter().any(|event| event.item.event_type.is_some());
-        let mut head =
+        let mut header =
             vec!["id", "topic", "type", "recipient", "key", "state", "attempts", "published", "reason", "error"];
-        head.retain(|name| (has_types || *name != "type") && (has_copies || *name != "recipient"));
-        output::line(output::named_table(&head, &messages, |event| row(event, has_types, has_copies)));
+        header.retain(|name| (has_types || *name != "type") && (has_copies || *name != "recipient"));
+        output::line(output::named_table(&header, &messages, |event| row(event, has_types, has_copies)));
     }
-    if let Some(store) = outbox::alone(&outboxes).filter(|_| found.searched.is_some() || began.elapsed().as_secs() > 0)
+    if let Some(store) = outbox::single_store(&outboxes).filter(|_| found.searched.is_some() || started.elapsed().as_secs() > 0)
         && let Some(advice) = find::index_advice(store, query).await
     {
         output::note(advice);
     }
+    // Say how to get the next page.
     if let Some(next) = found.next {
         let has_more = found.count.more || found.count.count > found.messages.len() as u64;
-        // The count includes the copies that share the row of their event.
+        // The count includes copies, but the table shows an event and its copies in one row. The
+        // two numbers are then not comparable.
         let is_comparable = args.json || messages.iter().all(|event| event.item.recipients.is_none());
         let shown = (has_more && is_comparable)
             .then(|| format!("shown: {} of {}", found.messages.len(), found.count.with("message")));
         let older = if found.older.is_empty() { "" } else { ", and older undelivered ones" };
-        let searched = found.searched.map(|searched| find::how_far(searched, after, Some(next)) + older);
+        let searched = found.searched.map(|searched| find::describe_search_extent(searched, after, Some(next)) + older);
         let notes: Vec<String> =
             [shown, searched, Some(format!("continue with --after {next}"))].into_iter().flatten().collect();
         output::note(&notes.join("; "));
@@ -133,18 +136,18 @@ fn row(event: &Event, has_type: bool, has_recipient: bool) -> Vec<String> {
     let text = |value: &Option<String>| value.clone().unwrap_or_default();
     let ago = output::relative(message.created_at_ms);
     let published = match output::terminal_width() {
-        Some(output::WIDE..) => format!("{} UTC, {ago}", clock(message.created_at_ms)),
+        Some(output::WIDE_TERMINAL..) => format!("{} UTC, {ago}", clock(message.created_at_ms)),
         _ => ago,
     };
     let mut state = event.recipients.as_ref().map_or_else(|| message.state.clone(), ToString::to_string);
-    // A narrow terminal would cut off what went wrong.
+    // A narrow terminal would cut off the failures, so the leading "N of M delivered" is dropped.
     if let Some((_, undelivered)) =
-        state.split_once(", ").filter(|_| output::terminal_width().is_some_and(|width| width < output::WIDE))
+        state.split_once(", ").filter(|_| output::terminal_width().is_some_and(|width| width < output::WIDE_TERMINAL))
     {
         state = undelivered.into();
     }
     let copy = event.copy.as_ref();
-    let mut cells = vec![output::id(&message.id), copy.map_or(&message.topic, |copy| &copy.topic).clone()];
+    let mut cells = vec![output::message_id(&message.id), copy.map_or(&message.topic, |copy| &copy.topic).clone()];
     let failed = event.explained_by();
     cells.extend(has_type.then(|| text(&event.event_type)));
     cells.extend(has_recipient.then(|| copy.map_or("", |copy| copy.recipient()).into()));

@@ -33,7 +33,7 @@ pub struct MigrateArgs {
 
 pub async fn migrate(global: &Global, args: MigrateArgs) -> anyhow::Result<()> {
     if args.print {
-        return print(global, if args.no_transaction { Printed::Statements } else { Printed::Transaction }).await;
+        return print_sql(global, if args.no_transaction { Printed::Statements } else { Printed::Transaction }).await;
     }
     let guard = &ChangeGuard::new(global)?;
     let mut config = guard.config.clone();
@@ -41,6 +41,7 @@ pub async fn migrate(global: &Global, args: MigrateArgs) -> anyhow::Result<()> {
     if config.outboxes.is_empty() {
         return migrate_one(guard, &config.single_outbox(), args).await;
     }
+    // A Citus cluster is migrated through its coordinator, not shard by shard.
     let mut failed = Vec::new();
     for source in &config.outboxes {
         if let OutboxSource::Citus(cluster) = source
@@ -63,24 +64,24 @@ pub async fn migrate(global: &Global, args: MigrateArgs) -> anyhow::Result<()> {
         is_allowed
     });
     let config = &config;
-    let mut outboxes = outbox::responding(config, outbox::list(config).await?).await;
+    let mut outboxes = outbox::keep_writable(config, outbox::list(config).await?).await;
     let work = |outbox: OutboxConfig| async move {
         migrate_one(guard, &outbox, args).await.map_err(|error| StoreError::Broken(format!("{error:#}")))
     };
-    // Each error is in `unavailable` too.
+    // The result can be ignored, because every error is also in `unavailable`.
     let _ = outboxes.each(work, |_, ()| {}).await;
     failed.append(&mut outboxes.unavailable);
-    outbox::fail_for(&failed)
+    outbox::fail_if_any(&failed)
 }
 
-async fn print(global: &Global, printed: Printed) -> anyhow::Result<()> {
-    let config = settings::load_plain(global)?;
-    if let Some(cluster) = outbox::cluster(&config) {
+async fn print_sql(global: &Global, printed: Printed) -> anyhow::Result<()> {
+    let config = settings::load_for_command(global)?;
+    if let Some(cluster) = outbox::citus_cluster(&config) {
         let table = outbox_options(&config, &cluster.coordinator)?.table;
         output::line(citus::print_migration(&table, &cluster.colocate_with, printed));
         return Ok(());
     }
-    let (config, outbox) = outbox::one(global).await?;
+    let (config, outbox) = outbox::require_single(global).await?;
     if outbox.database_from.is_default() {
         output::note(
             "no database is configured, so this SQL is for SQLite; for another, pass --database postgres:// or mysql://",
@@ -108,51 +109,54 @@ async fn migrate_cluster(config: &Config, cluster: &Cluster, args: &MigrateArgs)
     Ok(())
 }
 
+/// Repairs and migrates one outbox, and prints what was done. `migrated.from` is 0 if the table is
+/// new.
 async fn migrate_one(guard: &ChangeGuard<'_>, outbox: &OutboxConfig, args: &MigrateArgs) -> anyhow::Result<()> {
-    guard.check_if_it_exists(outbox).await?;
+    guard.check_owner_if_readable(outbox).await?;
     let config = &guard.config;
     let options = outbox_options(config, outbox)?;
     let name = if config.outboxes.is_empty() { String::new() } else { format!("{}: ", outbox.name) };
-    let line = |text: &str| output::line(format!("{name}{text}"));
+    let report = |text: &str| output::line(format!("{name}{text}"));
     let (table, database) = (&outbox.table, without_password(&outbox.database));
     let repair = async || {
         let damage = outboxd_store::repair(&options).await.context("cannot migrate")?;
-        damage.iter().for_each(|damage| line(&format!("repaired outbox {table}, where {damage}")));
+        damage.iter().for_each(|damage| report(&format!("repaired outbox {table}, where {damage}")));
         anyhow::Ok(())
     };
     repair().await?;
     let (migrated, procedures) = outboxd_store::migrate_explicitly(&options).await.context("cannot migrate")?;
     let to = migrated.to;
+    // After an upgrade, there may be more to repair.
     if (1..to).contains(&migrated.from) {
         repair().await?;
     }
-    line(&match migrated.from {
+    report(&match migrated.from {
         from if from == to => format!("table {table} in {database} is up to date: version {to}"),
         0 => format!("table {table} in {database} was created: version {to}"),
         from => format!("table {table} in {database} was updated from version {from} to version {to}"),
     });
     if migrated.from != 0 {
-        procedures.installed.iter().for_each(|name| line(&format!("procedure {name} was installed")));
+        procedures.installed.iter().for_each(|name| report(&format!("procedure {name} was installed")));
     }
     if migrated.from == 0
         && let Some(stamp) = inherit_stamp(guard, outbox).await?
     {
-        line(&format!("it belongs to the environment {stamp:?}, like its siblings"));
+        report(&format!("it belongs to the environment {stamp:?}, like its siblings"));
     }
     if args.index_keys {
         outboxd_store::index_keys(&options).await.context("cannot build the index")?;
-        line("delivered messages are indexed by key");
+        report("delivered messages are indexed by key");
     }
     if args.enable_features {
         outboxd_store::enable_features(&options).await.context("cannot enable the features")?;
-        line("cancel, replace, binary payloads and endpoints are enabled; relays before 0.2.0 can no longer start");
-        line(STABLE_IDS_ENABLED);
+        report("cancel, replace, binary payloads and endpoints are enabled; relays before 0.2.0 can no longer start");
+        report(STABLE_IDS_ENABLED);
     } else if migrated.from != to && !outboxd_store::schema(&options).await?.has_endpoints {
-        line(
+        report(
             "to use cancel, replace, binary payloads and endpoints, stop all older relays, then run \"outboxd migrate --enable-features\"",
         );
     } else if migrated.from != to && !outboxd_store::has_stable_ids(&options).await? {
-        line(
+        report(
             "to keep the IDs of fan-out copies after a failover, stop all older relays, then run \"outboxd migrate --enable-features\"",
         );
     }
@@ -164,13 +168,14 @@ async fn migrate_one(guard: &ChangeGuard<'_>, outbox: &OutboxConfig, args: &Migr
     Ok(())
 }
 
-/// Stamps a new tenant like its siblings, and returns that stamp.
+/// Gives a new discovered outbox the environment stamp of the other outboxes from the same query,
+/// and returns that stamp.
 async fn inherit_stamp(guard: &ChangeGuard<'_>, outbox: &OutboxConfig) -> anyhow::Result<Option<String>> {
-    let stamp = match guard.inherited(outbox).await? {
+    let stamp = match guard.inherited_owner(outbox).await? {
         Owner::Nobody => return Ok(None),
         Owner::Us => guard.config.environment.clone(),
         Owner::Other(stamp) => Some(stamp),
     };
-    Store::connect(&outbox::options(&guard.config, outbox)?).await?.admin.stamp(stamp.as_deref()).await?;
+    Store::connect(&outbox::command_options(&guard.config, outbox)?).await?.admin.stamp(stamp.as_deref()).await?;
     Ok(stamp)
 }

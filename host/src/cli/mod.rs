@@ -1,6 +1,11 @@
-//! The command line: the only place that reads settings, builds the parts and prints.
+//! The command line. This is the only part of outboxd that reads the settings, assembles the other
+//! crates and prints.
+//!
+//! `args.rs` defines the commands, and most commands have a file of their own. They share
+//! `settings.rs` to read the configuration, `outbox.rs` to open outboxes, `change.rs` to open them
+//! for a change, and `output.rs` to print.
 
-mod act;
+mod actions;
 mod args;
 mod audit_log;
 mod change;
@@ -19,6 +24,7 @@ mod migrate;
 mod options;
 mod outbox;
 mod output;
+mod pause;
 mod plugin;
 mod privileges;
 mod progress;
@@ -32,7 +38,6 @@ mod relay_api;
 mod repair;
 mod replay;
 mod responses;
-mod routed;
 mod run;
 mod settings;
 mod shell;
@@ -40,7 +45,7 @@ mod show_endpoints;
 mod show_message;
 mod stats;
 mod suggest;
-mod topics;
+mod topic_routes;
 mod user;
 
 use std::process::ExitCode;
@@ -53,13 +58,15 @@ pub use crate::config::WrongSettings;
 #[doc(hidden)]
 pub use crate::config::database_name::without_password;
 #[doc(hidden)]
-pub use show_message::story;
+pub use show_message::format_message;
 
 use crate::process::logging;
 
-/// Runs the command line and answers the exit code: 0 done, 1 failed, 2 wrong usage or configuration.
+/// Runs the command and returns the exit code: 0 for success, 1 for failure, and 2 for invalid
+/// usage or configuration.
 pub fn main() -> ExitCode {
-    // This comes first: a child that compiles an untrusted component must hold nothing else of this process.
+    // Plugins are compiled in a child process of this binary. This check comes first, so that a
+    // child that compiles an untrusted component has loaded nothing else.
     if let Some(code) = outboxd_plugin::child_main() {
         return code;
     }
@@ -69,19 +76,21 @@ pub fn main() -> ExitCode {
         Ok(runtime) => runtime,
         Err(error) => return fail(&anyhow::Error::new(error).context("cannot start the runtime")),
     };
+    // These commands create their own outbox, so their errors must not name the configured
+    // database.
     let has_own_outbox = matches!(cli.command, Command::Demo(_) | Command::Init(_));
-    let code = match runtime.block_on(command(&cli.global, cli.command)) {
+    let code = match runtime.block_on(dispatch(&cli.global, cli.command)) {
         Ok(code) => code,
         Err(error) if has_own_outbox => fail(&error),
-        Err(error) => fail(&outbox::with_database(&cli.global, error)),
+        Err(error) => fail(&outbox::add_database_context(&cli.global, error)),
     };
-    // A thread may be stuck in its work, which then ends with the process.
+    // Don't wait long for a thread that is stuck. It ends with the process.
     runtime.shutdown_timeout(Duration::from_secs(2));
     logging::flush();
     code
 }
 
-async fn command(global: &Global, command: Command) -> anyhow::Result<ExitCode> {
+async fn dispatch(global: &Global, command: Command) -> anyhow::Result<ExitCode> {
     match command {
         Command::Run(args) => return run::run(global, args).await,
         Command::Demo(args) => return demo::run(global, args).await,
@@ -99,13 +108,13 @@ async fn command(global: &Global, command: Command) -> anyhow::Result<ExitCode> 
         Command::Changes(args) => audit_log::changes(global, args).await?,
         Command::Keys(args) => keys::keys(global, args).await?,
         Command::Stats(args) => stats::stats(global, args).await?,
-        Command::Redrive(args) => act::redrive(global, args).await?,
+        Command::Redrive(args) => actions::redrive(global, args).await?,
         Command::Replay(args) => replay::replay(global, args).await?,
         Command::Endpoints(command) => endpoints::endpoints(global, command).await?,
         Command::Purge(args) => purge::purge(global, args).await?,
         Command::Environment(command) => environment::environment(global, command).await?,
-        Command::Pause(args) => topics::pause(global, &args).await?,
-        Command::Resume(args) => topics::resume(global, &args).await?,
+        Command::Pause(args) => pause::pause(global, &args).await?,
+        Command::Resume(args) => pause::resume(global, &args).await?,
         Command::Plugin(command) => plugin::plugin(global, command).await?,
         Command::Plugins { command, list } => {
             plugin::plugin(global, command.unwrap_or(plugin::PluginCommand::List(list))).await?
@@ -114,7 +123,7 @@ async fn command(global: &Global, command: Command) -> anyhow::Result<ExitCode> 
     Ok(ExitCode::SUCCESS)
 }
 
-/// Prints the error on one line, or each mistake in the settings on a line of its own, and answers the exit code.
+/// Prints the error and returns the exit code. Errors in the settings get one line each.
 fn fail(error: &anyhow::Error) -> ExitCode {
     let (text, code) = match error.downcast_ref::<WrongSettings>() {
         Some(wrong) => (wrong.to_string(), ExitCode::from(2)),

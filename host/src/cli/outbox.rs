@@ -1,4 +1,8 @@
-//! Opens the outboxes that the settings and `--outbox` select.
+//! Finds and opens the outboxes that the configuration and `--outbox` select.
+//!
+//! Several outboxes are returned as an `Across`. Its `targets` are the outboxes that can be used,
+//! and `unavailable` has an error for each of the others, so that one failing database doesn't stop
+//! a command. Commands that change an outbox go through `change.rs`.
 
 use std::path::Path;
 use std::time::Duration;
@@ -13,20 +17,21 @@ use outboxd_store::{Notify, OutboxAdmin, ServerOptions, Servers, Store, StoreErr
 
 use super::options::Global;
 use super::output;
-use super::settings::load_plain;
+use super::settings::load_for_command;
 use crate::config::{Cluster, Config, DATABASE_DEFAULT, OutboxConfig, OutboxSource, WrongSettings};
 use crate::daemon::{Watcher, outbox_options};
 
-/// The longest wait for the first response of an outbox among several.
-const PATIENCE: Duration = Duration::from_secs(5);
+/// How long to wait for each of several outboxes to respond before it counts as unavailable.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 /// A relay's own timeout shrinks with its lease, but a command holds no lease and may count many messages.
 const STATEMENT_TIMEOUT: Duration = Duration::from_secs(10);
-/// Most unavailable outboxes that are named one by one.
-const NAMED_MAX: usize = 10;
+/// The most outboxes that an error or a note lists by name.
+const NAMES_SHOWN_MAX: usize = 10;
 
-/// The selected outbox, if the settings can mean only one. A discovered one is completed without its query, so that it can
-/// be inspected after its removal or while the query fails.
-pub fn only(config: &Config) -> anyhow::Result<Option<OutboxConfig>> {
+/// Returns the outbox if the settings select exactly one, without any I/O. A discovered outbox is
+/// built from its name without running the query, so you can inspect it after it was removed or
+/// while the query fails.
+pub fn single_selected(config: &Config) -> anyhow::Result<Option<OutboxConfig>> {
     Ok(match &config.outboxes[..] {
         [] => Some(config.single_outbox()),
         [OutboxSource::Fixed(outbox)] => Some((**outbox).clone()),
@@ -37,35 +42,38 @@ pub fn only(config: &Config) -> anyhow::Result<Option<OutboxConfig>> {
     })
 }
 
-pub fn ambiguous(config: &Config, or_else: &str) -> anyhow::Error {
+/// The error for a command that needs one outbox when there are several. `alternative` is appended
+/// to the advice.
+pub fn ambiguous_error(config: &Config, alternative: &str) -> anyhow::Error {
     let name = |source: &OutboxSource| match source {
         OutboxSource::Fixed(outbox) => outbox.name.clone(),
         OutboxSource::Discovered(_) => format!("{}/NAME", source.name()),
         OutboxSource::Citus(_) => format!("{}/SHARD", source.name()),
     };
-    let names: Vec<String> = config.outboxes.iter().take(NAMED_MAX).map(name).collect();
-    WrongSettings::one(format!("there are several outboxes; choose one with --outbox ({}){or_else}", names.join(", ")))
+    let names: Vec<String> = config.outboxes.iter().take(NAMES_SHOWN_MAX).map(name).collect();
+    WrongSettings::one(format!("there are several outboxes; choose one with --outbox ({}){alternative}", names.join(", ")))
 }
 
-/// The selected entry, if it is the only one and is on Citus.
-pub fn cluster(config: &Config) -> Option<&Cluster> {
+/// Returns the Citus cluster, if it is the only selected entry of `[outboxes]`.
+pub fn citus_cluster(config: &Config) -> Option<&Cluster> {
     match &config.outboxes[..] {
         [OutboxSource::Citus(cluster)] => Some(&**cluster),
         _ => None,
     }
 }
 
-/// Returns the settings of the one outbox that a command applies to.
-pub async fn one(global: &Global) -> anyhow::Result<(Config, OutboxConfig)> {
-    let config = load_plain(global)?;
-    if cluster(&config).is_some_and(|cluster| cluster.only.is_some()) {
+/// Reads the configuration, and returns it with the one outbox that the command applies to. Fails
+/// if there are several.
+pub async fn require_single(global: &Global) -> anyhow::Result<(Config, OutboxConfig)> {
+    let config = load_for_command(global)?;
+    if citus_cluster(&config).is_some_and(|cluster| cluster.only.is_some()) {
         let (mut listed, warnings) = list_with_warnings(&config).await?;
         let failures = listed.unavailable.into_iter().map(|problem| problem.error);
         let problems: Vec<String> = warnings.into_iter().map(|(_, warning)| warning).chain(failures).collect();
         let shard = listed.targets.pop().ok_or_else(|| anyhow!(problems.join("; ")))?;
         return Ok((config, shard.handle));
     }
-    let outbox = only(&config)?.ok_or_else(|| ambiguous(&config, ""))?;
+    let outbox = single_selected(&config)?.ok_or_else(|| ambiguous_error(&config, ""))?;
     if outbox.discovered_as.is_some() {
         for problem in list(&config).await?.unavailable {
             output::note(&format!("relays may not deliver from {}: {}", outbox.name, problem.error));
@@ -76,27 +84,28 @@ pub async fn one(global: &Global) -> anyhow::Result<(Config, OutboxConfig)> {
 
 /// Opens the outbox for a single command, which gets an error at once if the database is unavailable.
 pub async fn connect(global: &Global) -> anyhow::Result<Store> {
-    let (config, outbox) = one(global).await?;
+    let (config, outbox) = require_single(global).await?;
     connect_to(global, &config, &outbox).await
 }
 
 pub async fn connect_to(global: &Global, config: &Config, outbox: &OutboxConfig) -> anyhow::Result<Store> {
-    let is_here = |file: &str| Path::new(file).exists();
-    // A new, empty outbox would be a misleading answer to somebody who stands in the wrong folder.
+    let exists = |file: &str| Path::new(file).exists();
+    // The user is probably in the wrong folder, and a new, empty outbox would mislead them.
     if global.config.is_none()
         && outbox.database == DATABASE_DEFAULT
-        && !is_here("outboxd.toml")
-        && !is_here("outbox.db")
+        && !exists("outboxd.toml")
+        && !exists("outbox.db")
     {
         return Err(WrongSettings::one(
             "this folder holds neither outboxd.toml nor outbox.db; name the relay's configuration with --config or \
              OUTBOXD_CONFIG, or create an outbox here with \"outboxd migrate\"",
         ));
     }
-    Ok(Store::connect(&options(config, outbox)?).await?)
+    Ok(Store::connect(&command_options(config, outbox)?).await?)
 }
 
-pub fn options(config: &Config, outbox: &OutboxConfig) -> anyhow::Result<StoreOptions> {
+/// Returns the store options for a command, which doesn't listen for notifications.
+pub fn command_options(config: &Config, outbox: &OutboxConfig) -> anyhow::Result<StoreOptions> {
     Ok(StoreOptions {
         notify: Notify::PollOnly,
         statement_timeout: STATEMENT_TIMEOUT,
@@ -111,8 +120,8 @@ pub async fn list(config: &Config) -> anyhow::Result<Across<OutboxConfig>> {
     Ok(listed)
 }
 
-/// A query that fails counts as an unavailable outbox with the name of its entry. Each warning follows the name of its
-/// entry.
+/// Lists the outboxes of `[outboxes]`, and returns the warnings as pairs of an entry's name and a
+/// message. An entry whose query fails counts as one unavailable outbox.
 pub async fn list_with_warnings(config: &Config) -> anyhow::Result<(Across<OutboxConfig>, Vec<(&str, String)>)> {
     let watchers = config.outboxes.iter().map(|source| Watcher::new(config, source, |options| options));
     let watchers = watchers.collect::<anyhow::Result<Vec<Watcher>>>()?;
@@ -134,13 +143,14 @@ fn servers(config: &Config) -> Servers {
     Servers::new(ServerOptions { connections_max: config.connections_per_server, ..ServerOptions::default() })
 }
 
-/// Leaves out the outboxes whose database is unavailable. All are checked at once, within the connection budget, so that
-/// those that hang cost one wait together. The command itself explains other errors better.
+/// Moves the outboxes whose database doesn't respond to `unavailable`. They are checked
+/// concurrently, within the connection limit, so that several hanging databases cost only one
+/// timeout. Other errors are left for the command, which explains them better.
 async fn drop_unavailable(config: &Config, listed: &mut Across<OutboxConfig>) {
     let servers = &servers(config);
     let check = |outbox: Target<OutboxConfig>| async move {
-        let error = match options(config, &outbox.handle) {
-            Ok(options) => servers.responds(&options, PATIENCE).await.err(),
+        let error = match command_options(config, &outbox.handle) {
+            Ok(options) => servers.responds(&options, RESPONSE_TIMEOUT).await.err(),
             Err(_) => None,
         };
         (outbox, error)
@@ -155,55 +165,59 @@ async fn drop_unavailable(config: &Config, listed: &mut Across<OutboxConfig>) {
     }
 }
 
-/// Connects to the listed outboxes, within the connection budget. Each of them responds, and is another table.
+/// Connects to the listed outboxes, within the connection limit. An outbox becomes unavailable if
+/// it doesn't respond, or if it is a second name for the same table.
 pub async fn open(config: &Config, mut listed: Across<OutboxConfig>) -> Across<Store> {
     drop_unavailable(config, &mut listed).await;
     let servers = &servers(config);
     let connect = |outbox: OutboxConfig| async move {
-        let options = options(config, &outbox).map_err(|error| StoreError::Broken(error.to_string()))?;
+        let options = command_options(config, &outbox).map_err(|error| StoreError::Broken(error.to_string()))?;
         servers.connect_as(&outbox.name, &options).await
     };
-    listed.patience = Some(PATIENCE);
-    // Each error is in `unavailable` too.
+    listed.patience = Some(RESPONSE_TIMEOUT);
+    // The error can be ignored, because it is also in `unavailable`.
     let opened = listed.all(connect).await.unwrap_or_default();
     Across::new(opened, listed.unavailable)
 }
 
 /// Keeps the listed outboxes whose database responds and is writable, for commands that open connections of their own.
-pub async fn responding(config: &Config, mut listed: Across<OutboxConfig>) -> Across<OutboxConfig> {
+pub async fn keep_writable(config: &Config, mut listed: Across<OutboxConfig>) -> Across<OutboxConfig> {
     drop_unavailable(config, &mut listed).await;
     let probe = |outbox: OutboxConfig| async move {
-        let options = options(config, &outbox).map_err(|error| StoreError::Broken(error.to_string()))?;
+        let options = command_options(config, &outbox).map_err(|error| StoreError::Broken(error.to_string()))?;
         match outboxd_store::primary_url(&options).await {
             Err(error @ StoreError::Unavailable(_)) => Err(error),
             // The command itself explains other errors better.
             _ => Ok(()),
         }
     };
-    listed.patience = Some(PATIENCE);
+    listed.patience = Some(RESPONSE_TIMEOUT);
     let _ = listed.each(probe, |_, ()| {}).await;
     Across::new(listed.targets, listed.unavailable)
 }
 
-/// Opens all selected outboxes, for a command that reads. End it with [`note_unavailable`].
-pub async fn all(global: &Global) -> anyhow::Result<Across<Store>> {
-    let config = load_plain(global)?;
-    let Some(outbox) = only(&config)? else { return Ok(open(&config, list(&config).await?).await) };
+/// Opens all selected outboxes, for a command that only reads. The command should call
+/// [`note_unavailable`] afterwards.
+pub async fn open_all(global: &Global) -> anyhow::Result<Across<Store>> {
+    let config = load_for_command(global)?;
+    let Some(outbox) = single_selected(&config)? else { return Ok(open(&config, list(&config).await?).await) };
     let name = if config.outboxes.is_empty() { String::new() } else { outbox.name };
     Ok(Across::new(vec![Target { name, server: String::new(), handle: connect(global).await? }], vec![]))
 }
 
+/// Tells the user which outboxes are missing from the result.
 pub fn note_unavailable(unavailable: &[Unavailable]) {
-    for Unavailable { outbox, error } in unavailable.iter().take(NAMED_MAX) {
+    for Unavailable { outbox, error } in unavailable.iter().take(NAMES_SHOWN_MAX) {
         output::note(&format!("{outbox} is left out: {error}"));
     }
-    if unavailable.len() > NAMED_MAX {
-        output::note(&format!("{} more are left out; \"outboxd stats\" lists them", unavailable.len() - NAMED_MAX));
+    if unavailable.len() > NAMES_SHOWN_MAX {
+        output::note(&format!("{} more are left out; \"outboxd stats\" lists them", unavailable.len() - NAMES_SHOWN_MAX));
     }
 }
 
-/// The store, if there is only one. Hints that need a count of all messages are left out for several.
-pub fn alone(across: &Across<Store>) -> Option<&dyn OutboxAdmin> {
+/// Returns the store if there is exactly one outbox. Commands use this for hints that would be too
+/// expensive for several outboxes, because they count all messages.
+pub fn single_store(across: &Across<Store>) -> Option<&dyn OutboxAdmin> {
     match (&across.targets[..], &across.unavailable[..]) {
         ([target], []) => Some(&*target.handle.admin),
         _ => None,
@@ -211,18 +225,18 @@ pub fn alone(across: &Across<Store>) -> Option<&dyn OutboxAdmin> {
 }
 
 /// Finds the outbox of a message, and its full ID.
-pub async fn locate(across: &mut Across<Store>, id: &IdPart) -> anyhow::Result<(Target<Store>, MessageId)> {
-    if let Some(store) = alone(across) {
+pub async fn locate_message(across: &mut Across<Store>, id: &IdPart) -> anyhow::Result<(Target<Store>, MessageId)> {
+    if let Some(store) = single_store(across) {
         return Ok((across.targets[0].clone(), find::one(store, id).await??));
     }
     let found = across.locate(id).await?;
     let missing =
         across.unavailable.first().map(|Unavailable { outbox, error }| format!("{outbox} was not searched: {error}"));
     match (&found[..], missing) {
-        ([(one, first), (other, second), ..], _) => Err(anyhow!(
+        ([(first_outbox, first), (second_outbox, second), ..], _) => Err(anyhow!(
             "{id} fits several messages, among them {first} in {} and {second} in {}; pass the full ID, or --outbox",
-            one.name,
-            other.name
+            first_outbox.name,
+            second_outbox.name
         )),
         ([(outbox, full)], Some(missing)) if id.whole().is_none() => {
             Err(anyhow!("{id} fits {full} in {}, but {missing}; pass the full ID, or --outbox", outbox.name))
@@ -233,8 +247,8 @@ pub async fn locate(across: &mut Across<Store>, id: &IdPart) -> anyhow::Result<(
     }
 }
 
-/// Fails if a change did not succeed in every outbox.
-pub fn fail_for(failed: &[Unavailable]) -> anyhow::Result<()> {
+/// Prints each outbox's error, and fails if there is any.
+pub fn fail_if_any(failed: &[Unavailable]) -> anyhow::Result<()> {
     for Unavailable { outbox, error } in failed {
         output::note(&format!("{outbox}: {error}"));
     }
@@ -245,18 +259,19 @@ pub fn fail_for(failed: &[Unavailable]) -> anyhow::Result<()> {
 }
 
 /// Adds the name of the database to an error that came from the outbox.
-pub fn with_database(global: &Global, error: anyhow::Error) -> anyhow::Error {
-    let is_of_the_outbox =
-        error.chain().any(|cause| cause.is::<StoreError>() || cause.is::<outboxd_admin::operations::bulk::Broken>());
-    match load_plain(global).and_then(|config| only(&config)) {
-        Ok(Some(outbox)) if is_of_the_outbox => error.context(outbox.described()),
+pub fn add_database_context(global: &Global, error: anyhow::Error) -> anyhow::Error {
+    let is_store_error =
+        error.chain().any(|cause| cause.is::<StoreError>() || cause.is::<outboxd_admin::operations::bulk::ChangeError>());
+    match load_for_command(global).and_then(|config| single_selected(&config)) {
+        Ok(Some(outbox)) if is_store_error => error.context(outbox.described()),
         _ => error,
     }
 }
 
-/// The entries that `--outbox` selects as a whole, and that may get further outboxes.
+/// Returns the names of the entries with a discovery query that `--outbox` selects as a whole.
+/// Their queries may find more outboxes later.
 pub fn discovering_entries(global: &Global) -> anyhow::Result<Vec<String>> {
-    let config = load_plain(global)?;
+    let config = load_for_command(global)?;
     let discovering =
         config.outboxes.iter().filter(|source| matches!(source, outboxd_config::OutboxSource::Discovered(_)));
     let names = discovering.map(|source| source.name().to_owned());

@@ -1,4 +1,6 @@
-//! Prints results: tables for terminals, JSON for scripts. Control characters in untrusted text are escaped.
+//! Prints the results of commands: tables for terminals, and JSON for scripts.
+//!
+//! Results go to stdout and notes go to stderr. Control characters in untrusted text are escaped.
 
 use std::fmt::Write as _;
 use std::io::{self, IsTerminal as _, Write as _};
@@ -13,19 +15,19 @@ use unicode_width::UnicodeWidthStr as _;
 use crate::process::logging;
 pub use outboxd_base::times::{moment, relative, span};
 
-/// Prints a line to stdout. The program ends with 0 if the reader is gone, as in `| head`, and with 1 on any other
-/// error.
+/// Prints a line to stdout. If that fails, the process exits: with 0 if the reader has closed the
+/// pipe, as `head` does, and otherwise with 1.
 pub fn line(text: impl std::fmt::Display) {
-    end_unless_written(writeln!(io::stdout().lock(), "{text}"));
+    exit_on_write_error(writeln!(io::stdout().lock(), "{text}"));
 }
 
-/// Prints everything from `text` to stdout, with the same end on an error as [`line()`].
+/// Copies `text` to stdout, and handles errors as [`line()`] does.
 pub fn copy(text: &mut impl io::Read) {
     let mut stdout = io::stdout().lock();
-    end_unless_written(io::copy(text, &mut stdout).and_then(|_| stdout.flush()));
+    exit_on_write_error(io::copy(text, &mut stdout).and_then(|_| stdout.flush()));
 }
 
-fn end_unless_written(written: io::Result<()>) {
+fn exit_on_write_error(written: io::Result<()>) {
     let Err(error) = written else { return };
     let code = if error.kind() == io::ErrorKind::BrokenPipe {
         0
@@ -48,7 +50,7 @@ pub fn json_text(value: &impl Serialize) -> serde_json::Result<String> {
     Ok(escape::json(&serde_json::to_string_pretty(value)?).into_owned())
 }
 
-/// Prints a remark on a result to stderr, where it disturbs no program that reads the result.
+/// Prints a note to stderr, where it doesn't disturb a program that reads the result.
 pub fn note(text: &str) {
     logging::say(&format!("outboxd: {}", escape::line(text)));
 }
@@ -59,20 +61,20 @@ pub fn list<T: Serialize>(
     items: Vec<T>,
     limit: u32,
     as_json: bool,
-    head: &[&str],
+    header: &[&str],
     row: fn(&T) -> Vec<String>,
 ) -> anyhow::Result<()> {
     let items = items.into_iter().map(|item| Named { outbox: String::new(), item });
-    named_list(name, items.collect(), limit, as_json, head, row)
+    named_list(name, items.collect(), limit, as_json, header, row)
 }
 
-/// The same for items that name their outbox.
+/// Like [`list`], for items that have the name of their outbox.
 pub fn named_list<T: Serialize>(
     name: &str,
     mut items: Vec<Named<T>>,
     limit: u32,
     as_json: bool,
-    head: &[&str],
+    header: &[&str],
     row: fn(&T) -> Vec<String>,
 ) -> anyhow::Result<()> {
     let has_more = items.len() > limit as usize;
@@ -82,7 +84,7 @@ pub fn named_list<T: Serialize>(
     } else if items.is_empty() {
         line(format!("no {name}"));
     } else {
-        line(named_table(head, &items, row));
+        line(named_table(header, &items, row));
     }
     if has_more {
         note(&format!("there are more {name} than these {limit}; --limit shows more"));
@@ -91,64 +93,71 @@ pub fn named_list<T: Serialize>(
 }
 
 /// Lays out a table whose first column names the outbox, unless the configuration has a single `database`.
-pub fn named_table<T>(head: &[&str], items: &[Named<T>], row: impl Fn(&T) -> Vec<String>) -> String {
+pub fn named_table<T>(header: &[&str], items: &[Named<T>], row: impl Fn(&T) -> Vec<String>) -> String {
+    // The number of leading columns to leave out: 1 if no item names an outbox.
     let skipped = usize::from(items.iter().all(|item| item.outbox.is_empty()));
     let cells = |Named { outbox, item }: &Named<T>| {
         std::iter::once(outbox.clone()).chain(row(item)).skip(skipped).collect::<Vec<_>>()
     };
-    table(&[&["outbox"][..], head].concat()[skipped..], &items.iter().map(cells).collect::<Vec<_>>())
+    table(&[&["outbox"][..], header].concat()[skipped..], &items.iter().map(cells).collect::<Vec<_>>())
 }
 
-/// The width of the terminal, if stdout is one. Characters.
+/// Returns the terminal's width in characters, or `None` if stdout is not a terminal.
 pub fn terminal_width() -> Option<usize> {
     rustix::termios::tcgetwinsize(io::stdout()).ok().map(|size| usize::from(size.ws_col)).filter(|width| *width > 0)
 }
 
-/// A narrower terminal gets short ids. Characters.
-pub const WIDE: usize = 150;
+/// The width in characters below which tables are abbreviated, for example with short IDs.
+pub const WIDE_TERMINAL: usize = 150;
 
-/// Writes a message's id for a table.
-pub fn id(id: &str) -> String {
-    if matches!(terminal_width(), Some(..WIDE)) { short_id(id) } else { id }.into()
+/// Formats a message ID for a table. It is shortened on a narrow terminal.
+pub fn message_id(id: &str) -> String {
+    if matches!(terminal_width(), Some(..WIDE_TERMINAL)) { short_id(id) } else { id }.into()
 }
 
-/// A column is not made narrower than this to fit a terminal. Characters.
+/// The width in characters below which a column is never shrunk.
 const COLUMN_WIDTH_MIN: usize = 5;
 
-/// Lays out `rows` under `head`. A pipe gets every cell whole.
-pub fn table(head: &[&str], rows: &[Vec<String>]) -> String {
-    table_within(terminal_width(), head, rows)
+/// Lays out `rows` under `header`. Cells are truncated only if stdout is a terminal.
+pub fn table(header: &[&str], rows: &[Vec<String>]) -> String {
+    table_within(terminal_width(), header, rows)
 }
 
-/// A terminal gets cells of at most 60 characters, and 200 in the last column, which holds errors. If it is too narrow, that
-/// column goes below its row, and the widest of the others are cut further.
-fn table_within(room: Option<usize>, head: &[&str], rows: &[Vec<String>]) -> String {
-    let cut = |(index, cell): (usize, &String)| match room {
-        Some(_) => one_line(cell, if index + 1 == head.len() { 200 } else { 60 }),
-        // An escaped control character is longer than its bytes.
+/// Lays out a table for a terminal of `max_width` characters, or for a pipe if that is `None`.
+///
+/// On a terminal, a cell has at most 60 characters, or 200 in the last column, which contains
+/// errors. If the table is still too wide, the last column moves below its row. After that, the
+/// widest of the other columns are shrunk.
+fn table_within(max_width: Option<usize>, header: &[&str], rows: &[Vec<String>]) -> String {
+    let truncate = |(index, cell): (usize, &String)| match max_width {
+        Some(_) => one_line(cell, if index + 1 == header.len() { 200 } else { 60 }),
+        // Only escape the cell. The limit leaves room for escapes, which are longer than the
+        // characters that they replace.
         None => one_line(cell, 8 * cell.len() + 1),
     };
-    let rows: Vec<Vec<String>> = rows.iter().map(|row| row.iter().enumerate().map(cut).collect()).collect();
+    let rows: Vec<Vec<String>> = rows.iter().map(|row| row.iter().enumerate().map(truncate).collect()).collect();
     let width = |column: usize| {
         let cells = rows.iter().filter_map(|row| row.get(column)).map(|cell| cell.width());
-        cells.chain([head[column].width()]).max().unwrap_or(0)
+        cells.chain([header[column].width()]).max().unwrap_or(0)
     };
-    let mut widths: Vec<usize> = (0..head.len()).map(width).collect();
-    let needed = |widths: &[usize]| widths.iter().map(|width| width + 2).sum::<usize>().saturating_sub(2);
-    let room = room.unwrap_or(usize::MAX);
-    if needed(&widths) > room {
+    let mut widths: Vec<usize> = (0..header.len()).map(width).collect();
+    // Columns are separated by two spaces.
+    let total_width = |widths: &[usize]| widths.iter().map(|width| width + 2).sum::<usize>().saturating_sub(2);
+    let max_width = max_width.unwrap_or(usize::MAX);
+    if total_width(&widths) > max_width {
         widths.pop();
     }
-    for _ in room..needed(&widths) {
+    // Take one character from the widest column for each character that doesn't fit.
+    for _ in max_width..total_width(&widths) {
         if let Some(widest) = widths.iter_mut().filter(|width| **width > COLUMN_WIDTH_MIN).max() {
             *widest -= 1;
         }
     }
     let mut text = String::new();
-    for row in std::iter::once(head.iter().map(|cell| (*cell).to_owned()).collect()).chain(rows) {
+    for row in std::iter::once(header.iter().map(|cell| (*cell).to_owned()).collect()).chain(rows) {
         let cells = row.iter().zip(&widths).map(|(cell, width)| fit(cell, *width));
         let _ = writeln!(text, "{}", cells.collect::<Vec<_>>().join("  ").trim_end());
-        for line in row.get(widths.len()).into_iter().flat_map(|below| wrapped(below, room.saturating_sub(4))) {
+        for line in row.get(widths.len()).into_iter().flat_map(|below| wrapped(below, max_width.saturating_sub(4))) {
             let _ = writeln!(text, "    {line}");
         }
     }
@@ -156,7 +165,7 @@ fn table_within(room: Option<usize>, head: &[&str], rows: &[Vec<String>]) -> Str
     text
 }
 
-/// Breaks a text into lines of `width` terminal columns, at spaces where it can.
+/// Breaks a string into lines of `width` terminal columns, at spaces where possible.
 fn wrapped(text: &str, width: usize) -> Vec<String> {
     let mut lines: Vec<String> = Vec::new();
     for word in text.split_inclusive(' ') {
@@ -164,6 +173,7 @@ fn wrapped(text: &str, width: usize) -> Vec<String> {
             Some(line) if line.width() + word.trim_end().width() <= width => line.push_str(word),
             _ => lines.push(word.into()),
         }
+        // Split a word that is longer than a line. A line has room for at least one wide character.
         while let Some(line) = lines.last_mut().filter(|line| line.trim_end().width() > width.max(2)) {
             let end = line.char_indices().map(|(at, _)| at).rfind(|at| line[..*at].width() <= width.max(2));
             let rest = line.split_off(end.unwrap_or(line.len()));
@@ -184,7 +194,8 @@ fn fit(cell: &str, width: usize) -> String {
     text + &padding
 }
 
-/// Colours are for terminals that know them, unless `NO_COLOR` is set (<https://no-color.org>).
+/// Returns whether stdout is a terminal that supports colors, and `NO_COLOR` is not set
+/// (<https://no-color.org>).
 fn has_colours() -> bool {
     let set = |name: &str| std::env::var_os(name).filter(|value| !value.is_empty());
     io::stdout().is_terminal() && set("NO_COLOR").is_none() && set("TERM").is_some_and(|term| term != "dumb")
@@ -206,15 +217,16 @@ fn coloured(text: &str, code: u8) -> String {
     if has_colours() { format!("\x1b[{code}m{text}\x1b[0m") } else { text.into() }
 }
 
-/// Indents the further lines of a body, so that none of them can pass for a line of the command's own.
+/// Escapes a multi-line value and indents every line after the first, so that none of them can be
+/// mistaken for the command's own output.
 pub fn indented(text: &str, spaces: usize) -> String {
     outboxd_core::safe_text(&text.replace("\r\n", "\n"), 64 << 10)
         .trim_end()
         .replace('\n', &format!("\n{:spaces$}", ""))
 }
 
-/// Quotes a word for the shell if it needs that.
-pub(super) fn for_shell(word: &str) -> String {
+/// Quotes a word for the shell, if necessary.
+pub(super) fn shell_quote(word: &str) -> String {
     let is_plain = |char: char| char.is_ascii_alphanumeric() || "/._-".contains(char);
     if word.chars().all(is_plain) { word.into() } else { format!("'{}'", word.replace('\'', r"'\''")) }
 }
@@ -231,12 +243,12 @@ mod tests {
     }
 
     #[test]
-    fn a_table_fits_its_terminal_and_is_whole_in_a_pipe() {
-        let head = ["a", "b", "c", "d", "e", "f", "g", "h", "error"];
+    fn a_table_fits_its_terminal_and_is_not_truncated_in_a_pipe() {
+        let header = ["a", "b", "c", "d", "e", "f", "g", "h", "error"];
         let rows = [[vec!["x".repeat(70); 8], vec![format!("{} {}", "注".repeat(90), "word ".repeat(60))]].concat()];
 
-        assert!(table_within(Some(80), &head, &rows).lines().all(|line| line.width() <= 80));
-        assert!(table_within(None, &head, &rows).ends_with(rows[0].join("  ").trim_end()));
+        assert!(table_within(Some(80), &header, &rows).lines().all(|line| line.width() <= 80));
+        assert!(table_within(None, &header, &rows).ends_with(rows[0].join("  ").trim_end()));
     }
 
     #[test]
@@ -252,8 +264,8 @@ mod tests {
     }
 
     #[test]
-    fn a_folder_is_named_as_the_shell_reads_it() {
-        assert_eq!(for_shell("a/shop-1"), "a/shop-1");
-        assert_eq!(for_shell("it's here"), r"'it'\''s here'");
+    fn a_word_is_quoted_for_the_shell_only_if_necessary() {
+        assert_eq!(shell_quote("a/shop-1"), "a/shop-1");
+        assert_eq!(shell_quote("it's here"), r"'it'\''s here'");
     }
 }

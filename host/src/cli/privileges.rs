@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use clap::Args;
 use outboxd_store::{Feature, Privileges};
 
-use super::doctor::manifests::Folder;
+use super::doctor::manifests::PluginFolder;
 use super::options::Global;
 use super::{outbox, output, settings};
 use crate::config::{Overrides, Purpose, WrongSettings};
@@ -35,21 +35,21 @@ pub async fn privileges(global: &Global, mut args: PrivilegesArgs) -> anyhow::Re
     let overrides = Overrides { plugins: args.plugins, ..Overrides::default() };
     let settings = settings::load_all(global, overrides, Purpose::Outbox)?;
     let config = &settings.config;
-    let cluster = outbox::cluster(config);
+    let cluster = outbox::citus_cluster(config);
     let outbox = match cluster {
         Some(cluster) => cluster.coordinator.clone(),
-        None => outbox::one(global).await?.1,
+        None => outbox::require_single(global).await?.1,
     };
     let Some(privileges) = Privileges::of(&outbox_options(config, &outbox)?, cluster.is_some())? else {
         return Err(WrongSettings::one("SQLite has no roles; pass --database postgres:// or mysql://".to_owned()));
     };
-    let folder = Folder::read(config);
+    let folder = PluginFolder::read(config);
     if let Some(why) = folder.why_incomplete(config) {
         output::note(&format!("the relay may need more: {why}"));
     }
-    let of_relay = [&Feature::OF_EVERY_RELAY[..], &folder.features(&outbox, &settings.limits)].concat();
+    let relay_features = [&Feature::OF_EVERY_RELAY[..], &folder.features(&outbox, &settings.limits)].concat();
     for (role, features) in [
-        (args.relay, &of_relay[..]),
+        (args.relay, &relay_features[..]),
         (args.producer, &[Feature::Publishing, Feature::Cancelling]),
         (args.manager, &[Feature::Publishing, Feature::ManagingEndpoints]),
     ] {

@@ -16,22 +16,22 @@ use super::options::Global;
 use super::{outbox, output, settings};
 use crate::config::{Config, OutboxConfig, WrongSettings};
 
-/// Most lines that are in memory at once.
-const BATCH: usize = 1000;
-/// A batch ends early when it has this size. Bytes.
-const BATCH_BYTES: usize = 8 << 20;
+/// The most lines of `--lines` that are in memory at once.
+const BATCH_LINES_MAX: usize = 1000;
+/// A batch ends early when it reaches this many bytes.
+const BATCH_BYTES_MAX: usize = 8 << 20;
 
 pub async fn publish(global: &Global, args: PublishArgs) -> anyhow::Result<()> {
-    let (config, outbox) = target(global, &args).await?;
-    super::change::ChangeGuard::new(global)?.check_if_it_exists(&outbox).await?;
+    let (config, outbox) = choose_outbox(global, &args).await?;
+    super::change::ChangeGuard::new(global)?.check_owner_if_readable(&outbox).await?;
     let options = crate::daemon::outbox_options(&config, &outbox)?;
     if args.lines {
-        return lines(&config, &outbox, &options, &args).await;
+        return publish_lines(&config, &outbox, &options, &args).await;
     }
-    let messages = vec![with_options(&args, message(&args, config.payload_max)?)];
+    let messages = vec![with_options(&args, read_message(&args, config.payload_max)?)];
     let url = primary_url(&options).await?;
     let published = outboxd_client::standalone::publish(&url, &outbox.table, config.payload_max, messages);
-    let published = published.await.map_err(without_table).with_context(|| outbox.described())?;
+    let published = published.await.map_err(explain_missing_outbox).with_context(|| outbox.described())?;
     note_duplicates(count_duplicates(&published));
     if args.json {
         return output::json(&published);
@@ -43,7 +43,7 @@ pub async fn publish(global: &Global, args: PublishArgs) -> anyhow::Result<()> {
 }
 
 fn count_duplicates(published: &[Published]) -> u64 {
-    published.iter().filter(|one| one.insertion == Insertion::Duplicate).count() as u64
+    published.iter().filter(|message| message.insertion == Insertion::Duplicate).count() as u64
 }
 
 fn note_duplicates(count: u64) {
@@ -56,19 +56,20 @@ fn note_duplicates(count: u64) {
     }
 }
 
-/// On Citus, messages go through the coordinator, which chooses their shard.
-async fn target(global: &Global, args: &PublishArgs) -> anyhow::Result<(Config, OutboxConfig)> {
-    let config = settings::load_plain(global)?;
-    match (outbox::cluster(&config).map(|cluster| cluster.coordinator.clone()), &args.tenant) {
+/// Chooses the outbox to publish to. On Citus that is the coordinator, which picks the message's
+/// shard.
+async fn choose_outbox(global: &Global, args: &PublishArgs) -> anyhow::Result<(Config, OutboxConfig)> {
+    let config = settings::load_for_command(global)?;
+    match (outbox::citus_cluster(&config).map(|cluster| cluster.coordinator.clone()), &args.tenant) {
         (Some(coordinator), Some(_)) => Ok((config, coordinator)),
         (Some(_), None) => Err(WrongSettings::one("on Citus, pass the value of the distribution column with --tenant")),
         (None, Some(_)) => Err(WrongSettings::one("--tenant requires an outbox on Citus; choose one with --outbox")),
-        (None, None) => outbox::one(global).await,
+        (None, None) => outbox::require_single(global).await,
     }
 }
 
-/// Says what to do about a missing database, unless the client's error does already.
-fn without_table(error: PublishError) -> anyhow::Error {
+/// Adds advice to an error about a missing database or table, unless it already has some.
+fn explain_missing_outbox(error: PublishError) -> anyhow::Error {
     let text = error.to_string();
     if text.contains("outboxd migrate") {
         // The error's source would repeat it.
@@ -102,21 +103,23 @@ fn with_options(args: &PublishArgs, mut message: NewMessage) -> NewMessage {
     message
 }
 
-/// Publishes each line of standard input in one transaction. Lines and ids are kept in unnamed files, not in memory:
-/// the lines are read and checked before the transaction begins, which would keep others waiting, and the ids are shown
-/// when it has committed.
-async fn lines(
+/// Publishes each line of standard input as a message, all in one transaction.
+///
+/// The lines are read and checked before the transaction begins, because an open transaction would
+/// keep others waiting. The IDs are printed only after it has committed. Meanwhile, both are kept
+/// in temporary files instead of in memory.
+async fn publish_lines(
     config: &Config,
     outbox: &OutboxConfig,
     options: &StoreOptions,
     args: &PublishArgs,
 ) -> anyhow::Result<()> {
-    let mut payloads = BufReader::new(checked_lines(config.payload_max)?).lines();
-    let mut answers = BufWriter::new(unnamed_file()?);
-    let next = || {
+    let mut payloads = BufReader::new(spool_lines(config.payload_max)?).lines();
+    let mut results = BufWriter::new(temporary_file()?);
+    let next_batch = || {
         let (mut batch, mut bytes) = (Vec::new(), 0);
-        while batch.len() < BATCH && bytes < BATCH_BYTES {
-            let Some(line) = payloads.next().transpose().map_err(broken_file)? else { break };
+        while batch.len() < BATCH_LINES_MAX && bytes < BATCH_BYTES_MAX {
+            let Some(line) = payloads.next().transpose().map_err(temporary_file_error)? else { break };
             bytes += line.len();
             batch.push(with_options(args, NewMessage::from_json(&args.topic, line)));
         }
@@ -124,70 +127,72 @@ async fn lines(
     };
     let mut is_first = true;
     let mut duplicates = 0;
-    let write_answers = |published: Vec<Published>| {
+    let write_results = |published: Vec<Published>| {
         duplicates += count_duplicates(&published);
-        for one in published {
-            match args.json {
-                true => write!(answers, "{}{}", if is_first { "[" } else { "," }, element(&one)),
-                false => writeln!(answers, "{}", one.id),
-            }
-            .map_err(broken_file)?;
+        for message in published {
+            let written = if args.json {
+                write!(results, "{}{}", if is_first { "[" } else { "," }, json_element(&message))
+            } else {
+                writeln!(results, "{}", message.id)
+            };
+            written.map_err(temporary_file_error)?;
             is_first = false;
         }
         Ok(())
     };
     let url = primary_url(options).await?;
-    let published = publish_batches(&url, &outbox.table, config.payload_max, next, write_answers);
-    published.await.map_err(without_table).with_context(|| outbox.described())?;
+    let published = publish_batches(&url, &outbox.table, config.payload_max, next_batch, write_results);
+    published.await.map_err(explain_missing_outbox).with_context(|| outbox.described())?;
     note_duplicates(duplicates);
     if args.json {
-        write!(answers, "{}", if is_first { "[]\n" } else { "\n]\n" })?;
+        write!(results, "{}", if is_first { "[]\n" } else { "\n]\n" })?;
     }
-    let mut answers = answers.into_inner().map_err(io::IntoInnerError::into_error)?;
-    answers.rewind()?;
-    output::copy(&mut answers);
+    let mut results = results.into_inner().map_err(io::IntoInnerError::into_error)?;
+    results.rewind()?;
+    output::copy(&mut results);
     Ok(())
 }
 
-/// Indents an element as `--json` does for a whole list.
-fn element(published: &Published) -> String {
+/// Formats one element of the JSON array, indented as if the whole array had been formatted at
+/// once.
+fn json_element(published: &Published) -> String {
     let text = serde_json::to_string_pretty(published).unwrap_or_default();
     format!("\n  {}", text.replace('\n', "\n  "))
 }
 
 /// Copies the lines of standard input that are not empty into a file. Fails on the first that is not JSON.
-fn checked_lines(payload_max: u64) -> anyhow::Result<File> {
-    let mut checked = BufWriter::new(unnamed_file()?);
+fn spool_lines(payload_max: u64) -> anyhow::Result<File> {
+    let mut checked = BufWriter::new(temporary_file()?);
     let lines = std::iter::from_fn(|| input::line(io::stdin().lock(), payload_max).transpose());
     for (line, number) in lines.zip(1..) {
-        let line = line.map_err(|error| unread(&format!("line {number} of standard input"), &error, payload_max))?;
+        let line = line.map_err(|error| read_error(&format!("line {number} of standard input"), &error, payload_max))?;
         let line = without_bom(&line);
         if line.trim().is_empty() {
             continue;
         }
         serde_json::from_str::<serde::de::IgnoredAny>(line)
             .with_context(|| format!("line {number} of standard input is not JSON; nothing was published"))?;
-        writeln!(checked, "{line}").map_err(broken_file)?;
+        writeln!(checked, "{line}").map_err(temporary_file_error)?;
     }
-    let mut checked = checked.into_inner().map_err(|error| broken_file(error.into_error()))?;
+    let mut checked = checked.into_inner().map_err(|error| temporary_file_error(error.into_error()))?;
     checked.rewind()?;
     Ok(checked)
 }
 
-fn unnamed_file() -> anyhow::Result<File> {
+fn temporary_file() -> anyhow::Result<File> {
     tempfile::tempfile().with_context(|| {
         format!("cannot write a temporary file into {:?}; choose another folder with TMPDIR", std::env::temp_dir())
     })
 }
 
-fn broken_file(error: io::Error) -> PublishError {
+fn temporary_file_error(error: io::Error) -> PublishError {
     PublishError::Invalid(format!(
         "cannot write a temporary file into {:?}: {error}; nothing was published",
         std::env::temp_dir()
     ))
 }
 
-/// Reads `--payload` or `--file`, and also returns how errors name it.
+/// Reads `--payload` or `--file`. Returns the name of the source, for use in errors, and the bytes.
 pub fn read_payload(
     payload: &Option<String>,
     file: &Option<PathBuf>,
@@ -203,11 +208,11 @@ pub fn read_payload(
             return Err(WrongSettings::one("say what to publish: --payload JSON, --file FILE or --lines"));
         }
     };
-    let bytes = bytes.map_err(|error| unread(&source, &error, payload_max))?;
+    let bytes = bytes.map_err(|error| read_error(&source, &error, payload_max))?;
     Ok((source, bytes))
 }
 
-fn message(args: &PublishArgs, payload_max: u64) -> anyhow::Result<NewMessage> {
+fn read_message(args: &PublishArgs, payload_max: u64) -> anyhow::Result<NewMessage> {
     let (source, bytes) = read_payload(&args.payload, &args.file, payload_max)?;
     if let Some(content_type) = &args.content_type {
         return Ok(NewMessage::binary(&args.topic, bytes, content_type));
@@ -217,7 +222,7 @@ fn message(args: &PublishArgs, payload_max: u64) -> anyhow::Result<NewMessage> {
     Ok(NewMessage::from_json(&args.topic, without_bom(&text)))
 }
 
-fn unread(source: &str, error: &io::Error, payload_max: u64) -> anyhow::Error {
+fn read_error(source: &str, error: &io::Error, payload_max: u64) -> anyhow::Error {
     match error.kind() {
         io::ErrorKind::FileTooLarge => anyhow!(
             "cannot publish {source}: {error} (payload_max is {payload_max}); store the data elsewhere and publish a reference to it"

@@ -1,9 +1,10 @@
-//! `outboxd purge`: deletes old messages that were delivered or are dead.
+//! `outboxd purge`: deletes old messages that were delivered or are dead. With a filter, `erase.rs`
+//! takes over.
 
 use std::ops::Range;
 use std::time::Duration;
 
-use outboxd_admin::operations::bulk::{Broken, Done};
+use outboxd_admin::operations::bulk::{ChangeError, Done};
 use outboxd_admin::operations::find;
 use outboxd_base::times::now_ms;
 use outboxd_core::State;
@@ -16,7 +17,7 @@ use super::progress::Progress;
 use super::{output, user};
 use crate::config::WrongSettings;
 
-/// Most rows that one statement deletes.
+/// The most rows that one statement deletes.
 const BATCH: u32 = 1000;
 
 const OLDER_THAN_DEFAULT: Duration = Duration::from_secs(7 * 24 * 3600);
@@ -32,39 +33,40 @@ pub async fn purge(global: &Global, args: PurgeArgs) -> anyhow::Result<()> {
         }
     };
     if !args.filters.is_empty() {
-        let (states, time_ms) =
-            (args.state.iter().map(|_| state).collect(), args.older_than.map_or(Search::ALWAYS, before));
+        // With a filter, the state and the age have no defaults.
+        let states = if args.state.is_some() { vec![state] } else { vec![] };
+        let time_ms = args.older_than.map_or(Search::ALWAYS, time_range_before);
         return super::erase::run(global, &args, Search { states, time_ms, ..Search::default() }).await;
     }
     let older_than = args.older_than.unwrap_or(OLDER_THAN_DEFAULT);
     let purge_one = async |store: &dyn OutboxAdmin| {
         let noun = format!("{} message", state.as_str());
         if args.dry_run {
-            let old = Search { states: vec![state], time_ms: before(older_than), ..Search::default() };
+            let old = Search { states: vec![state], time_ms: time_range_before(older_than), ..Search::default() };
             let count = find::count_purgeable(store, &old.into()).await?.with(&noun);
             output::line(format!("would delete {count}; nothing was changed"));
             return Ok(());
         }
         let what = format!("{noun}s older than {}", humantime::format_duration(older_than));
-        let done = user::person().changes(store, "purge", &what, delete(store, finished, older_than)).await;
+        let done = user::operator().changes(store, "purge", &what, delete_in_batches(store, finished, older_than)).await;
         let total = done.map_err(|broken| broken.error)?.changed;
         output::line(format!("{total} {noun}{} deleted", if total == 1 { "" } else { "s" }));
         Ok(())
     };
-    change::each(global, Effect::destructive_unless(args.dry_run), purge_one).await
+    change::for_each_outbox(global, Effect::destructive_unless(args.dry_run), purge_one).await
 }
 
-/// Returns the times that are more than `age` ago. Milliseconds since the epoch.
-fn before(age: Duration) -> Range<i64> {
+/// Returns the range of times that are more than `age` ago, in milliseconds since the epoch.
+fn time_range_before(age: Duration) -> Range<i64> {
     0..now_ms().saturating_sub(i64::try_from(age.as_millis()).unwrap_or(i64::MAX)).max(0)
 }
 
-async fn delete(store: &dyn OutboxAdmin, state: Finished, older_than: Duration) -> Result<Done, Broken> {
+async fn delete_in_batches(store: &dyn OutboxAdmin, state: Finished, older_than: Duration) -> Result<Done, ChangeError> {
     let (progress, mut changed) = (Progress::new("deleting"), 0);
     loop {
-        let purged = store.purge(state, older_than, BATCH).await.map_err(|error| Broken { changed, error })?;
+        let purged = store.purge(state, older_than, BATCH).await.map_err(|error| ChangeError { changed, error })?;
         changed += purged;
-        progress.at(changed);
+        progress.set_count(changed);
         if purged < u64::from(BATCH) {
             return Ok(Done { changed, more: false });
         }

@@ -1,4 +1,5 @@
-//! `outboxd receive`: a target to try plugins against. It prints each request and answers as it is told.
+//! `outboxd receive`: an HTTP server to try plugins against. It prints each request, and responds
+//! with the status from the command line.
 
 use std::net::SocketAddr;
 
@@ -25,10 +26,10 @@ use crate::process::logging;
 )]
 pub struct ReceiveArgs {
     /// Port on localhost, or an address such as 0.0.0.0:9000
-    #[arg(value_name = "PORT", value_parser = address, default_value = "9000")]
+    #[arg(value_name = "PORT", value_parser = parse_address, default_value = "9000")]
     pub address: SocketAddr,
     /// Status code of every response
-    #[arg(long, value_name = "CODE", value_parser = status, default_value = "204")]
+    #[arg(long, value_name = "CODE", value_parser = parse_status, default_value = "204")]
     pub status: StatusCode,
     /// Send a Retry-After header with this many seconds
     #[arg(long, value_name = "SECONDS")]
@@ -38,14 +39,14 @@ pub struct ReceiveArgs {
     pub secret: Option<SecretString>,
 }
 
-/// The largest body that is read. Bytes.
+/// The largest body that is read, in bytes.
 const BODY_BYTES_MAX: usize = 16 << 20;
-/// A longer body is cut when it is shown. Bytes.
+/// The most bytes of a text body that are printed.
 const SHOWN_BYTES_MAX: usize = 64 << 10;
-/// The same for the hex dump of a body that is not text. Bytes.
+/// The most bytes of a binary body that are printed as a hex dump.
 const DUMPED_BYTES_MAX: usize = 1 << 10;
 
-/// Answers requests until Ctrl-C.
+/// Serves requests until Ctrl-C or SIGTERM.
 pub async fn receive(args: ReceiveArgs) -> anyhow::Result<()> {
     let mut interrupt = signal(SignalKind::interrupt())?;
     let mut terminate = signal(SignalKind::terminate())?;
@@ -54,8 +55,8 @@ pub async fn receive(args: ReceiveArgs) -> anyhow::Result<()> {
         anyhow!("cannot listen at {address}: {error}; name another port, as in \"outboxd receive 9001\"")
     })?;
     logging::say(&format!("listening at http://{}; Ctrl-C stops it", listener.local_addr()?));
-    let app = Router::new().fallback(answer).with_state(args);
-    // Connections that are kept open would hold up a graceful end.
+    let app = Router::new().fallback(handle_request).with_state(args);
+    // There is no graceful shutdown, because open keep-alive connections would delay it.
     tokio::select! {
         served = async { axum::serve(listener, app).await } => Ok(served?),
         _ = interrupt.recv() => Ok(()),
@@ -63,7 +64,7 @@ pub async fn receive(args: ReceiveArgs) -> anyhow::Result<()> {
     }
 }
 
-async fn answer(State(args): State<ReceiveArgs>, request: Request<Body>) -> Response {
+async fn handle_request(State(args): State<ReceiveArgs>, request: Request<Body>) -> Response {
     let (head, body) = request.into_parts();
     let Ok(body) = to_bytes(body, BODY_BYTES_MAX).await else {
         output::line(format!("{} {}: the body is incomplete, or larger than 16 MiB\n", head.method, head.uri));
@@ -71,21 +72,21 @@ async fn answer(State(args): State<ReceiveArgs>, request: Request<Body>) -> Resp
     };
     let signature = args.secret.as_ref().map(|secret| Signature::of(secret, &head.headers, &body));
     let status = match &signature {
-        Some(Signature::Wrong(_)) => StatusCode::UNAUTHORIZED,
+        Some(Signature::Invalid(_)) => StatusCode::UNAUTHORIZED,
         Some(Signature::Valid) | None => args.status,
     };
-    output::line(shown(&head.method, &head.uri, &head.headers, &body, signature.as_ref(), status));
+    output::line(format_request(&head.method, &head.uri, &head.headers, &body, signature.as_ref(), status));
     match args.retry_after {
         Some(seconds) => (status, [(header::RETRY_AFTER, seconds.to_string())]).into_response(),
         None => status.into_response(),
     }
 }
 
-/// The result of checking a request as Standard Webhooks describe it.
+/// The result of checking a request's Standard Webhooks signature.
 #[derive(Debug, PartialEq, Eq)]
 enum Signature {
     Valid,
-    Wrong(&'static str),
+    Invalid(&'static str),
 }
 
 impl Signature {
@@ -94,19 +95,20 @@ impl Signature {
         let (Some(id), Some(timestamp), Some(signatures)) =
             (header("webhook-id"), header("webhook-timestamp"), header("webhook-signature"))
         else {
-            return Signature::Wrong("missing: the manifest has no secret in [settings]");
+            return Signature::Invalid("missing: the manifest has no secret in [settings]");
         };
         let content = [id.as_bytes(), b".", timestamp.as_bytes(), b".", body].concat();
         let expected = webhook_signatures(secret, &content);
-        match signatures.split(' ').any(|signature| expected.iter().any(|expected| expected == signature)) {
-            true => Signature::Valid,
-            false => Signature::Wrong("wrong: the relay signs with another key, or the body was changed"),
+        if signatures.split(' ').any(|signature| expected.iter().any(|expected| expected == signature)) {
+            Signature::Valid
+        } else {
+            Signature::Invalid("wrong: the relay signs with another key, or the body was changed")
         }
     }
 }
 
-/// The request as text, with an empty line at its end.
-fn shown(
+/// Formats a request for printing, followed by an empty line.
+fn format_request(
     method: &Method,
     uri: &Uri,
     headers: &HeaderMap,
@@ -121,7 +123,7 @@ fn shown(
     }));
     lines.extend(signature.map(|signature| match signature {
         Signature::Valid => "signature is valid".to_owned(),
-        Signature::Wrong(why) => format!("signature is {why}"),
+        Signature::Invalid(why) => format!("signature is {why}"),
     }));
     lines.push(match str::from_utf8(body) {
         Ok(text) if !text.contains('\0') => safe_text(text, SHOWN_BYTES_MAX),
@@ -131,16 +133,17 @@ fn shown(
     lines.join("\n")
 }
 
-/// A port alone is on this machine: nobody else can reach it.
-fn address(text: &str) -> Result<SocketAddr, String> {
+/// Parses a port or an address. A port alone listens on loopback, so that no other machine can
+/// reach it.
+fn parse_address(text: &str) -> Result<SocketAddr, String> {
     match text.parse::<u16>() {
         Ok(port) => Ok(([127, 0, 0, 1], port).into()),
         Err(_) => text.parse().map_err(|_| "expected a port such as 9000, or an address such as 0.0.0.0:9000".into()),
     }
 }
 
-fn status(text: &str) -> Result<StatusCode, String> {
-    // The codes below 200 are no answers.
+fn parse_status(text: &str) -> Result<StatusCode, String> {
+    // Codes below 200 are not final responses.
     let code = text.parse::<StatusCode>().ok().filter(|code| (200..600).contains(&code.as_u16()));
     code.ok_or_else(|| "expected a status from 200 to 599, for example 503".into())
 }
@@ -151,7 +154,7 @@ mod tests {
 
     /// The example that Standard Webhooks' own libraries are tested with.
     #[test]
-    fn a_signature_is_valid_for_its_own_key_and_body_alone() {
+    fn a_signature_is_valid_only_for_its_own_key_and_body() {
         let secret = SecretString::from("whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw");
         let mut headers = HeaderMap::new();
         headers.insert("webhook-id", "msg_p5jXN8AQM9LWM0D4loKWxJek".parse().unwrap());
@@ -164,15 +167,15 @@ mod tests {
         assert_ne!(Signature::of(&secret, &headers, b"{}"), Signature::Valid);
         assert_ne!(Signature::of(&SecretString::from("whsec_a2V5"), &headers, body), Signature::Valid);
         headers.remove("webhook-signature");
-        assert!(matches!(Signature::of(&secret, &headers, body), Signature::Wrong(why) if why.starts_with("missing")));
+        assert!(matches!(Signature::of(&secret, &headers, body), Signature::Invalid(why) if why.starts_with("missing")));
     }
 
     #[test]
-    fn a_port_alone_is_on_this_machine_and_a_wrong_word_is_told_the_way() {
-        assert_eq!(address("9000").unwrap().to_string(), "127.0.0.1:9000");
-        assert_eq!(address("0.0.0.0:9000").unwrap().to_string(), "0.0.0.0:9000");
-        assert!(address("99999").unwrap_err().contains("9000"));
-        assert_eq!(status("503"), Ok(StatusCode::SERVICE_UNAVAILABLE));
-        assert!(status("100").is_err() && status("teapot").is_err());
+    fn a_port_listens_on_loopback_and_invalid_arguments_are_rejected() {
+        assert_eq!(parse_address("9000").unwrap().to_string(), "127.0.0.1:9000");
+        assert_eq!(parse_address("0.0.0.0:9000").unwrap().to_string(), "0.0.0.0:9000");
+        assert!(parse_address("99999").unwrap_err().contains("9000"));
+        assert_eq!(parse_status("503"), Ok(StatusCode::SERVICE_UNAVAILABLE));
+        assert!(parse_status("100").is_err() && parse_status("teapot").is_err());
     }
 }

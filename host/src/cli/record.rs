@@ -1,4 +1,4 @@
-//! `outboxd messages record`: saves a real message as a test case.
+//! `outboxd messages record`: saves a real message and its target's responses as a test case.
 
 use std::fs::{self, File};
 use std::io::Write as _;
@@ -8,12 +8,12 @@ use anyhow::{Context as _, anyhow};
 use clap::Args;
 use outboxd_admin::operations::filter::IdPart;
 use outboxd_admin::operations::playback::Playback;
-use outboxd_admin::operations::recording::{Recording, Strike};
+use outboxd_admin::operations::recording::{Recording, Redaction};
 use outboxd_base::exact_json::ExactJson;
 use outboxd_core::one_line;
 
 use super::options::Global;
-use super::responses::{ResponseArgs, offer_a_body};
+use super::responses::{ResponseArgs, suggest_response_body};
 use super::{outbox, output};
 
 #[derive(Debug, Args)]
@@ -40,30 +40,34 @@ pub struct RecordArgs {
 }
 
 pub async fn record(global: &Global, args: RecordArgs) -> anyhow::Result<()> {
-    let (found, id) = outbox::locate(&mut outbox::all(global).await?, &args.id).await?;
+    let (found, id) = outbox::locate_message(&mut outbox::open_all(global).await?, &args.id).await?;
     let store = found.handle.admin;
     let recording = Recording::load(&*store, id).await?.with_context(|| format!("there is no message {id}"))?;
-    let strike = Strike { fields: args.strike, usual: args.redact };
+    let redaction = Redaction { fields: args.strike, usual: args.redact };
     let topic = &recording.message.summary.topic;
     let mut playback = Playback::load(&*store, id, &recording).await?;
+    // For a failed message to pass the test, the target must accept what it rejected.
     if args.expect == "success" && recording.message.summary.state != "delivered" {
         playback.accept();
     }
+    // The responses come from the flags, else from the recorded exchanges, else from the one
+    // response in the message's history.
     let (recorded, lacks_body) = match args.response.simulated(&*store).await? {
         Some(mut simulated) => {
             let replies = simulated.replies(&*store, topic).await?;
-            let recorded = replies.and_then(|replies| recording.test_case(&args.expect, &replies, &strike));
+            let recorded = replies.and_then(|replies| recording.test_case(&args.expect, &replies, &redaction));
             (recorded, simulated.lacks_body())
         }
         None if !playback.is_empty() => {
-            (recording.test_case(&args.expect, &playback.in_order(), &strike), playback.are_cut.contains(&true))
+            (recording.test_case(&args.expect, &playback.replies_in_order(), &redaction), playback.are_incomplete.contains(&true))
         }
         None => (
-            recording.golden(&args.expect, &strike),
+            recording.golden(&args.expect, &redaction),
             recording.reply_for(&args.expect).is_none() || !recording.has_whole_response(),
         ),
     };
-    let (test_case, struck) = recorded.map_err(|why| anyhow!("cannot record message {id}: {why}"))?;
+    let (test_case, redacted) = recorded.map_err(|why| anyhow!("cannot record message {id}: {why}"))?;
+    // `confirms` are the brokers' responses. The test case gets them only if one is an error.
     let has_failed_send = playback.confirms.iter().any(|confirm| confirm.get("error").is_some());
     let test_case =
         test_case.merged(has_failed_send.then(|| ExactJson::object([("confirms", ExactJson::of(&playback.confirms))])));
@@ -77,14 +81,14 @@ pub async fn record(global: &Global, args: RecordArgs) -> anyhow::Result<()> {
             output::line(format!("wrote {}; \"outboxd plugin test\" runs it", file.display()));
         }
     }
-    let names = if struck.is_empty() {
+    let names = if redacted.is_empty() {
         "nothing (see --redact and --strike)".into()
     } else {
-        Vec::from_iter(struck).join(", ")
+        Vec::from_iter(redacted).join(", ")
     };
     output::note(&format!("redacted: {}; read the rest before you share it", one_line(&names, 1000)));
     if args.expect == "success" && lacks_body {
-        offer_a_body(&*store, topic).await;
+        suggest_response_body(&*store, topic).await;
     }
     Ok(())
 }

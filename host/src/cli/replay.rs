@@ -1,4 +1,4 @@
-//! `outboxd replay`: select delivered messages, confirm, and send them again.
+//! `outboxd replay`: selects delivered messages, asks for confirmation, and sends them again.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -14,13 +14,13 @@ use outboxd_base::times::now_ms;
 use outboxd_core::MessageId;
 use outboxd_store::OutboxAdmin;
 
-use super::act::{UNASKED_MAX, note_in_doubt};
-use super::change::{self, Effect, error};
-use super::doctor::manifests::Folder;
+use super::actions::{UNCONFIRMED_MAX, note_in_doubt};
+use super::change::{self, Effect, command_error};
+use super::doctor::manifests::PluginFolder;
 use super::filters::CommonFilters;
 use super::options::Global;
 use super::progress::Progress;
-use super::{output, settings, topics, user};
+use super::{output, pause, settings, user};
 use crate::config::{Config, Overrides, Purpose, WrongSettings};
 
 #[derive(Debug, Args)]
@@ -73,11 +73,12 @@ pub async fn replay(global: &Global, args: ReplayArgs) -> anyhow::Result<()> {
     let effect = Effect::destructive_unless(args.dry_run);
     let replay = async |store: &dyn OutboxAdmin, ids| replay_in(store, &config, &args, ids).await;
     if args.ids.is_empty() {
-        return change::each(global, effect, async |store: &dyn OutboxAdmin| replay(store, vec![]).await).await;
+        return change::for_each_outbox(global, effect, async |store: &dyn OutboxAdmin| replay(store, vec![]).await).await;
     }
-    change::by_ids(global, effect, &args.ids, replay).await
+    change::for_message_ids(global, effect, &args.ids, replay).await
 }
 
+/// Replays the selected messages of one outbox. If `ids` is empty, the filters select them.
 async fn replay_in(
     store: &dyn OutboxAdmin,
     config: &Config,
@@ -94,8 +95,8 @@ async fn replay_in(
         include_expired: args.include_expired,
         spacing: args.rate,
     };
-    let folder = Folder::read(config);
-    let mut replay = Replay::new(store, request, folder.routing.clone(), now_ms()).await.map_err(error)?;
+    let folder = PluginFolder::read(config);
+    let mut replay = Replay::new(store, request, folder.routing.clone(), now_ms()).await.map_err(command_error)?;
     replay = replay.with_types(folder.types.clone());
     if args.include_recipients {
         replay = replay.with_recipients(store).await?;
@@ -105,32 +106,33 @@ async fn replay_in(
     note_caveats(&selection, &folder);
     note_in_doubt(selection.in_doubt_skipped());
     if args.ids.is_empty() || count == 0 {
-        output::note(&format!("{} ({})", describe_reach(oldest_delivery(store).await?), retention(config)));
+        output::note(&format!("{} ({})", describe_reach(oldest_delivery(store).await?), describe_retention(config)));
     }
     let kinds = counts.describe_kinds().map(|kinds| format!(" ({kinds})")).unwrap_or_default();
     if args.dry_run {
         output::line(format!("would replay {}{kinds}; nothing was changed", replay.describe(count)));
         return Ok(());
     }
-    let asks = count > UNASKED_MAX && args.ids.is_empty() && !args.yes && user::can_answer();
-    if asks && !user::agrees(&format!("Replay {}{kinds}?", replay.describe(count))) {
+    let needs_confirmation = count > UNCONFIRMED_MAX && args.ids.is_empty() && !args.yes && user::is_interactive();
+    if needs_confirmation && !user::ask_yes_no(&format!("Replay {}{kinds}?", replay.describe(count))) {
         bail!("nothing was changed");
     }
 
     let progress = Progress::new("replaying");
-    let changed = replay.carry_out(store, &selection, &user::person(), &|count| progress.at(count)).await?.changed;
+    let changed = replay.carry_out(store, &selection, &user::operator(), &|count| progress.set_count(count)).await?.changed;
     drop(progress);
     match changed {
         0 => output::line("no messages to replay"),
-        _ => output::line(format!("replaying {}{kinds}{}", replay.describe(changed), spread(args.rate, changed))),
+        _ => output::line(format!("replaying {}{kinds}{}", replay.describe(changed), describe_spread(args.rate, changed))),
     }
     if changed < count {
         let skipped = counted(count - changed, "message");
         output::note(&format!("skipped {skipped} that changed or were purged after the count"));
     }
     if changed == 0 {
-        topics::warn_if_unknown(store, &args.filters.topic).await;
+        pause::warn_if_unknown(store, &args.filters.topic).await;
     }
+    // The command fails if a message that was named by its ID was skipped without a note.
     let explained = changed + selection.in_doubt_skipped();
     match replay.named() {
         Some(named) if explained < named => bail!(
@@ -141,7 +143,8 @@ async fn replay_in(
     }
 }
 
-fn note_caveats(selection: &Selection, folder: &Folder) {
+/// Warns about side effects that the replay repeats, and about messages that it skips.
+fn note_caveats(selection: &Selection, folder: &PluginFolder) {
     for (manifest, routing) in folder.plugins.iter().zip(&folder.routing) {
         if !manifest.publish.is_empty() && selection.repeated_topics().any(|topic| routing.owns(topic)) {
             let topics = Vec::from_iter(manifest.publish.iter().map(ToString::to_string)).join(", ");
@@ -164,13 +167,14 @@ fn note_caveats(selection: &Selection, folder: &Folder) {
     notes.iter().flatten().for_each(|note| output::note(note));
 }
 
-fn retention(config: &Config) -> String {
-    let kept = config.retention.delivered.map(|kept| humantime::format_duration(kept).to_string());
-    format!("retention.delivered is {}", kept.as_deref().unwrap_or("never"))
+fn describe_retention(config: &Config) -> String {
+    let period = config.retention.delivered.map(|period| humantime::format_duration(period).to_string());
+    format!("retention.delivered is {}", period.as_deref().unwrap_or("never"))
 }
 
-/// Says how long several messages take at a rate.
-pub fn spread(spacing: Duration, count: u64) -> String {
+/// Returns ", spread over TIME" for `count` messages that are sent `spacing` apart, or an empty
+/// string if there are fewer than two.
+pub fn describe_spread(spacing: Duration, count: u64) -> String {
     let ms = u64::try_from(times(spacing, count).as_millis()).unwrap_or(u64::MAX);
     if count > 1 { format!(", spread over {}", output::span(ms)) } else { String::new() }
 }

@@ -11,7 +11,7 @@ use super::options::name_and_value;
 use super::output;
 use crate::config::WrongSettings;
 
-/// Half of what a test case may have.
+/// The largest `--response-body` file, in bytes. It is half of a test case's size limit.
 const BODY_BYTES_MAX: u64 = 1 << 20;
 
 #[derive(Debug, Args)]
@@ -43,7 +43,7 @@ impl ResponseArgs {
                 Body::Of(find::one(store, &id.parse().map_err(wrong)?).await??)
             }
             None if self.response_body.is_empty() => Body::Empty,
-            None => Body::Given(self.response_body.iter().map(|body| read(body)).collect::<Result<_, _>>()?),
+            None => Body::Given(self.response_body.iter().map(|body| read_body(body)).collect::<Result<_, _>>()?),
         };
         if body == Body::Empty && self.answer.is_none() && self.response_header.is_empty() {
             return Ok(None);
@@ -52,7 +52,8 @@ impl ResponseArgs {
     }
 }
 
-fn read(body: &str) -> anyhow::Result<String> {
+/// Returns the value of `--response-body`, or the content of the file if it is `@FILE`.
+fn read_body(body: &str) -> anyhow::Result<String> {
     let Some(path) = body.strip_prefix('@') else { return Ok(body.into()) };
     let text = input::text_file(path, BODY_BYTES_MAX);
     let text = text.map_err(|error| WrongSettings::one(format!("--response-body: cannot read {path:?}: {error}")))?;
@@ -60,7 +61,7 @@ fn read(body: &str) -> anyhow::Result<String> {
 }
 
 /// Points out that a simulated response lacks a body, and offers the one from a delivered message of `topic`.
-pub async fn offer_a_body(store: &dyn OutboxAdmin, topic: &str) {
+pub async fn suggest_response_body(store: &dyn OutboxAdmin, topic: &str) {
     let offer = match Sample::of_topic(store, topic).await {
         Ok(Ok(Sample { id, status, body, .. })) => {
             format!(", or --response-from delivered to use what message {id} got: {status} {}", one_line(&body, 200))

@@ -1,4 +1,5 @@
-//! `outboxd run`: starts a relay with everything around it, and stops it when told to.
+//! `outboxd run`: starts a relay with its plugins and admin address, and runs it until a signal
+//! stops it.
 
 use std::process::ExitCode;
 
@@ -20,6 +21,7 @@ use crate::process::shutdown;
 pub async fn run(global: &Global, args: RunArgs) -> anyhow::Result<ExitCode> {
     let overrides = Overrides { plugins: args.plugins, admin: args.admin, ..Overrides::default() };
     let flags = global.clone();
+    // The daemon calls this function again on SIGHUP, to reload the configuration.
     let load = Box::new(move || settings::load_all(&flags, overrides.clone(), Purpose::Plugins));
     let settings = load()?;
     let config = &settings.config;
@@ -30,17 +32,20 @@ pub async fn run(global: &Global, args: RunArgs) -> anyhow::Result<ExitCode> {
     }
     allow_many_files();
     config.environment.as_deref().into_iter().for_each(outboxd_store::name_connections);
-    // A relay for one tenant never opens the siblings whose stamp that tenant may inherit.
-    if let Some(tenant) = outbox::only(config)?.filter(|outbox| outbox.discovered_as.is_some()) {
+    // A discovered outbox may inherit the environment stamp of the others from the same query. A
+    // relay for just that outbox never opens them, so they are checked here.
+    if let Some(tenant) = outbox::single_selected(config)?.filter(|outbox| outbox.discovered_as.is_some()) {
         ChangeGuard::new(global)?.check_siblings(&tenant).await?;
     }
     let shutdown = shutdown::on_signal()?;
     let required = if args.require_plugins { RequiredPlugins::All } else { RequiredPlugins::None };
     if args.once {
-        return Ok(exit_code(match config.outboxes.is_empty() {
-            true => deliver_once(&settings, &options, required, &shutdown).await?,
-            false => deliver_all_once(&settings, required, &shutdown).await?,
-        }));
+        let stopped = if config.outboxes.is_empty() {
+            deliver_once(&settings, &options, required, &shutdown).await?
+        } else {
+            deliver_all_once(&settings, required, &shutdown).await?
+        };
+        return Ok(exit_code(stopped));
     }
     // Only the daemon records metrics, because their samples pile up unless it aggregates them.
     let metrics = metrics::install().context("cannot start metrics")?;

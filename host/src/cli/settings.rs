@@ -14,8 +14,8 @@ use super::options::Global;
 use crate::config::database_name::passwords;
 use crate::config::{self, Config, Environment, OutboxSource, Overrides, Purpose, Settings, WrongSettings};
 
-/// Parses a word of the command line. An error counts as a mistake in the settings, so the exit code is 2.
-pub fn parsed<T: FromStr<Err = String>>(text: &str) -> anyhow::Result<T> {
+/// Parses a command-line argument. An error gets exit code 2.
+pub fn parse_argument<T: FromStr<Err = String>>(text: &str) -> anyhow::Result<T> {
     text.parse().map_err(WrongSettings::one)
 }
 
@@ -24,7 +24,7 @@ pub fn load(global: &Global, overrides: Overrides, purpose: Purpose) -> anyhow::
     Ok(load_all(global, overrides, purpose)?.config)
 }
 
-/// Like [`load`], with the settings that only a running relay uses.
+/// Like [`load`], but also returns the settings that are not in `Config`, such as shared limits.
 pub fn load_all(global: &Global, overrides: Overrides, purpose: Purpose) -> anyhow::Result<Settings> {
     let (settings, path) = read(global, overrides, purpose)?;
     let config = &settings.config;
@@ -37,8 +37,9 @@ pub fn load_all(global: &Global, overrides: Overrides, purpose: Purpose) -> anyh
     Ok(settings)
 }
 
-/// Reads the configuration for a command that runs plugins without sending anything, so that the databases' URLs may be absent too.
-pub fn load_for_plugins(global: &Global) -> anyhow::Result<Config> {
+/// Reads the configuration for `plugin check DIR` and `plugin test`, which send nothing. Database
+/// URLs may be unavailable, and missing secrets get dummy values.
+pub fn load_for_checks(global: &Global) -> anyhow::Result<Config> {
     let global = Global { database: Some(config::DATABASE_DEFAULT.into()), outbox: None, ..global.clone() };
     let (Settings { config, .. }, _) = read(&global, Overrides::default(), Purpose::Outbox)?;
     Ok(Config { secrets: config.secrets.for_checks(), ..config })
@@ -94,7 +95,7 @@ fn redact_secrets_of(Settings { config, limits, .. }: &Settings) {
     redact::configure(secrets.iter().map(ExposeSecret::expose_secret).chain(in_urls));
 }
 
-/// Reads the configuration for a command that runs no plugins, so that secrets may be absent.
-pub fn load_plain(global: &Global) -> anyhow::Result<Config> {
+/// Reads the configuration for an ordinary command. Unlike for a relay, secrets may be unavailable.
+pub fn load_for_command(global: &Global) -> anyhow::Result<Config> {
     load(global, Overrides::default(), Purpose::Outbox)
 }

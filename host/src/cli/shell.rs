@@ -18,20 +18,22 @@ pub fn man() -> anyhow::Result<()> {
     let mut command = Cli::command();
     command.build();
     clap_mangen::Man::new(command.clone()).render(&mut page)?;
-    sections("outboxd", &command, &mut page)?;
+    append_sections("outboxd", &command, &mut page)?;
     output::line(String::from_utf8_lossy(&page).trim_end());
     Ok(())
 }
 
-fn sections(above: &str, command: &clap::Command, page: &mut Vec<u8>) -> std::io::Result<()> {
+/// Appends a section for each subcommand of `command`, recursively. `parent_path` is the full name
+/// of `command`.
+fn append_sections(parent_path: &str, command: &clap::Command, page: &mut Vec<u8>) -> std::io::Result<()> {
     for command in command.get_subcommands().filter(|command| command.get_name() != "help") {
-        let name = format!("{above} {}", command.get_name());
+        let name = format!("{parent_path} {}", command.get_name());
         let man = clap_mangen::Man::new(command.clone());
         page.extend_from_slice(format!(".SH \"{}\"\n", name.to_uppercase()).as_bytes());
         man.render_description_section(page)?;
         man.render_synopsis_section(page)?;
         man.render_options_section(page)?;
-        sections(&name, command, page)?;
+        append_sections(&name, command, page)?;
     }
     Ok(())
 }

@@ -6,7 +6,7 @@ use outboxd_core::{MessageId, one_line};
 use outboxd_store::{Endpoint, EndpointDelivery, EndpointState, OutboxAdmin};
 use serde::Serialize;
 
-use super::change::error;
+use super::change::command_error;
 use super::endpoints::Id;
 use super::output::{self, moment, relative};
 
@@ -53,49 +53,49 @@ struct WithDeliveries<'a> {
 
 pub async fn list(store: &dyn OutboxAdmin, args: ListArgs) -> anyhow::Result<()> {
     let filter = (args.tenant.as_deref(), args.state.as_deref());
-    let page = endpoints::list_by_state(store, filter, args.after.as_deref(), args.limit).await.map_err(error)?;
-    let head = ["tenant", "state", "topics", "id and url"];
-    output::list("endpoints", page.endpoints, args.limit, args.json, &head, endpoint_row)?;
-    note_next(page.next);
+    let page = endpoints::list_by_state(store, filter, args.after.as_deref(), args.limit).await.map_err(command_error)?;
+    let header = ["tenant", "state", "topics", "id and url"];
+    output::list("endpoints", page.endpoints, args.limit, args.json, &header, endpoint_row)?;
+    note_next_page(page.next);
     Ok(())
 }
 
 /// The ID is in the last column, which a narrow terminal doesn't cut: every other command needs all of it.
 fn endpoint_row(endpoint: &Endpoint) -> Vec<String> {
     let last = format!("{}  {}", endpoint.id, endpoint.url);
-    vec![endpoint.tenant.clone(), health(endpoint).into(), endpoint.topics.join(","), last]
+    vec![endpoint.tenant.clone(), displayed_state(endpoint).into(), endpoint.topics.join(","), last]
 }
 
 pub async fn show(store: &dyn OutboxAdmin, args: ShowArgs) -> anyhow::Result<()> {
     let endpoint = args.endpoint.find(store).await?;
-    let page = endpoints::deliveries(store, &endpoint, args.after.map(MessageId), args.limit).await.map_err(error)?;
+    let page = endpoints::deliveries(store, &endpoint, args.after.map(MessageId), args.limit).await.map_err(command_error)?;
     if args.json {
         output::json(&WithDeliveries { endpoint: &endpoint, deliveries: &page.deliveries })?;
     } else {
-        output::line(facts(&endpoint));
-        let head = ["delivery", "topic", "status", "attempts", "last", "next", "response"];
-        output::list("deliveries", page.deliveries, args.limit, false, &head, delivery_row)?;
+        output::line(format_details(&endpoint));
+        let header = ["delivery", "topic", "status", "attempts", "last", "next", "response"];
+        output::list("deliveries", page.deliveries, args.limit, false, &header, delivery_row)?;
     }
-    note_next(page.next);
+    note_next_page(page.next);
     Ok(())
 }
 
-fn note_next(next: Option<String>) {
+fn note_next_page(next: Option<String>) {
     if let Some(next) = next {
         output::note(&format!("there are more; continue with --after {next}"));
     }
 }
 
-fn health(endpoint: &Endpoint) -> &'static str {
+fn displayed_state(endpoint: &Endpoint) -> &'static str {
     match (endpoint.state, endpoint.failing_since_ms) {
         (EndpointState::Enabled, Some(_)) => endpoints::FAILING,
         (state, _) => state.as_str(),
     }
 }
 
-fn facts(endpoint: &Endpoint) -> String {
-    let when = |words: &str, at: Option<i64>| at.map(|at| format!("{words}{} ({})", moment(at), relative(at)));
-    let facts = [
+fn format_details(endpoint: &Endpoint) -> String {
+    let when = |prefix: &str, at: Option<i64>| at.map(|at| format!("{prefix}{} ({})", moment(at), relative(at)));
+    let fields = [
         ("endpoint", Some(endpoint.id.clone())),
         ("tenant", Some(endpoint.tenant.clone())),
         ("url", Some(endpoint.url.clone())),
@@ -109,14 +109,14 @@ fn facts(endpoint: &Endpoint) -> String {
         ("rotation", when("the old secret also signs until ", endpoint.previous_secret_expires_at_ms)),
         ("added", when("", Some(endpoint.created_at_ms))),
     ];
-    facts.into_iter().filter_map(|(name, value)| Some(format!("{name:<10} {}\n", one_line(&value?, 4000)))).collect()
+    fields.into_iter().filter_map(|(name, value)| Some(format!("{name:<10} {}\n", one_line(&value?, 4000)))).collect()
 }
 
 fn delivery_row(delivery: &EndpointDelivery) -> Vec<String> {
     let response =
         delivery.http_status.map(|status| format!("{status} {}", delivery.response.as_deref().unwrap_or_default()));
     vec![
-        output::id(&delivery.id),
+        output::message_id(&delivery.id),
         delivery.topic.clone().unwrap_or_default(),
         delivery.status.clone(),
         delivery.attempts.to_string(),

@@ -1,4 +1,9 @@
-//! `outboxd messages show`: everything about one message, from its publication to its latest attempt.
+//! `outboxd messages show`: prints everything about one message, from its publication to its latest
+//! attempt.
+//!
+//! A `Story` is the message's row together with the messages that it is linked to. A `FullStory`
+//! adds its recipients and what each attempt sent. This module formats that as lines of a name and
+//! a value.
 
 use std::fmt::Write as _;
 
@@ -10,33 +15,34 @@ use outboxd_admin::operations::events::Recipient;
 use outboxd_admin::operations::filter::IdPart;
 use outboxd_admin::operations::format::{describe_reason, fate, pretty_json, short_digest, shown_reason, trace_id};
 use outboxd_admin::operations::shown_once::ShownOnce;
-use outboxd_admin::operations::story::{Children, Story, is_redriven_before, is_replayed_before};
+use outboxd_admin::operations::message_context::{Children, Story, is_redriven_before, is_replayed_before};
 use outboxd_core::{binary, one_line, safe_text};
 use outboxd_store::{HistoryEntry, MessageDetail, MessageSummary, TopicStats};
 
 use super::options::Global;
 use super::output::{self, moment, relative, span};
-use super::routed::Routed;
+use super::topic_routes::TopicRoutes;
 use super::{filters, outbox, settings};
 
-/// Most bytes of an indented payload or checkpoint.
+/// The most bytes of a payload or a checkpoint that are printed.
 const SHOWN_BYTES_MAX: usize = 256 << 10;
-/// Most bytes of a binary payload in its hex dump.
+/// The most bytes of a binary payload that are printed as a hex dump.
 const DUMPED_BYTES_MAX: usize = 1 << 10;
 
 pub async fn show(global: &Global, id: &IdPart, json: bool) -> anyhow::Result<()> {
-    let (found, id) = outbox::locate(&mut outbox::all(global).await?, id).await?;
+    let (found, id) = outbox::locate_message(&mut outbox::open_all(global).await?, id).await?;
     let store = found.handle.admin;
-    let routed = Routed::read(&settings::load_plain(global)?.plugins);
-    let Some(story) = Story::load(&*store, id, |topic| routed.plugin(topic)).await? else {
+    let routes = TopicRoutes::read(&settings::load_for_command(global)?.plugins);
+    let Some(story) = Story::load(&*store, id, |topic| routes.plugin(topic)).await? else {
         let children = Children::of_deleted(&*store, id).await?;
-        let left: Vec<String> = related(&children).map(|(name, message)| format!("{name} {message}")).collect();
-        match left.is_empty() {
-            true => bail!("there is no message {id}"),
-            false => bail!("message {id} was deleted after its delivery; not yet delivered: {}", left.join("; ")),
+        let remaining: Vec<String> = describe_children(&children).map(|(name, message)| format!("{name} {message}")).collect();
+        if remaining.is_empty() {
+            bail!("there is no message {id}")
+        } else {
+            bail!("message {id} was deleted after its delivery; not yet delivered: {}", remaining.join("; "))
         }
     };
-    let story = FullStory::load(&*store, id, story, &filters::types(global)?).await?;
+    let story = FullStory::load(&*store, id, story, &filters::event_types(global)?).await?;
     if json {
         return output::json(&Named { outbox: found.name, item: story });
     }
@@ -50,8 +56,8 @@ pub async fn show(global: &Global, id: &IdPart, json: bool) -> anyhow::Result<()
     Ok(())
 }
 
-/// Formats what a message's own row contains. `topics` tell whether its topic is paused.
-pub fn story(message: &MessageDetail, topics: &[TopicStats]) -> String {
+/// Formats a message from its own row alone. `topics` is used to show whether its topic is paused.
+pub fn format_message(message: &MessageDetail, topics: &[TopicStats]) -> String {
     render(
         &FullStory { story: Story::of(message.clone()), event_type: None, recipients: None, records: Vec::new() },
         topics,
@@ -80,7 +86,7 @@ fn render(full: &FullStory, topics: &[TopicStats]) -> String {
     if let Some(plugin) = &story.plugin {
         line("plugin", one_line(plugin, 200));
     }
-    line("state", full.recipients.as_ref().map_or_else(|| state(message), ToString::to_string));
+    line("state", full.recipients.as_ref().map_or_else(|| describe_state(message), ToString::to_string));
     if matches!(summary.state.as_str(), "dead" | "delivered") {
         line("end", full.headline());
     }
@@ -107,6 +113,7 @@ fn render(full: &FullStory, topics: &[TopicStats]) -> String {
     if message.headers.as_object().is_some_and(|headers| !headers.is_empty()) {
         line("headers", one_line(&message.headers.to_string(), 2000));
     }
+    // A long error or response is printed only the first time that it occurs.
     let mut shown = ShownOnce::default();
     if let Some(error) = &summary.last_error {
         line("error", indented(shown.text(error), 8 << 10));
@@ -114,12 +121,12 @@ fn render(full: &FullStory, topics: &[TopicStats]) -> String {
     for (name, parent) in [("copy of", &story.original), ("caused by", &story.cause)] {
         if let Some(parent) = parent {
             let deleted = || format!("{}, no longer in the outbox", parent.id);
-            line(name, parent.message.as_ref().map_or_else(deleted, one_related));
+            line(name, parent.message.as_ref().map_or_else(deleted, describe_related));
         }
     }
     match &full.recipients {
-        Some(recipients) => recipients.copies.iter().for_each(|copy| line("recipient", one_recipient(copy))),
-        None => related(&story.children).for_each(|(name, message)| line(name, message)),
+        Some(recipients) => recipients.copies.iter().for_each(|copy| line("recipient", describe_recipient(copy))),
+        None => describe_children(&story.children).for_each(|(name, message)| line(name, message)),
     }
     if story.children.related_incomplete {
         line("note", "the search for copies and follow-ups reached its limit, so some may be missing".into());
@@ -140,6 +147,7 @@ fn render(full: &FullStory, topics: &[TopicStats]) -> String {
     if message.history.is_empty() {
         line("history", "no attempt yet".into());
     }
+    // The range includes the end, because a replay or a redrive may follow the last attempt.
     for index in 0..=message.history.len() {
         if is_replayed_before(message, index) {
             text.push_str("\nreplayed\n");
@@ -151,7 +159,7 @@ fn render(full: &FullStory, topics: &[TopicStats]) -> String {
             let _ = writeln!(
                 text,
                 "\n{}",
-                attempt(
+                format_attempt(
                     entry,
                     trace_id(message, entry),
                     full.records.get(index).unwrap_or(&AttemptRecord::default()),
@@ -165,32 +173,33 @@ fn render(full: &FullStory, topics: &[TopicStats]) -> String {
 }
 
 /// Describes each copy and follow-up, with its kind.
-fn related(children: &Children) -> impl Iterator<Item = (&'static str, String)> {
-    let copies = children.copies.iter().map(|copy| ("copy", one_related(copy)));
-    copies.chain(children.follow_ups.iter().map(|follow_up| ("follow-up", one_related(follow_up))))
+fn describe_children(children: &Children) -> impl Iterator<Item = (&'static str, String)> {
+    let copies = children.copies.iter().map(|copy| ("copy", describe_related(copy)));
+    copies.chain(children.follow_ups.iter().map(|follow_up| ("follow-up", describe_related(follow_up))))
 }
 
-fn one_related(message: &MessageSummary) -> String {
-    format!("{} {} ({})", message.id, one_line(&message.topic, 200), progress(message))
+fn describe_related(message: &MessageSummary) -> String {
+    format!("{} {} ({})", message.id, one_line(&message.topic, 200), describe_progress(message))
 }
 
-fn one_recipient(Recipient { summary, info }: &Recipient) -> String {
-    format!("{} {}: {}", summary.id, one_line(&info.recipient_in_full(), 700), progress(summary))
+fn describe_recipient(Recipient { summary, info }: &Recipient) -> String {
+    format!("{} {}: {}", summary.id, one_line(&info.recipient_in_full(), 700), describe_progress(summary))
 }
 
-fn progress(message: &MessageSummary) -> String {
+fn describe_progress(message: &MessageSummary) -> String {
     match message.state.as_str() {
         "delivered" => "delivered".into(),
         state => format!("{}, {}", one_line(state, 20), fate(message)),
     }
 }
 
-/// Indents the further lines of a value, so that none of them can pass for a field or an attempt.
+/// Escapes a value and indents every line after the first, so that none of them can be mistaken for
+/// a field or an attempt.
 fn indented(text: &str, bytes_max: usize) -> String {
     safe_text(text, bytes_max).replace('\n', "\n           ")
 }
 
-/// Names a reason to wait that the message's own row does not show.
+/// Explains why the message waits, if its own row doesn't show that.
 fn why_it_waits(summary: &MessageSummary, topics: &[TopicStats]) -> Option<String> {
     let is_paused = topics.iter().any(|topic| topic.paused && topic.topic == summary.topic);
     match summary.state.as_str() {
@@ -200,7 +209,7 @@ fn why_it_waits(summary: &MessageSummary, topics: &[TopicStats]) -> Option<Strin
     }
 }
 
-fn state(message: &MessageDetail) -> String {
+fn describe_state(message: &MessageDetail) -> String {
     let summary = &message.summary;
     let when = match summary.state.as_str() {
         "pending" => match relative(summary.available_at_ms) {
@@ -217,7 +226,8 @@ fn state(message: &MessageDetail) -> String {
     format!("{}{reason}{when}", summary.state)
 }
 
-fn attempt(entry: &HistoryEntry, trace: Option<&str>, record: &AttemptRecord, shown: &mut ShownOnce) -> String {
+/// Formats one entry of the history, with the requests that the attempt sent.
+fn format_attempt(entry: &HistoryEntry, trace: Option<&str>, record: &AttemptRecord, shown: &mut ShownOnce) -> String {
     let mut text = format!(
         "attempt {:<3} {}  {}, took {}",
         entry.attempt,
@@ -248,7 +258,7 @@ fn attempt(entry: &HistoryEntry, trace: Option<&str>, record: &AttemptRecord, sh
         );
         exchange.details().iter().for_each(|(name, value)| add(name, Some(value)));
     }
-    add("not kept", record.omission().as_deref());
+    add("not kept", record.describe_omitted().as_deref());
     add("request", entry.request.as_deref().filter(|_| record.exchanges.is_empty()));
     add("response", entry.response.as_deref().filter(|_| record.lacks_response()));
     add("log", record.log.as_deref());

@@ -10,26 +10,26 @@ use tracing::warn;
 
 use super::args::StatsArgs;
 use super::options::Global;
-use super::routed::Routed;
+use super::topic_routes::TopicRoutes;
 use super::{outbox, output, relay_api, settings};
 use crate::config::{Config, Overrides, Purpose};
 
-/// A topic in the answer. The names are those of the JSON.
+/// The counts and the status of one topic. The field names are those of `--json`.
 #[derive(Serialize)]
 struct Row {
     #[serde(flatten)]
     stats: TopicStats,
     /// The counts may be estimates, because the topic or its outbox has over 100,000 undelivered messages.
     is_estimate: bool,
-    /// No plugin handles the topic: its messages wait and spend no attempt. The relay at the admin address knows; the
-    /// plugins folder is read if none answers.
+    /// No plugin handles the topic, so its messages wait without using attempts. This comes from
+    /// the relay at the admin address, or from the plugin folder if no relay responds.
     unrouted: bool,
-    /// The topic's plugin keeps failing on the relay at the admin address. Absent if no relay of this
-    /// outbox answers there.
+    /// The topic's plugin keeps failing on the relay at the admin address. It is `None` if no relay
+    /// of this outbox responds there.
     parked: Option<bool>,
 }
 
-/// What is printed about an outbox.
+/// One line of the output: a topic, or an outbox that is empty or has failed.
 #[derive(Serialize)]
 #[serde(untagged)]
 enum Line {
@@ -39,22 +39,23 @@ enum Line {
 }
 
 pub async fn stats(global: &Global, args: StatsArgs) -> anyhow::Result<()> {
-    let asked = args.admin.clone().filter(|admin| admin != "off");
+    let admin_flag = args.admin.clone().filter(|admin| admin != "off");
     let overrides = Overrides { plugins: args.plugins, admin: args.admin, ..Overrides::default() };
     let config = settings::load(global, overrides, Purpose::Outbox)?;
-    let (mut outboxes, routed) = (outbox::all(global).await?, Routed::read(&config.plugins));
+    let (mut outboxes, routes) = (outbox::open_all(global).await?, TopicRoutes::read(&config.plugins));
     let is_exact = args.exact;
     let count =
         |Store { admin, .. }| async move { if is_exact { admin.stats().await } else { admin.bounded_stats().await } };
     let counted = outboxes.all(count).await;
-    // Several outboxes are listed with their errors, even if all have one.
+    // If there are several outboxes and all have failed, list their errors before failing.
     let (counted, failure) = match counted {
         Err(error) if outboxes.unavailable.len() > 1 => (vec![], Some(error)),
         counted => (counted?, None),
     };
-    let relay = ask_relay(&config).await;
-    // The warning is for an address that was given: most people run this command on a machine without a relay.
-    if let (Some(admin), None) = (asked, &relay) {
+    let relay = fetch_relay_topics(&config).await;
+    // Warn only if an address was passed, because this command often runs on a machine without a
+    // relay.
+    if let (Some(admin), None) = (admin_flag, &relay) {
         warn!(
             "cannot say which topics are parked: no relay of this outbox responds at {admin}, or it refuses the admin_token"
         );
@@ -64,7 +65,7 @@ pub async fn stats(global: &Global, args: StatsArgs) -> anyhow::Result<()> {
         let are_estimated = TopicStats::are_estimated(&topics);
         let lines = topics.into_iter().map(|stats| {
             let is_estimate = !is_exact && (are_estimated || stats.is_estimate());
-            Line::Topic(row(&name, stats, is_estimate, &routed, relay.as_ref()))
+            Line::Topic(row(&name, stats, is_estimate, &routes, relay.as_ref()))
         });
         let before = rows.len();
         rows.extend(lines.map(|item| Named { outbox: name.clone(), item }));
@@ -76,16 +77,16 @@ pub async fn stats(global: &Global, args: StatsArgs) -> anyhow::Result<()> {
         outboxes
             .unavailable
             .into_iter()
-            .map(|one| Named { outbox: one.outbox, item: Line::Failed { error: one.error } }),
+            .map(|failed| Named { outbox: failed.outbox, item: Line::Failed { error: failed.error } }),
     );
     if args.json {
         output::json(&rows)?;
     } else if rows.is_empty() {
         output::line("no messages");
     } else {
-        let head = ["topic", "pending", "processing", "held", "delivered", "dead", "longest wait", "note"];
-        let note = |note: &str| [vec![String::new(); head.len() - 1], vec![note.to_owned()]].concat();
-        output::line(output::named_table(&head, &rows, |line| match line {
+        let header = ["topic", "pending", "processing", "held", "delivered", "dead", "longest wait", "note"];
+        let note = |note: &str| [vec![String::new(); header.len() - 1], vec![note.to_owned()]].concat();
+        output::line(output::named_table(&header, &rows, |line| match line {
             Line::Topic(row) => cells(row),
             Line::Empty => note("no messages"),
             Line::Failed { error } => note(error),
@@ -97,20 +98,22 @@ pub async fn stats(global: &Global, args: StatsArgs) -> anyhow::Result<()> {
 /// Topics by outbox and name, as the relay at the admin address sees them.
 type RelayTopics = HashMap<(String, String), Value>;
 
-/// Asks the relay at the admin address. Answers nothing if there is none, or if it serves another outbox.
-async fn ask_relay(config: &Config) -> Option<RelayTopics> {
-    let topics = relay_api::of_this_outbox(config, "/api/stats").await.ok()??;
+/// Fetches the topics from the relay at the admin address. Returns `None` if there is no relay, or
+/// if it serves another outbox.
+async fn fetch_relay_topics(config: &Config) -> Option<RelayTopics> {
+    let topics = relay_api::get_if_same_outbox(config, "/api/stats").await.ok()??;
     let name = |topic: &Value, field: &str| topic[field].as_str().unwrap_or_default().to_owned();
     Some(
         topics.as_array()?.iter().map(|topic| ((name(topic, "outbox"), name(topic, "topic")), topic.clone())).collect(),
     )
 }
 
-fn row(outbox: &str, stats: TopicStats, is_estimate: bool, routed: &Routed, relay: Option<&RelayTopics>) -> Row {
-    // The relay knows best, since it may have refused a plugin. It knows nothing yet of a topic that is new.
-    let seen = relay.and_then(|relay| relay.get(&(outbox.to_owned(), stats.topic.clone())));
-    let unrouted = seen.and_then(|seen| seen["unrouted"].as_bool()).unwrap_or_else(|| !routed.contains(&stats.topic));
-    let parked = relay.map(|_| seen.is_some_and(|seen| seen["parked"] == true));
+fn row(outbox: &str, stats: TopicStats, is_estimate: bool, routes: &TopicRoutes, relay: Option<&RelayTopics>) -> Row {
+    // Prefer the relay's view to the manifests, because it may have rejected a plugin. It may not
+    // know a new topic yet.
+    let relay_topic = relay.and_then(|relay| relay.get(&(outbox.to_owned(), stats.topic.clone())));
+    let unrouted = relay_topic.and_then(|topic| topic["unrouted"].as_bool()).unwrap_or_else(|| !routes.contains(&stats.topic));
+    let parked = relay.map(|_| relay_topic.is_some_and(|topic| topic["parked"] == true));
     Row { is_estimate, stats, unrouted, parked }
 }
 

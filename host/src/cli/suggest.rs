@@ -1,4 +1,4 @@
-//! Suggests the right form for command lines that people commonly guess.
+//! Suggests the correct command for common mistakes, such as `outboxd start`.
 
 use std::ffi::OsString;
 
@@ -6,15 +6,15 @@ use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{Command, Error};
 
 /// Returns a line to print instead of `error`, which `cli` returned for `args`.
-pub fn right_form(cli: Command, args: &[OsString], error: &Error) -> Option<String> {
+pub fn correction(cli: Command, args: &[OsString], error: &Error) -> Option<String> {
     let context = |kind| match error.get(kind) {
         Some(ContextValue::String(text)) => text.as_str(),
         _ => "",
     };
     let is_payload = serde_json::from_str::<serde::de::IgnoredAny>(context(ContextKind::InvalidArg)).is_ok();
     let invoke = "outboxd plugin invoke FILE --payload '{}'";
-    match (path(cli.clone(), args).as_str(), error.kind()) {
-        ("", ErrorKind::InvalidSubcommand) => other_command(&cli, context(ContextKind::InvalidSubcommand)),
+    match (command_path(cli.clone(), args).as_str(), error.kind()) {
+        ("", ErrorKind::InvalidSubcommand) => suggest_command(&cli, context(ContextKind::InvalidSubcommand)),
         ("migrate", ErrorKind::UnknownArgument) if context(ContextKind::InvalidArg) == "up" => {
             Some("to apply every migration, use \"outboxd migrate\"".into())
         }
@@ -35,14 +35,15 @@ pub fn right_form(cli: Command, args: &[OsString], error: &Error) -> Option<Stri
 }
 
 /// Returns the command that `args` name before their first mistake, such as `plugin invoke`.
-fn path(cli: Command, args: &[OsString]) -> String {
+fn command_path(cli: Command, args: &[OsString]) -> String {
     let matches = cli.ignore_errors(true).try_get_matches_from(args).unwrap_or_default();
     let commands = std::iter::successors(matches.subcommand(), |(_, matches)| matches.subcommand());
     commands.map(|(name, _)| name).collect::<Vec<_>>().join(" ")
 }
 
-/// Clap only suggests commands with a similar spelling, such as `stats` for `start`.
-fn other_command(cli: &Command, typed: &str) -> Option<String> {
+/// Suggests a command for the unknown one that the user `typed`. Clap would only suggest a similar
+/// spelling, such as `stats` for `start`.
+fn suggest_command(cli: &Command, typed: &str) -> Option<String> {
     if ["start", "serve", "up"].contains(&typed) {
         return Some(format!("there is no command {typed:?}; to start a relay, use \"outboxd run\""));
     }
@@ -65,11 +66,11 @@ mod tests {
     fn suggestion(line: &str) -> Option<String> {
         let args: Vec<OsString> = line.split(' ').map(OsString::from).collect();
         let error = Cli::command().try_get_matches_from(&args).expect_err(line);
-        right_form(Cli::command(), &args, &error)
+        correction(Cli::command(), &args, &error)
     }
 
     #[test]
-    fn common_guesses_get_the_right_form() {
+    fn common_mistakes_get_the_correct_command() {
         for (line, form) in [
             ("outboxd start", "\"outboxd run\""),
             ("outboxd --config a.toml start --once", "\"outboxd run\""),

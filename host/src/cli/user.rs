@@ -1,4 +1,4 @@
-//! The person who runs a command.
+//! The user who runs a command: their name for the audit log, and prompts for confirmation.
 
 use std::io::{self, IsTerminal as _, Write as _};
 
@@ -7,8 +7,9 @@ use outboxd_base::platform;
 
 use crate::process::logging;
 
-/// Names the person as `user@host`. Behind `sudo` the user is the one who called it.
-pub fn person() -> Person {
+/// Identifies the user as `user@host`, for the audit log. Under `sudo`, it is the user who called
+/// `sudo`.
+pub fn operator() -> Person {
     let variable = |name: &str| std::env::var(name).ok().filter(|value| !value.is_empty());
     let user = ["SUDO_USER", "USER", "LOGNAME"].into_iter().find_map(variable);
     let user = user.unwrap_or_else(|| format!("uid {}", rustix::process::getuid().as_raw()));
@@ -16,24 +17,25 @@ pub fn person() -> Person {
     Person { who: user + &host.map(|host| format!("@{}", host.trim())).unwrap_or_default(), via: Via::Command }
 }
 
-/// Whether a question would reach somebody. Scripts are never asked.
-pub fn can_answer() -> bool {
+/// Returns whether stdin, stdout and stderr are all terminals. Otherwise a script is running the
+/// command, and nothing may prompt.
+pub fn is_interactive() -> bool {
     io::stdin().is_terminal() && io::stdout().is_terminal() && io::stderr().is_terminal()
 }
 
-/// Asks a question; anything except a yes is a no.
-pub fn agrees(question: &str) -> bool {
+/// Prompts the user. Any reply except "y" or "yes" counts as no.
+pub fn ask_yes_no(question: &str) -> bool {
     logging::flush();
-    let mut answer = String::new();
-    let asked = write!(io::stderr(), "{question} [y/N] ").and_then(|()| io::stdin().read_line(&mut answer));
-    asked.is_ok() && matches!(answer.trim().to_lowercase().as_str(), "y" | "yes")
+    let mut reply = String::new();
+    let asked = write!(io::stderr(), "{question} [y/N] ").and_then(|()| io::stdin().read_line(&mut reply));
+    asked.is_ok() && matches!(reply.trim().to_lowercase().as_str(), "y" | "yes")
 }
 
-/// Confirms a change that cannot be undone. A script must pass `--yes`.
+/// Fails unless the user confirms a change that can't be undone. A script must pass `--yes`.
 pub fn confirm(question: &str, has_yes: bool) -> anyhow::Result<()> {
-    if !has_yes && !can_answer() {
+    if !has_yes && !is_interactive() {
         return Err(crate::config::WrongSettings::one(format!("{question} Add --yes to confirm")));
     }
-    anyhow::ensure!(has_yes || agrees(question), "nothing was changed");
+    anyhow::ensure!(has_yes || ask_yes_no(question), "nothing was changed");
     Ok(())
 }

@@ -1,10 +1,14 @@
 //! Completes the cancellations that producers record when they cancel or replace a message.
 //!
-//! A producer deletes a waiting message itself. It may not write the keys table, and must not lock a message in flight,
-//! because a whole batch of settles would wait for it. So it leaves the rest to the relays, as a row of the control table,
-//! which every relay's role can already read and write. The row has the message's topic, and a key that [`Kind`] explains.
+//! A producer deletes a waiting message itself, but it cannot do the rest of the work. It may not
+//! write the keys table, and it must not lock a message in flight, because a whole batch of settles
+//! would wait for that lock. So it inserts a *record* into the control table, which every relay's
+//! role can already read and write. The record is a row with the message's topic, and with a key in
+//! one of the formats that [`Kind`] lists.
 //!
-//! Each step can be repeated, and the record is deleted last, so any number of relays can do this without a transaction.
+//! A relay later calls [`complete`], which deletes the message, frees its key, and cancels its
+//! copies. Each step is idempotent and the record is deleted last, so any number of relays can do
+//! this at once, without a transaction.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -15,13 +19,16 @@ use outboxd_core::{Ancestors, MessageId};
 
 use crate::StoreError;
 
-/// How much earlier than its original's delivery a copy may seem to have died, after a change of the database's clock.
+/// A margin for changes of the database's clock, after which a copy may seem to have been
+/// dead-lettered before its original was delivered.
 const CLOCK_SKEW_MS: i64 = 60_000;
 
-/// The condition that a row of the control table is a cancellation. Released relays ignore the kinds that they don't know.
+/// The SQL condition that row `c` of the control table is a cancellation record. Released relays
+/// ignore the kinds that they don't know.
 pub(crate) const IS_CANCELLATION: &str = "(length(c.key) = 36 or c.key like '% deleted' or c.key like '% spared' \
     or c.key like '% copied' or c.key like '% series')";
 
+/// A cancellation record.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Cancellation {
     pub(crate) id: MessageId,
@@ -29,18 +36,25 @@ pub(crate) struct Cancellation {
     pub(crate) topic: String,
 }
 
+/// What the record means. Each comment starts with the format of the row's key, where `ID` is the
+/// ID of the cancelled message.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Kind {
-    /// `ID`: the message was in flight or delivered. Claims skip it and its copies (`not_cancelled.sql`).
+    /// `ID`: the message was in flight or already delivered. Claims skip it and its copies
+    /// (`not_cancelled.sql`).
     Started,
-    /// `ID deleted`: only its key may have to be freed. A new message with that ID is not affected.
+    /// `ID deleted`: the producer has deleted the message, but its key may still have to be freed.
+    /// A new message with the same ID is not affected.
     Deleted,
-    /// `ID spared`: it is replaced, but has reached its maximum wait. It gets one attempt, and so does each of its copies
-    /// unless its recipient still waits for an older spared one.
-    Spared,
-    /// `ID copied`: the producer has cancelled its copies, so a replay must not make new ones.
-    Copied,
-    /// `ID KEY series`: it began a series of follow-ups with this key, one of which was in flight. Claims skip the others.
+    /// `ID spared`: the message was replaced after it had reached its maximum wait, so it still
+    /// gets one attempt. So does each of its copies, unless an older copy of this kind is still
+    /// waiting for the same recipient.
+    PastMaxWait,
+    /// `ID copied`: the producer has cancelled the message's copies, so a replay must not make new
+    /// ones.
+    CopiesCancelled,
+    /// `ID KEY series`: the message started a series of follow-ups with this key, and one of them
+    /// was in flight. Claims skip the later messages of the series.
     Series { key: String },
 }
 
@@ -51,53 +65,54 @@ impl Cancellation {
         match &self.kind {
             Kind::Started => id.to_string(),
             Kind::Deleted => format!("{id} deleted"),
-            Kind::Spared => format!("{id} spared"),
-            Kind::Copied => format!("{id} copied"),
+            Kind::PastMaxWait => format!("{id} spared"),
+            Kind::CopiesCancelled => format!("{id} copied"),
             Kind::Series { key } => format!("{id} {key} series"),
         }
     }
 
     /// Returns `None` for a row that somebody else put into the control table.
     pub(crate) fn parse(topic: String, key: &str) -> Option<Cancellation> {
-        let (id, rest) = key.split_at_checked(36)?;
-        let kind = match rest {
+        let (id, suffix) = key.split_at_checked(36)?;
+        let kind = match suffix {
             "" => Kind::Started,
             " deleted" => Kind::Deleted,
-            " spared" => Kind::Spared,
-            " copied" => Kind::Copied,
-            _ => Kind::Series { key: rest.strip_prefix(' ')?.strip_suffix(" series")?.into() },
+            " spared" => Kind::PastMaxWait,
+            " copied" => Kind::CopiesCancelled,
+            _ => Kind::Series { key: suffix.strip_prefix(' ')?.strip_suffix(" series")?.into() },
         };
         Some(Cancellation { id: MessageId(id.parse().ok()?), kind, topic }).filter(|parsed| parsed.key() == key)
     }
 
-    /// Returns the cancellation that this one implies for another message.
-    fn pass_on(&self, other: &Descendant) -> Option<Cancellation> {
-        let Ancestors { original, via, series } = other.ancestors;
+    /// Returns the cancellation that this one implies for a copy or a follow-up, if any.
+    fn implied_for(&self, descendant: &Descendant) -> Option<Cancellation> {
+        let Ancestors { original, via, series } = descendant.ancestors;
         let is_copy = original == Some(self.id) || via == Some(self.id);
         let kind = match self.kind {
-            Kind::Started | Kind::Spared if is_copy => self.kind.clone(),
-            Kind::Series { .. } if !other.is_dead && series.or(original) == Some(self.id) => Kind::Started,
+            Kind::Started | Kind::PastMaxWait if is_copy => self.kind.clone(),
+            Kind::Series { .. } if !descendant.is_dead && series.or(original) == Some(self.id) => Kind::Started,
             _ => return None,
         };
-        Some(Cancellation { id: other.id, kind, topic: other.topic.clone() })
+        Some(Cancellation { id: descendant.id, kind, topic: descendant.topic.clone() })
     }
 }
 
-/// What became of a cancelled message that is not in flight.
+/// What has happened to a cancelled message that is no longer in flight.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Fate {
     /// It is waiting or dead.
     Undelivered,
     /// A plugin delivered it, so it has no copies.
-    Handled,
-    /// The host delivered it by making copies.
-    Copied {
+    DeliveredByPlugin,
+    /// It was delivered by fan-out, so its copies have to be cancelled too.
+    FannedOut {
         at_ms: i64,
     },
+    /// Its row no longer exists.
     Gone,
 }
 
-/// A message that may be affected by another one's cancellation.
+/// A copy or a follow-up, which the cancellation of one of its ancestors may affect.
 pub(crate) struct Descendant {
     pub(crate) topic: String,
     pub(crate) id: MessageId,
@@ -105,136 +120,149 @@ pub(crate) struct Descendant {
     pub(crate) ancestors: Ancestors,
 }
 
-/// A spared message that waits for its attempt.
+/// A copy with a [`Kind::PastMaxWait`] record that is still waiting for its one attempt.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Spared {
+pub(crate) struct PastMaxWait {
     pub(crate) id: MessageId,
     pub(crate) topic: String,
     pub(crate) key: Option<String>,
-    /// It differs from `key` in an endpoint's copy.
+    /// The key of the copy's original. It differs from `key` only in a copy for an endpoint.
     pub(crate) original_key: Option<String>,
 }
 
+/// A write that [`complete`] applies to a list of cancellations.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Step {
     /// Deletes the messages, unless they are locked.
-    Remove,
-    /// Frees the keys whose head they were. A limited key drops their other slots when it is next arranged.
+    DeleteMessages,
+    /// Frees the keys that have one of the messages as their head. A limited key drops the other
+    /// slots of these messages when its slots are next assigned.
     FreeKeys,
-    /// Lets those expire that were delivered. A replay then skips them unless it names them, also that of an older binary.
+    /// Marks the delivered messages as expired. A replay then skips them unless it is given their
+    /// IDs. That also works with the replay of an older binary.
     Expire,
-    /// Writes the records.
-    Record,
-    /// Deletes the records.
-    Forget,
+    WriteRecords,
+    DeleteRecords,
 }
 
 /// The operations that [`complete`] needs from a database.
 #[async_trait]
-pub(crate) trait Cancellations: Sync {
-    /// Leaves out messages in flight, and spared ones that wait for their attempt.
+pub(crate) trait CancellationOperations: Sync {
+    /// Lists the records that can be completed now. That excludes those whose message is in flight,
+    /// and those of [`Kind::PastMaxWait`] whose message is still waiting for its attempt.
     async fn cancellations(&self, limit: u32) -> Result<Vec<(Cancellation, Fate)>, StoreError>;
 
-    /// Finds at least the unfinished copies and series of these messages, and the copies that have died since a time. It
-    /// reads one snapshot, so it misses no message that moves meanwhile.
-    async fn descendants(&self, of: &[Cancellation], dead_since_ms: Option<i64>)
+    /// Finds the unfinished copies and series members of these messages, and the copies that were
+    /// dead-lettered since `dead_since_ms`. It may return unrelated messages too. It reads one
+    /// snapshot, so it cannot miss a message that changes its state meanwhile.
+    async fn descendants(&self, parents: &[Cancellation], dead_since_ms: Option<i64>)
     -> Result<Vec<Descendant>, StoreError>;
 
-    /// Finds those in the topics of these cancellations.
-    async fn spared(&self, like: &[Cancellation]) -> Result<Vec<Spared>, StoreError>;
+    /// Lists the [`PastMaxWait`] copies in the topics of these cancellations.
+    async fn replaced_past_max_wait(&self, cancellations: &[Cancellation]) -> Result<Vec<PastMaxWait>, StoreError>;
 
     /// Returns how many rows it changed.
     async fn perform(&self, step: Step, cancellations: &[Cancellation]) -> Result<u64, StoreError>;
 }
 
-/// Completes at most `limit` cancellations, and returns how many. If it completes none, it counts its other changes.
-pub(crate) async fn complete(store: &impl Cancellations, limit: u32) -> Result<u64, StoreError> {
-    let remains =
-        |one: &Cancellation, fate| fate == Fate::Undelivered && matches!(one.kind, Kind::Started | Kind::Spared);
+/// Completes at most `limit` cancellations, and returns how many. If it completes none, it returns
+/// the number of records that it wrote and of series members that it deleted.
+pub(crate) async fn complete(store: &impl CancellationOperations, limit: u32) -> Result<u64, StoreError> {
+    // Delete the cancelled messages that still exist, and then read their new state.
+    let needs_deletion =
+        |record: &Cancellation, fate| fate == Fate::Undelivered && matches!(record.kind, Kind::Started | Kind::PastMaxWait);
     let mut found = store.cancellations(limit).await?;
-    let removed = select(&found, remains);
-    if perform(store, Step::Remove, &removed).await? > 0 {
+    let to_delete = select(&found, needs_deletion);
+    if perform(store, Step::DeleteMessages, &to_delete).await? > 0 {
         found = store.cancellations(limit).await?;
     }
-    // These are deleted or delivered, so they get no slot and no copy any more.
-    found.retain(|(one, fate)| !remains(one, *fate));
-    let mut finished = select(&found, |_, _| true);
-    perform(store, Step::FreeKeys, &finished).await?;
-    let is_delivered = |fate| matches!(fate, Fate::Handled | Fate::Copied { .. });
-    let expires = |one: &Cancellation, fate| is_delivered(fate) && !matches!(one.kind, Kind::Series { .. });
+    // Continue with the messages that are deleted or delivered. They can no longer get a slot or a
+    // new copy.
+    found.retain(|(record, fate)| !needs_deletion(record, *fate));
+    let mut completed = select(&found, |_, _| true);
+    perform(store, Step::FreeKeys, &completed).await?;
+    let is_delivered = |fate| matches!(fate, Fate::DeliveredByPlugin | Fate::FannedOut { .. });
+    let expires = |record: &Cancellation, fate| is_delivered(fate) && !matches!(record.kind, Kind::Series { .. });
     perform(store, Step::Expire, &select(&found, expires)).await?;
 
-    let copied_at = |one: &Cancellation, fate| match (&one.kind, fate) {
-        (Kind::Started | Kind::Spared, Fate::Copied { at_ms }) => Some(at_ms),
-        (Kind::Started | Kind::Spared, Fate::Gone) if removed.binary_search(one).is_err() => {
-            Some(created_at_ms(one.id))
+    // Pass the cancellations on to copies and series members. A message that is gone, and that was
+    // not just deleted above, may have been fanned out at any time since it was created.
+    let fanned_out_at = |record: &Cancellation, fate| match (&record.kind, fate) {
+        (Kind::Started | Kind::PastMaxWait, Fate::FannedOut { at_ms }) => Some(at_ms),
+        (Kind::Started | Kind::PastMaxWait, Fate::Gone) if to_delete.binary_search(record).is_err() => {
+            Some(created_at_ms(record.id))
         }
         _ => None,
     };
-    let parents = select(&found, |one, fate| copied_at(one, fate).is_some() || matches!(one.kind, Kind::Series { .. }));
-    let dead_since_ms = found.iter().filter_map(|(one, fate)| copied_at(one, *fate)).min().map(|ms| ms - CLOCK_SKEW_MS);
-    let (mut implied, mut members) = (Vec::new(), Vec::new());
+    let parents = select(&found, |record, fate| fanned_out_at(record, fate).is_some() || matches!(record.kind, Kind::Series { .. }));
+    let dead_since_ms = found.iter().filter_map(|(record, fate)| fanned_out_at(record, *fate)).min().map(|ms| ms - CLOCK_SKEW_MS);
+    let (mut implied, mut series_members) = (Vec::new(), Vec::new());
     if !parents.is_empty() {
         let mut by_id: BTreeMap<MessageId, Vec<&Cancellation>> = BTreeMap::new();
         parents.iter().for_each(|parent| by_id.entry(parent.id).or_default().push(parent));
-        for other in store.descendants(&parents, dead_since_ms).await? {
-            let Ancestors { original, via, series } = other.ancestors;
+        for descendant in store.descendants(&parents, dead_since_ms).await? {
+            let Ancestors { original, via, series } = descendant.ancestors;
             for parent in [original, via, series].into_iter().filter_map(|id| by_id.get(&id?)).flatten() {
-                let Some(passed) = parent.pass_on(&other) else { continue };
-                // A member that is in flight may still publish the next one, so the series' record stays.
+                let Some(inherited) = parent.implied_for(&descendant) else { continue };
+                // A message of the series that is in flight may still publish the next one, so the
+                // series' record has to stay.
                 if matches!(parent.kind, Kind::Series { .. }) {
-                    finished.retain(|one| one != *parent);
-                    members.push(passed.clone());
+                    completed.retain(|record| record != *parent);
+                    series_members.push(inherited.clone());
                 }
-                implied.push(passed);
+                implied.push(inherited);
             }
         }
     }
     implied.sort();
-    // Deleting the members now lets their series end even if such records alone fill the limit.
-    let changed = perform(store, Step::Record, &implied).await? + perform(store, Step::Remove, &members).await?;
-    implied.retain(|one| one.kind == Kind::Spared);
+    // Delete the series members right away. Otherwise, if series records alone filled `limit`, the
+    // members' own records might never be read, and no series would end.
+    let changed = perform(store, Step::WriteRecords, &implied).await? + perform(store, Step::DeleteMessages, &series_members).await?;
+    implied.retain(|record| record.kind == Kind::PastMaxWait);
     if !implied.is_empty() {
-        perform(store, Step::Record, &surplus(store.spared(&implied).await?)).await?;
+        perform(store, Step::WriteRecords, &cancel_all_but_oldest(store.replaced_past_max_wait(&implied).await?)).await?;
     }
-    perform(store, Step::Forget, &finished).await?;
-    Ok(if finished.is_empty() { changed } else { finished.len() as u64 })
+    perform(store, Step::DeleteRecords, &completed).await?;
+    Ok(if completed.is_empty() { changed } else { completed.len() as u64 })
 }
 
-/// Cancels all but the oldest spared copy of each recipient and key, as a replace does for an owner. Otherwise a recipient that
-/// lags would collect one version for each maximum wait.
-fn surplus(mut copies: Vec<Spared>) -> Vec<Cancellation> {
+/// Returns cancellations for all but the oldest copy of each recipient and key. A replace does the
+/// same for a topic's owner. Otherwise a slow recipient would accumulate one version of the message
+/// for each maximum wait that passes.
+fn cancel_all_but_oldest(mut copies: Vec<PastMaxWait>) -> Vec<Cancellation> {
     copies.sort();
     let mut seen = BTreeSet::new();
-    let later = copies.iter().filter(|one| !seen.insert((&one.topic, &one.key, &one.original_key)));
-    later.map(|one| Cancellation { id: one.id, kind: Kind::Started, topic: one.topic.clone() }).collect()
+    let later = copies.iter().filter(|copy| !seen.insert((&copy.topic, &copy.key, &copy.original_key)));
+    later.map(|copy| Cancellation { id: copy.id, kind: Kind::Started, topic: copy.topic.clone() }).collect()
 }
 
-/// The result is sorted.
+/// Returns the cancellations that meet a condition, sorted.
 fn select(found: &[(Cancellation, Fate)], applies: impl Fn(&Cancellation, Fate) -> bool) -> Vec<Cancellation> {
-    let mut some = Vec::from_iter(found.iter().filter(|(one, fate)| applies(one, *fate)).map(|(one, _)| one.clone()));
-    some.sort();
-    some
+    let mut selected = Vec::from_iter(found.iter().filter(|(record, fate)| applies(record, *fate)).map(|(record, _)| record.clone()));
+    selected.sort();
+    selected
 }
 
-async fn perform(store: &impl Cancellations, step: Step, cancellations: &[Cancellation]) -> Result<u64, StoreError> {
+async fn perform(store: &impl CancellationOperations, step: Step, cancellations: &[Cancellation]) -> Result<u64, StoreError> {
     if cancellations.is_empty() { Ok(0) } else { store.perform(step, cancellations).await }
 }
 
-/// Returns 0 for an ID that contains no time.
+/// Returns the creation time in a version 7 UUID, or 0 for any other ID.
 fn created_at_ms(id: MessageId) -> i64 {
     if id.0.get_version_num() == 7 { (id.0.as_u128() >> 80) as i64 } else { 0 }
 }
 
-/// On PostgreSQL and SQLite, a cancel by key looks this far ahead for the leases of messages in flight.
+/// The longest lease that producers expect by default. On PostgreSQL and SQLite, a cancel by key
+/// only looks for messages in flight whose lease ends within this time.
 const LEASE_ASSUMED_MAX: Duration = Duration::from_secs(5 * 60);
 
-/// Whether this relay has told producers that its leases are longer than they assume.
+/// Whether this relay has recorded in the database that its leases are longer than
+/// [`LEASE_ASSUMED_MAX`].
 #[derive(Default)]
 pub(crate) struct LongLease(AtomicBool);
 
 impl LongLease {
-    /// Awaits `record` before the first claim with a long lease.
+    /// Awaits `record` once, before the first claim with a long lease.
     pub(crate) async fn announce(
         &self,
         lease: Duration,

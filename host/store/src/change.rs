@@ -1,20 +1,24 @@
-//! Converts settlements into the values that the statements write.
+//! Converts settlements into the values that the settle and release statements write.
+//!
+//! A settlement is the core's decision about one attempt. A [`Change`] is the same decision as
+//! plain column values, with a new history entry whose strings and transcript are truncated to size
+//! limits.
 
 use std::time::Duration;
 
 use outboxd_core::failure::{Carryover, Wait};
 use outboxd_core::transcript::Transcript;
 use outboxd_core::{
-    ERROR_BYTES_MAX, LeaseId, MessageId, Order, Rest, RestCause, Settlement, State, Transition, safe_text,
+    ERROR_BYTES_MAX, LeaseId, MessageId, Order, KeyPause, KeyPauseCause, Settlement, State, Transition, safe_text,
 };
 use serde::Serialize;
 
 use crate::delivery::Notes;
-use crate::retries::UNCALLED;
+use crate::retries::NOT_CALLED_REASONS;
 use crate::row::milliseconds;
 use crate::{HistoryEntry, OnDelivered, StoreError};
 
-/// The most of a handler's log that an entry of the history keeps.
+/// The most bytes of a handler's log in a history entry.
 const HISTORY_LOG_BYTES_MAX: usize = 2200;
 
 /// The longest error in a history entry. A row with 20 entries stays under 80 KiB, even if every byte of its errors is
@@ -23,16 +27,20 @@ const HISTORY_ERROR_BYTES_MAX: usize = 1024;
 const HISTORY_RESPONSE_BYTES_MAX: usize = 256;
 const HISTORY_DIGEST_BYTES_MAX: usize = 100;
 
-/// The bounds of a record. Each attempt rewrites the history, so a long series of retries gets the small one.
-const RECORD_BYTES_MAX: usize = 32 << 10;
-const REPEATED_RECORD_BYTES_MAX: usize = 6 << 10;
+/// The size limit of a transcript, which holds the requests and responses of one attempt.
+const TRANSCRIPT_BYTES_MAX: usize = 32 << 10;
+/// The smaller limit for releases, and for retries after the first [`DETAILED_RETRIES`] attempts.
+/// Each attempt rewrites the whole history, so a long series of large entries would be expensive.
+const RETRY_TRANSCRIPT_BYTES_MAX: usize = 6 << 10;
 const DETAILED_RETRIES: u32 = 3;
 
-/// What is left of a record that the database has rejected, or for which its statement has no room.
-const BARE_RECORD_BYTES_MAX: usize = 380;
+/// The smallest limit. It applies after the database has rejected a result, or if the statement has
+/// no room for more.
+const MINIMAL_TRANSCRIPT_BYTES_MAX: usize = 380;
 
-/// All records of one statement. MySQL takes them in hexadecimal, and may accept only 16 MiB.
-const STATEMENT_RECORD_BYTES_MAX: usize = 4 << 20;
+/// The limit for all transcripts of one statement. MySQL receives them in hexadecimal, and may
+/// accept only 16 MiB per statement.
+const STATEMENT_TRANSCRIPT_BYTES_MAX: usize = 4 << 20;
 
 /// A pseudo-state for a message that its settlement deletes.
 pub(crate) const DELETED: &str = "deleted";
@@ -43,23 +51,26 @@ pub(crate) struct Change {
     pub(crate) id: MessageId,
     pub(crate) lease_id: LeaseId,
     pub(crate) state: &'static str,
+    /// The delay until a pending message is due.
     pub(crate) after_ms: i64,
     pub(crate) reason: Option<&'static str>,
     pub(crate) error: Option<String>,
-    pub(crate) entry: Entry,
+    pub(crate) entry: NewHistoryEntry,
     /// Whether the key's next message may start.
     pub(crate) frees_key: bool,
     /// Whether the topic is ordered. The next message then gets the slot immediately, unless the key is paused.
-    pub(crate) in_order: bool,
-    pub(crate) rest_ms: i64,
+    pub(crate) is_ordered: bool,
+    /// How long the key is paused.
+    pub(crate) pause_ms: i64,
     /// Why the key is paused.
     pub(crate) cause: Option<&'static str>,
+    /// The key's new count of consecutive failures, or `None` to leave it unchanged.
     pub(crate) key_failures: Option<u32>,
 }
 
 /// The new entry of `history`; the statement adds `at_ms`.
 #[derive(Clone, Serialize)]
-pub(crate) struct Entry {
+pub(crate) struct NewHistoryEntry {
     pub(crate) attempt: u32,
     took_ms: u64,
     pub(crate) result: &'static str,
@@ -103,60 +114,63 @@ impl Change {
         let cause = transition.cause();
         let note = notes.get(&settlement.id);
         let wait = note.and_then(|note| note.wait);
-        // A message that failed may wait for long, and must not keep a limited key's other messages waiting.
-        let has_failed = wait.is_some() && cause.is_some_and(|(reason, _)| !UNCALLED.contains(&reason));
+        // A failed message may wait a long time for its retry. It frees its slot in a limited key,
+        // so that the key's other messages don't wait with it.
+        let has_failed = wait.is_some() && cause.is_some_and(|(reason, _)| !NOT_CALLED_REASONS.contains(&reason));
         let frees_key = settlement.order.frees_key(transition)
             || (has_failed && settlement.has_key && matches!(settlement.order, Order::Limited { .. }));
         let carryover = note.map(|note| note.carryover).unwrap_or_default();
         let is_throttled = has_failed && carryover.throttled > 0;
-        // The delay of a released message that keeps its slot already covers the pause.
-        let rest = match transition {
-            Transition::Released { .. } if !frees_key && !is_throttled => Rest::default(),
+        // A released message that keeps its slot already holds up its key until its delay ends, so
+        // the key needs no pause.
+        let pause = match transition {
+            Transition::Released { .. } if !frees_key && !is_throttled => KeyPause::default(),
             _ => settlement.rest.clone(),
         };
         let record = &settlement.record;
         let clues = record.clues.as_deref().cloned().unwrap_or_default();
-        let short = |text: &str, bytes_max| safe_text(text, bytes_max);
-        let response = record.response_excerpt.as_deref().map(|text| short(text, HISTORY_RESPONSE_BYTES_MAX));
+        let truncate_to = |text: &str, bytes_max| safe_text(text, bytes_max);
+        let response = record.response_excerpt.as_deref().map(|text| truncate_to(text, HISTORY_RESPONSE_BYTES_MAX));
         let mut transcript = note.map(|note| note.transcript.clone()).unwrap_or_default();
         transcript.compact(record.http_status, response.as_deref());
-        transcript.fit(record_bytes_max(settlement));
+        transcript.fit(transcript_bytes_max(settlement));
         Change {
             id: settlement.id,
             lease_id: settlement.lease_id,
             state,
             frees_key,
-            in_order: matches!(settlement.order, Order::ByKey { .. }),
-            rest_ms: milliseconds(rest.time),
-            cause: rest.cause.map(RestCause::as_str),
-            key_failures: rest.failures,
+            is_ordered: matches!(settlement.order, Order::ByKey { .. }),
+            pause_ms: milliseconds(pause.time),
+            cause: pause.cause.map(KeyPauseCause::as_str),
+            key_failures: pause.failures,
             after_ms: milliseconds(after),
             reason: cause.map(|(reason, _)| reason.as_str()),
-            error: cause.map(|(_, error)| short(error, ERROR_BYTES_MAX)),
-            entry: Entry {
+            error: cause.map(|(_, error)| truncate_to(error, ERROR_BYTES_MAX)),
+            entry: NewHistoryEntry {
                 attempt: record.attempt.0,
                 took_ms: milliseconds(record.took) as u64,
                 result: transition.result(),
                 reason: cause.map(|(reason, _)| reason.as_str()),
-                error: cause.map(|(_, error)| short(error, HISTORY_ERROR_BYTES_MAX)),
+                error: cause.map(|(_, error)| truncate_to(error, HISTORY_ERROR_BYTES_MAX)),
                 http_status: record.http_status,
                 response,
                 transcript,
-                digest: record.digest.as_deref().map(|text| short(text, HISTORY_DIGEST_BYTES_MAX)),
+                digest: record.digest.as_deref().map(|text| truncate_to(text, HISTORY_DIGEST_BYTES_MAX)),
                 request: clues.request,
                 unanswered: clues.unanswered,
                 trace_id: clues.trace_id,
                 copies: settlement.routed_copies(),
                 wait,
                 carryover,
-                log: note.and_then(|note| note.log.as_deref()).map(|log| short(log, HISTORY_LOG_BYTES_MAX)),
+                log: note.and_then(|note| note.log.as_deref()).map(|log| truncate_to(log, HISTORY_LOG_BYTES_MAX)),
             },
         }
     }
 
-    /// Makes the change acceptable to any table: strings become ASCII of at most `chars_max` characters, and the
-    /// message is kept instead of deleted.
-    pub(crate) fn plain(mut self, chars_max: usize) -> Self {
+    /// Rewrites a change that the database has rejected, so that any table accepts it. Strings
+    /// become ASCII of at most `chars_max` characters, and a delivered message is kept instead of
+    /// deleted.
+    pub(crate) fn sanitized(mut self, chars_max: usize) -> Self {
         if self.state == DELETED {
             self.state = State::Delivered.as_str();
         }
@@ -168,32 +182,33 @@ impl Change {
             &mut self.entry.log,
         ];
         for text in texts.into_iter().flatten() {
-            *text = ascii(text, chars_max);
+            *text = escape_non_ascii(text, chars_max);
         }
         for exchange in &mut self.entry.transcript.exchanges {
             exchange.drop_content();
             exchange.drop_response();
-            // The entry's response may just have changed.
+            // `same` means that the exchange's response is stored only in the entry, where it may
+            // just have been shortened.
             exchange.cut |= exchange.same && self.entry.response.is_some();
             exchange.failure.iter_mut().for_each(|failure| failure.error.clear());
-            exchange.to = ascii(&exchange.to, chars_max);
+            exchange.to = escape_non_ascii(&exchange.to, chars_max);
         }
-        self.entry.transcript.fit(BARE_RECORD_BYTES_MAX);
+        self.entry.transcript.fit(MINIMAL_TRANSCRIPT_BYTES_MAX);
         self
     }
 
-    /// Whether the attempt is refunded.
+    /// Whether the message is released, so that its attempt doesn't count.
     pub(crate) fn is_release(&self) -> bool {
         self.entry.result == "released"
     }
 
     /// Whether the settlement changes the message's key.
     pub(crate) fn updates_key(&self) -> bool {
-        self.frees_key || self.rest_ms > 0 || self.key_failures.is_some()
+        self.frees_key || self.pause_ms > 0 || self.key_failures.is_some()
     }
 
     /// Converts settlements, sorted by ID so that all statements lock rows in the same order. Fails on a release.
-    pub(crate) fn settles(
+    pub(crate) fn for_settle(
         settlements: &[Settlement],
         on_delivered: OnDelivered,
         notes: &Notes,
@@ -201,60 +216,62 @@ impl Change {
         if settlements.iter().any(|settlement| matches!(settlement.transition, Transition::Released { .. })) {
             return Err(StoreError::Broken("a release was handed to settle; this is a bug in outboxd".into()));
         }
-        Ok(Self::in_order(settlements, on_delivered, notes))
+        Ok(Self::sorted_by_id(settlements, on_delivered, notes))
     }
 
     /// Converts releases, sorted by ID. Fails on any other transition.
-    pub(crate) fn releases(released: &[Settlement], notes: &Notes) -> Result<Vec<Self>, StoreError> {
+    pub(crate) fn for_release(released: &[Settlement], notes: &Notes) -> Result<Vec<Self>, StoreError> {
         if released.iter().any(|settlement| !matches!(settlement.transition, Transition::Released { .. })) {
             return Err(StoreError::Broken("a settle was handed to release; this is a bug in outboxd".into()));
         }
-        Ok(Self::in_order(released, OnDelivered::Keep, notes))
+        Ok(Self::sorted_by_id(released, OnDelivered::Keep, notes))
     }
 
-    fn in_order(settlements: &[Settlement], on_delivered: OnDelivered, notes: &Notes) -> Vec<Self> {
+    fn sorted_by_id(settlements: &[Settlement], on_delivered: OnDelivered, notes: &Notes) -> Vec<Self> {
         let mut changes: Vec<_> =
             settlements.iter().map(|settlement| Change::new(settlement, on_delivered, notes)).collect();
         changes.sort_by_cached_key(|change| change.id);
-        if changes.iter().map(|change| change.entry.transcript.bytes()).sum::<usize>() > STATEMENT_RECORD_BYTES_MAX {
-            let share = (STATEMENT_RECORD_BYTES_MAX / changes.len()).max(BARE_RECORD_BYTES_MAX);
+        let transcript_bytes = changes.iter().map(|change| change.entry.transcript.bytes()).sum::<usize>();
+        if transcript_bytes > STATEMENT_TRANSCRIPT_BYTES_MAX {
+            let share = (STATEMENT_TRANSCRIPT_BYTES_MAX / changes.len()).max(MINIMAL_TRANSCRIPT_BYTES_MAX);
             changes.iter_mut().for_each(|change| change.entry.transcript.fit(share));
         }
         changes
     }
 }
 
-fn record_bytes_max(settlement: &Settlement) -> usize {
+fn transcript_bytes_max(settlement: &Settlement) -> usize {
     match settlement.transition {
-        Transition::Released { .. } => REPEATED_RECORD_BYTES_MAX,
-        Transition::Pending { .. } if settlement.record.attempt.0 > DETAILED_RETRIES => REPEATED_RECORD_BYTES_MAX,
-        _ => RECORD_BYTES_MAX,
+        Transition::Released { .. } => RETRY_TRANSCRIPT_BYTES_MAX,
+        Transition::Pending { .. } if settlement.record.attempt.0 > DETAILED_RETRIES => RETRY_TRANSCRIPT_BYTES_MAX,
+        _ => TRANSCRIPT_BYTES_MAX,
     }
 }
 
 /// Escapes every non-ASCII character, as in `\u{20ac}`, and truncates the result.
-fn ascii(text: &str, chars_max: usize) -> String {
-    let mut written = String::with_capacity(text.len());
+fn escape_non_ascii(text: &str, chars_max: usize) -> String {
+    let mut escaped = String::with_capacity(text.len());
     for char in text.chars() {
-        match char.is_ascii() {
-            true => written.push(char),
-            false => written.extend(char.escape_unicode()),
+        if char.is_ascii() {
+            escaped.push(char);
+        } else {
+            escaped.extend(char.escape_unicode());
         }
     }
-    written.truncate(chars_max);
-    written
+    escaped.truncate(chars_max);
+    escaped
 }
 
 /// Returns whether a settlement just deletes its message, without pausing its key or counting a failure.
 pub(crate) fn only_deletes(settlement: &Settlement, on_delivered: OnDelivered) -> bool {
-    let Rest { time, failures, .. } = &settlement.rest;
-    let is_quiet = time.is_zero() && failures.unwrap_or(0) == 0;
-    settlement.transition == Transition::Delivered && on_delivered == OnDelivered::Delete && is_quiet
+    let KeyPause { time, failures, .. } = &settlement.rest;
+    let needs_no_key_update = time.is_zero() && failures.unwrap_or(0) == 0;
+    settlement.transition == Transition::Delivered && on_delivered == OnDelivered::Delete && needs_no_key_update
 }
 
-impl Entry {
+impl NewHistoryEntry {
     /// Returns the entry as it is stored, with the database's time.
-    pub(crate) fn at(&self, at_ms: i64) -> HistoryEntry {
+    pub(crate) fn to_stored(&self, at_ms: i64) -> HistoryEntry {
         HistoryEntry {
             at_ms,
             attempt: self.attempt,
@@ -272,7 +289,7 @@ impl Entry {
     }
 
     /// The entry as JSON.
-    pub(crate) fn text(&self) -> String {
+    pub(crate) fn to_json(&self) -> String {
         serde_json::to_string(self).unwrap_or_else(|_| "{}".into())
     }
 }
@@ -282,9 +299,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_plain_text_is_ascii_and_fits() {
-        assert_eq!(ascii("kaputt \u{20ac}", 100), "kaputt \\u{20ac}");
-        assert_eq!(ascii("kaputt \u{20ac}", 9), "kaputt \\u");
-        assert_eq!(ascii("", 0), "");
+    fn non_ascii_characters_are_escaped_and_the_result_is_truncated() {
+        assert_eq!(escape_non_ascii("kaputt \u{20ac}", 100), "kaputt \\u{20ac}");
+        assert_eq!(escape_non_ascii("kaputt \u{20ac}", 9), "kaputt \\u");
+        assert_eq!(escape_non_ascii("", 0), "");
     }
 }

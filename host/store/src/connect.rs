@@ -7,41 +7,42 @@ use std::time::Duration;
 use outboxd_core::DatabaseKind;
 use outboxd_core::connection::SeenAddresses;
 
-use crate::error::within;
+use crate::error::with_timeout;
 use crate::memory::MemoryStore;
 use crate::mysql::{self, MySql};
 use crate::postgres::{self, Postgres};
 use crate::sqlite::Sqlite;
 use crate::{Notify, OutboxAdmin, OutboxStore, Schema, StoreError, StoreOptions};
 
-/// One outbox, with an interface for relays and one for people.
+/// One outbox, with an interface for relays and one for operators.
 #[derive(Clone)]
 pub struct Store {
     pub outbox: Arc<dyn OutboxStore>,
     pub admin: Arc<dyn OutboxAdmin>,
-    /// The addresses that the database listens on, as far as its name could be resolved: plugins may not connect to
-    /// them.
+    /// The database's addresses, as far as its host name could be resolved. Plugins may not connect
+    /// to them.
     pub addresses: Arc<[SocketAddr]>,
-    /// The addresses that new connections have found since, as after a failover.
+    /// The addresses that later connections have resolved, for example after a failover.
     pub seen_addresses: SeenAddresses,
 }
 
 impl Store {
-    /// Opens no connection yet, so it succeeds while the database is down; later calls return the errors. Fails on an
-    /// invalid URL or table name. Must be called within a Tokio runtime, since the listener is a task.
+    /// Creates the store without opening a connection, so it succeeds even while the database is
+    /// down. Fails if the URL or the table name is invalid. It must be called within a Tokio
+    /// runtime, because it may start the task that listens for notifications.
     pub async fn connect(options: &StoreOptions) -> Result<Self, StoreError> {
         let addresses = addresses(options).await?;
         let store = match kind(&options.url)? {
-            DatabaseKind::Postgres => Self::over(Arc::new(Postgres::connect(options)?)),
-            DatabaseKind::MySql => Self::over(Arc::new(MySql::connect(options)?)),
-            DatabaseKind::Sqlite => Self::over(Arc::new(Sqlite::connect(options)?)),
+            DatabaseKind::Postgres => Self::from_backend(Arc::new(Postgres::connect(options)?)),
+            DatabaseKind::MySql => Self::from_backend(Arc::new(MySql::connect(options)?)),
+            DatabaseKind::Sqlite => Self::from_backend(Arc::new(Sqlite::connect(options)?)),
         };
         Ok(Store { addresses, seen_addresses: options.seen_addresses.clone(), ..store })
     }
 
     /// Makes an outbox in memory, for simulation and tests; see [`MemoryStore::put`].
     pub fn memory(store: Arc<MemoryStore>) -> Self {
-        Self::over(store)
+        Self::from_backend(store)
     }
 
     /// Returns the relay's interface to the outbox.
@@ -50,12 +51,12 @@ impl Store {
         crate::adapt(self.outbox.clone())
     }
 
-    pub(crate) fn over<S: OutboxStore + OutboxAdmin + 'static>(store: Arc<S>) -> Self {
+    pub(crate) fn from_backend<S: OutboxStore + OutboxAdmin + 'static>(store: Arc<S>) -> Self {
         Store { outbox: store.clone(), admin: store, addresses: Arc::new([]), seen_addresses: SeenAddresses::default() }
     }
 }
 
-/// The addresses of the servers, as far as their names can be resolved.
+/// Resolves the addresses of the URL's servers. Names that cannot be resolved are left out.
 pub(crate) async fn addresses(options: &StoreOptions) -> Result<Arc<[SocketAddr]>, StoreError> {
     let addresses = match kind(&options.url)? {
         DatabaseKind::Postgres => postgres::addresses(options).await?,
@@ -67,10 +68,10 @@ pub(crate) async fn addresses(options: &StoreOptions) -> Result<Arc<[SocketAddr]
 
 /// Connects once, as a relay does, and returns a URL of the server that it chose, for use with sqlx.
 pub async fn primary_url(options: &StoreOptions) -> Result<String, StoreError> {
-    const AT_MOST: Duration = Duration::from_secs(60);
+    const TIMEOUT: Duration = Duration::from_secs(60);
     match kind(&options.url)? {
-        DatabaseKind::Postgres => Ok(within(AT_MOST, postgres::connector(options)?.choose()).await?.url),
-        DatabaseKind::MySql => Ok(within(AT_MOST, mysql::connector(options)?.choose()).await?.url),
+        DatabaseKind::Postgres => Ok(with_timeout(TIMEOUT, postgres::connector(options)?.find_primary()).await?.url),
+        DatabaseKind::MySql => Ok(with_timeout(TIMEOUT, mysql::connector(options)?.find_primary()).await?.url),
         DatabaseKind::Sqlite => Ok(options.url.clone()),
     }
 }

@@ -1,4 +1,4 @@
-//! A small pool of connections that runs each statement in a task of its own, under a time limit.
+//! A small connection pool that runs each statement in its own task, with a timeout.
 
 use std::future::Future;
 use std::pin::{Pin, pin};
@@ -13,20 +13,21 @@ use tokio::sync::Semaphore;
 use tracing::warn;
 
 use crate::StoreError;
-use crate::error::{READ_ONLY, is_read_only, within};
+use crate::error::{READ_ONLY, is_read_only, with_timeout};
 use crate::job::{Job, Output, Work, job};
 use crate::servers::pool::Borrower;
-use crate::way::{Times, Way};
+use crate::connection_health::{ConnectionTimes, ConnectionHealth};
 
-/// The longest wait of a settle or a renewal for a lock; the relay then tries again. With a longer one a single locked
-/// row would hold up all others.
+/// How long a settle or a lease renewal waits for a lock before the relay tries again. With a
+/// longer timeout, a single locked row would hold up all the others.
 pub(crate) const SETTLE_LOCK_TIMEOUT: Duration = Duration::from_millis(150);
 
 /// Opens a connection and sets up its session.
 pub(crate) type Opener<C> = Box<dyn Fn() -> Pin<Box<dyn Future<Output = Result<C, StoreError>> + Send>> + Send + Sync>;
 
+/// What the pools need from a connection to any database.
 #[async_trait]
-pub(crate) trait Writable: Send + 'static {
+pub(crate) trait DatabaseConnection: Send + 'static {
     /// Whether the server accepts writes.
     async fn is_writable(&mut self) -> sqlx::Result<bool>;
 
@@ -34,12 +35,12 @@ pub(crate) trait Writable: Send + 'static {
     async fn set_up(&mut self, settings: Arc<str>) -> sqlx::Result<()>;
 
     /// Closes the connection without waiting.
-    fn hang_up(self);
+    fn close_without_waiting(self);
 }
 
-/// A file has no replicas.
+/// SQLite has no replicas, so it always counts as writable.
 #[async_trait]
-impl Writable for SqliteConnection {
+impl DatabaseConnection for SqliteConnection {
     async fn is_writable(&mut self) -> sqlx::Result<bool> {
         Ok(true)
     }
@@ -48,36 +49,37 @@ impl Writable for SqliteConnection {
         sqlx::raw_sql(AssertSqlSafe(settings)).execute(self).await.map(drop)
     }
 
-    fn hang_up(self) {
+    fn close_without_waiting(self) {
         close_at_once(self);
     }
 }
 
-/// Connections for one purpose, opened when needed.
+/// The connections for one purpose, such as claims. They are opened on demand.
 ///
-/// Each statement runs in a task that owns its connection, so a caller that goes away leaves no statement half-way. A
-/// statement that does not respond in time is given up, and its connection is closed: only that notices a frozen server,
-/// since a stopped process still acknowledges TCP. Any other error closes the connection too.
-pub(crate) enum Connections<C: Writable> {
-    /// Those of a process's only outbox.
+/// Each statement runs in a task that owns its connection, so cancelling the caller never leaves a
+/// statement half done. If a statement doesn't respond in time, it is abandoned and its connection
+/// is closed. This timeout is the only way to notice a frozen server, because a stopped process
+/// still acknowledges TCP packets. Any other error closes the connection too.
+pub(crate) enum Connections<C: DatabaseConnection> {
+    /// A pool of its own, if the process has only one outbox.
     Own(Arc<Pool<C>>),
-    /// Those that an outbox borrows from its server's budget.
+    /// Connections that are shared with the other outboxes on the same server (`servers/`).
     Shared(Arc<Borrower<C>>),
 }
 
-pub(crate) struct Pool<C: Writable> {
+pub(crate) struct Pool<C: DatabaseConnection> {
     open: Opener<C>,
-    /// The connection that responded last is at the end.
-    idle: Mutex<Vec<(C, Times)>>,
-    way: Way,
+    /// The most recently used connection is at the end.
+    idle: Mutex<Vec<(C, ConnectionTimes)>>,
+    health: ConnectionHealth,
     permits: Semaphore,
-    give_up_after: Duration,
+    client_timeout: Duration,
 }
 
-impl<C: Writable> Connections<C> {
-    pub(crate) fn new(open: Opener<C>, way: Way, connections_max: usize, give_up_after: Duration) -> Self {
+impl<C: DatabaseConnection> Connections<C> {
+    pub(crate) fn new(open: Opener<C>, health: ConnectionHealth, connections_max: usize, client_timeout: Duration) -> Self {
         let permits = Semaphore::new(connections_max.max(1));
-        Connections::Own(Arc::new(Pool { open, idle: Mutex::default(), way, permits, give_up_after }))
+        Connections::Own(Arc::new(Pool { open, idle: Mutex::default(), health, permits, client_timeout }))
     }
 
     /// Closes the idle connections.
@@ -88,8 +90,8 @@ impl<C: Writable> Connections<C> {
         }
     }
 
-    /// Runs `work` on a connection of its own. The time limit includes the wait for a free connection and the opening
-    /// of one.
+    /// Runs `work` with exclusive use of a connection. The timeout includes waiting for a free
+    /// connection and opening a new one.
     pub(crate) async fn run<T, F>(&self, work: F) -> Result<T, StoreError>
     where
         T: Send + 'static,
@@ -109,8 +111,8 @@ impl<C: Writable> Connections<C> {
             let now = Instant::now();
             let (mut connection, opened_at) = match pool.take(now) {
                 Some(idle) => {
-                    if pool.way.starts_renewal(now) {
-                        tokio::spawn(pool.clone().renew());
+                    if pool.health.starts_rotation(now) {
+                        tokio::spawn(pool.clone().rotate());
                     }
                     idle
                 }
@@ -118,73 +120,75 @@ impl<C: Writable> Connections<C> {
             };
             let result = work(&mut connection).await;
             match &result {
-                Ok(_) => pool.keep(connection, opened_at),
-                Err(error) => discard(&pool.way, connection, error),
+                Ok(_) => pool.put_back(connection, opened_at),
+                Err(error) => close_after_error(&pool.health, connection, error),
             }
             result.map_err(StoreError::from)
         });
         let abort = task.abort_handle();
-        match tokio::time::timeout(own.give_up_after, task).await {
-            Ok(ended) => ended.map_err(StoreError::aborted)?,
+        match tokio::time::timeout(own.client_timeout, task).await {
+            Ok(joined) => joined.map_err(StoreError::aborted)?,
             Err(_) => {
                 abort.abort();
-                own.way.broke(Instant::now());
-                Err(StoreError::late(own.give_up_after))
+                own.health.mark_broken(Instant::now());
+                Err(StoreError::timed_out(own.client_timeout))
             }
         }
     }
 }
 
-impl<C: Writable> Pool<C> {
-    /// Takes an idle connection with the time that it was opened, and closes those that cannot be trusted.
+impl<C: DatabaseConnection> Pool<C> {
+    /// Returns an idle connection and the time when it was opened. It first closes the idle
+    /// connections that are no longer usable.
     fn take(&self, now: Instant) -> Option<(C, Instant)> {
         let mut idle = self.idle();
-        idle.extract_if(.., |(_, times)| !self.way.trusts(*times, now))
-            .for_each(|(connection, _)| connection.hang_up());
+        idle.extract_if(.., |(_, times)| !self.health.is_usable(*times, now))
+            .for_each(|(connection, _)| connection.close_without_waiting());
         idle.pop().map(|(connection, times)| (connection, times.opened_at))
     }
 
-    fn keep(&self, connection: C, opened_at: Instant) {
-        self.idle().push((connection, Times { opened_at, responded_at: Instant::now() }));
+    fn put_back(&self, connection: C, opened_at: Instant) {
+        self.idle().push((connection, ConnectionTimes { opened_at, responded_at: Instant::now() }));
     }
 
-    async fn renew(self: Arc<Self>) {
-        let keep = |connection, opened_at| self.keep(connection, opened_at);
-        renew(&self.open, &self.way, self.give_up_after, keep).await;
+    async fn rotate(self: Arc<Self>) {
+        let add_to_pool = |connection, opened_at| self.put_back(connection, opened_at);
+        rotate(&self.open, &self.health, self.client_timeout, add_to_pool).await;
     }
 
     fn close(&self) {
-        self.idle().drain(..).for_each(|(connection, _)| connection.hang_up());
+        self.idle().drain(..).for_each(|(connection, _)| connection.close_without_waiting());
     }
 
-    fn idle(&self) -> MutexGuard<'_, Vec<(C, Times)>> {
+    fn idle(&self) -> MutexGuard<'_, Vec<(C, ConnectionTimes)>> {
         self.idle.lock()
     }
 }
 
-impl<C: Writable> Drop for Pool<C> {
+impl<C: DatabaseConnection> Drop for Pool<C> {
     fn drop(&mut self) {
         self.close();
     }
 }
 
-/// Opens a connection for `keep` while the old ones still work, and then lets them expire.
-pub(crate) async fn renew<C: Writable>(open: &Opener<C>, way: &Way, limit: Duration, keep: impl FnOnce(C, Instant)) {
+/// Replaces old connections. It opens a new one and passes it to `add_to_pool`. The old connections
+/// expire only if that succeeds.
+pub(crate) async fn rotate<C: DatabaseConnection>(open: &Opener<C>, health: &ConnectionHealth, limit: Duration, add_to_pool: impl FnOnce(C, Instant)) {
     let started_at = Instant::now();
     let open_writable = async {
         let mut connection = open().await?;
         if connection.is_writable().await? {
             return Ok(connection);
         }
-        connection.hang_up();
+        connection.close_without_waiting();
         Err(StoreError::Unavailable(READ_ONLY.into()))
     };
-    match within(limit, open_writable).await {
+    match with_timeout(limit, open_writable).await {
         Ok(connection) => {
-            keep(connection, started_at);
-            way.renewed(started_at);
+            add_to_pool(connection, started_at);
+            health.rotation_succeeded(started_at);
         }
-        Err(error) if way.renewal_failed(Instant::now()) => {
+        Err(error) if health.rotation_failed(Instant::now()) => {
             warn!("cannot open a new connection to the database: {}; the open ones stay in use", error.reason());
         }
         Err(_) => {}
@@ -192,25 +196,29 @@ pub(crate) async fn renew<C: Writable>(open: &Opener<C>, way: &Way, limit: Durat
 }
 
 /// Closes a connection whose statement failed.
-pub(crate) fn discard<C: Writable>(way: &Way, connection: C, error: &sqlx::Error) {
-    if concerns_others(error) {
-        way.broke(Instant::now());
+pub(crate) fn close_after_error<C: DatabaseConnection>(health: &ConnectionHealth, connection: C, error: &sqlx::Error) {
+    if affects_other_connections(error) {
+        health.mark_broken(Instant::now());
     }
-    // After any other error, the rest of a statement may still be in the send buffer.
+    // Only an error from the server allows a clean close. After any other error, part of a
+    // statement may still be in the send buffer, so the connection is just dropped.
     if error.as_database_error().is_some() {
-        connection.hang_up();
+        connection.close_without_waiting();
     }
 }
 
-/// Closes an idle connection with the protocol's goodbye, without which servers count and log it as aborted. One poll
-/// writes those few bytes, so this never waits for a dead server and also works while the process exits.
+/// Closes an idle connection with the protocol's termination message. Without that message, servers
+/// count and log the connection as aborted. Polling the future once is enough to write those few
+/// bytes, so this never waits for a dead server, and also works while the process exits.
 pub(crate) fn close_at_once<C: Connection>(connection: C) {
     let _ = pin!(connection.close()).poll(&mut Context::from_waker(Waker::noop()));
 }
 
-/// Whether an error casts doubt on other connections too: this one is lost, or the server shuts down or refuses clients
-/// (PostgreSQL's classes 08 and 57P), or it is read-only and its name may lead to a new primary by now.
-fn concerns_others(error: &sqlx::Error) -> bool {
+/// Whether an error suggests that the other connections are broken too. That is so if the
+/// connection was lost, or if the server is shutting down or refusing clients (PostgreSQL's classes
+/// 08 and 57P). It is also so if the server is read-only, because its name may resolve to a new
+/// primary by now.
+fn affects_other_connections(error: &sqlx::Error) -> bool {
     match error {
         sqlx::Error::Database(response) => {
             is_read_only(response.as_ref())

@@ -17,18 +17,18 @@ use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::{sleep, timeout};
 use tracing::warn;
 
-use crate::connections::Writable;
+use crate::connections::DatabaseConnection;
 use crate::error::READ_ONLY;
 use crate::{StoreError, UrlReader, tls};
 
-/// How long a server may be silent before the next one is tried as well. The attempt itself continues.
+/// If a server has not responded after this time, the next one is tried in parallel.
 const NEXT_SERVER_AFTER: Duration = Duration::from_secs(1);
 
-/// How long silent servers are waited for once a read-only one has responded.
-const PRIMARY_WITHIN: Duration = Duration::from_secs(5);
+/// How long to wait for the remaining servers once a read-only one has responded.
+const PRIMARY_WAIT_MAX: Duration = Duration::from_secs(5);
 
 /// What differs between PostgreSQL and MySQL while connecting.
-pub(crate) trait Driver: Writable + Connection + Sized {
+pub(crate) trait Driver: DatabaseConnection + Connection + Sized {
     /// The URL parameter that turns TLS off.
     const WITHOUT_TLS: &'static str;
 
@@ -57,7 +57,7 @@ pub(crate) struct Server<C: Connection> {
     pub(crate) host: Option<(String, u16)>,
 }
 
-/// An open connection, and what led to it.
+/// An open connection, and the server that it is connected to.
 pub(crate) struct Opened<C: Connection> {
     pub(crate) connection: C,
     pub(crate) server: Server<C>,
@@ -67,7 +67,7 @@ pub(crate) struct Opened<C: Connection> {
 pub(crate) type Authorize<C> =
     Box<dyn Fn(Server<C>) -> Pin<Box<dyn Future<Output = Result<Server<C>, StoreError>> + Send>> + Send + Sync>;
 
-/// Opens connections by one URL. It has no time limit of its own.
+/// Opens connections for one database URL. The caller must apply a timeout.
 pub(crate) struct Connector<C: Connection> {
     url: UrlReader,
     /// The host that was the primary last time. It is tried first.
@@ -95,15 +95,15 @@ impl<C: Driver> Connector<C> {
     }
 
     /// Finds the primary for a caller that has to open its connection itself.
-    pub(crate) async fn choose(&self) -> Result<Server<C>, StoreError> {
+    pub(crate) async fn find_primary(&self) -> Result<Server<C>, StoreError> {
         let Opened { mut connection, server } = self.open().await?;
         let is_writable = connection.is_writable().await?;
         let _ = connection.close().await;
         if is_writable { Ok(server) } else { Err(StoreError::Unavailable(READ_ONLY.into())) }
     }
 
-    /// Opens a connection with adjusted options. Of several hosts, or several addresses of one host, it chooses a
-    /// writable one.
+    /// Opens a connection with adjusted options. If the URL has several hosts, or its host has
+    /// several addresses, it chooses a writable server.
     pub(crate) async fn open_with(
         &self,
         adjust: &(dyn Fn(C::Options) -> C::Options + Sync),
@@ -117,16 +117,16 @@ impl<C: Driver> Connector<C> {
         }
         let servers = servers.into_iter().map(|server| Server { options: adjust(server.options), ..server });
         let mut servers: VecDeque<Server<C>> = servers.collect();
-        if let Some(only) = take_only(&mut servers) {
-            servers = by_address(only).await?;
+        if let Some(only) = take_if_single(&mut servers) {
+            servers = split_by_address(only).await?;
         }
-        servers.iter().filter_map(|server| server.host.clone()).for_each(|(host, port)| self.note(host, port));
-        if let Some(only) = take_only(&mut servers) {
+        servers.iter().filter_map(|server| server.host.clone()).for_each(|(host, port)| self.record_addresses(host, port));
+        if let Some(only) = take_if_single(&mut servers) {
             return open_one(only).await;
         }
         let primary = || self.primary.lock();
-        let last = primary().clone();
-        let first = servers.iter().position(|server| last.is_some() && server.host == last);
+        let last_primary = primary().clone();
+        let first = servers.iter().position(|server| last_primary.is_some() && server.host == last_primary);
         servers.rotate_left(first.unwrap_or(0));
         let opened = open_writable(servers).await?;
         primary().clone_from(&opened.server.host);
@@ -134,10 +134,11 @@ impl<C: Driver> Connector<C> {
     }
 
     /// Records a server's addresses, so that plugins cannot reach it after it has moved.
-    fn note(&self, host: String, port: u16) {
+    fn record_addresses(&self, host: String, port: u16) {
         match host.trim_matches(['[', ']']).parse::<IpAddr>() {
             Ok(address) => self.seen.add([SocketAddr::new(address, port)]),
-            // A name in a list must not delay the connection to another host.
+            // Resolve a name in the background, so that it doesn't delay the connection to another
+            // host.
             Err(_) => {
                 let seen = self.seen.clone();
                 tokio::spawn(async move { seen.add(lookup_host((host, port)).await.into_iter().flatten()) });
@@ -145,20 +146,20 @@ impl<C: Driver> Connector<C> {
         }
     }
 
-    /// The addresses of all servers, as far as their names can be resolved within a moment.
+    /// Resolves the addresses of all servers. Names that cannot be resolved quickly are left out.
     pub(crate) async fn addresses(&self) -> Result<Vec<SocketAddr>, StoreError> {
-        const AT_MOST: Duration = Duration::from_secs(2);
+        const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
         let mut addresses = Vec::new();
         for (host, port) in C::servers(&(self.url)())?.into_iter().filter_map(|server| server.host) {
-            let found = timeout(AT_MOST, lookup_host((host.trim_matches(['[', ']']), port))).await;
+            let found = timeout(LOOKUP_TIMEOUT, lookup_host((host.trim_matches(['[', ']']), port))).await;
             addresses.extend(found.into_iter().flatten().flatten());
         }
         Ok(addresses)
     }
 }
 
-/// Names the server of a URL by its hosts and ports. Addresses would not do: they change, and a provider's proxy has one
-/// for many servers.
+/// Identifies a URL's server by its host names and ports. IP addresses would not work, because they
+/// change, and because a provider's proxy has one address for many servers.
 pub(crate) fn server_name<C: Driver>(url: &str) -> Result<String, StoreError> {
     let name = |server: Server<C>| match server.host {
         Some((host, port)) if host.eq_ignore_ascii_case("localhost") => format!("127.0.0.1:{port}"),
@@ -170,27 +171,29 @@ pub(crate) fn server_name<C: Driver>(url: &str) -> Result<String, StoreError> {
     Ok(names.join(","))
 }
 
-fn take_only<T>(all: &mut VecDeque<T>) -> Option<T> {
+/// Removes and returns the element if there is exactly one.
+fn take_if_single<T>(all: &mut VecDeque<T>) -> Option<T> {
     if all.len() == 1 { all.pop_front() } else { None }
 }
 
-/// Returns a server for each address of the host. The driver would wait minutes for a silent address before it tried
-/// the next.
-async fn by_address<C: Driver>(server: Server<C>) -> Result<VecDeque<Server<C>>, StoreError> {
+/// Returns one server for each address of the host, so that they can be tried in parallel. The
+/// driver would wait minutes for an unresponsive address before it tried the next.
+async fn split_by_address<C: Driver>(server: Server<C>) -> Result<VecDeque<Server<C>>, StoreError> {
     let is_name = |(host, _): &(String, u16)| host.trim_matches(['[', ']']).parse::<IpAddr>().is_err();
     let Some((name, port)) = server.host.clone().filter(is_name) else { return Ok([server].into()) };
     let unresolved = |error| StoreError::Unavailable(format!("cannot resolve host {name:?}: {error}"));
     let addresses: Vec<SocketAddr> = lookup_host((name.as_str(), port)).await.map_err(unresolved)?.collect();
     let is_ambiguous = addresses.len() > 1;
-    let at = |address: SocketAddr| Server {
+    let server_at = |address: SocketAddr| Server {
         url: if is_ambiguous { C::url_at(&server, address.ip()) } else { server.url.clone() },
         options: C::at_address(&server, address.ip()),
         host: Some((address.ip().to_string(), port)),
     };
-    Ok(addresses.into_iter().map(at).collect())
+    Ok(addresses.into_iter().map(server_at).collect())
 }
 
-/// Returns the first server that accepts writes. If none does, a read-only one still serves commands that only read.
+/// Connects to the first server that accepts writes. If none does, it returns a read-only one,
+/// which is enough for commands that only read.
 async fn open_writable<C: Driver>(mut servers: VecDeque<Server<C>>) -> Result<Opened<C>, StoreError> {
     let (mut attempts, mut read_only, mut errors) = (JoinSet::new(), None::<Opened<C>>, Vec::new());
     loop {
@@ -205,13 +208,13 @@ async fn open_writable<C: Driver>(mut servers: VecDeque<Server<C>>) -> Result<Op
                 Ok::<_, StoreError>((opened, is_writable))
             });
         }
-        let ended = tokio::select! {
-            ended = attempts.join_next() => ended,
+        let finished = tokio::select! {
+            finished = attempts.join_next() => finished,
             () = sleep(NEXT_SERVER_AFTER), if !servers.is_empty() => continue,
-            () = sleep(PRIMARY_WITHIN), if servers.is_empty() && read_only.is_some() => break,
+            () = sleep(PRIMARY_WAIT_MAX), if servers.is_empty() && read_only.is_some() => break,
         };
-        let Some(ended) = ended else { break };
-        match ended.map_err(StoreError::aborted)? {
+        let Some(finished) = finished else { break };
+        match finished.map_err(StoreError::aborted)? {
             Ok((opened, is_writable)) => {
                 if let Some(other) = read_only.take() {
                     let _ = other.connection.close().await;
@@ -224,8 +227,9 @@ async fn open_writable<C: Driver>(mut servers: VecDeque<Server<C>>) -> Result<Op
             Err(error) => errors.push(error),
         }
     }
-    // A server that rejects the login may be the primary, so its error says more than "read-only".
-    let rejection = errors.iter().position(|error| matches!(error, StoreError::Broken(_)) || is_full(error));
+    // A server that rejected the credentials or is full may be the primary, so its error is more
+    // useful than "read-only".
+    let rejection = errors.iter().position(|error| matches!(error, StoreError::Broken(_)) || is_too_many_connections(error));
     match (rejection, read_only) {
         (Some(index), _) => Err(errors.swap_remove(index)),
         (None, Some(opened)) => Ok(opened),
@@ -236,8 +240,8 @@ async fn open_writable<C: Driver>(mut servers: VecDeque<Server<C>>) -> Result<Op
     }
 }
 
-/// Whether PostgreSQL or MySQL has no connection to spare.
-fn is_full(error: &StoreError) -> bool {
+/// Whether this is the "too many connections" error of PostgreSQL or MySQL.
+fn is_too_many_connections(error: &StoreError) -> bool {
     ["(53300)", "(1040)"].iter().any(|code| error.reason().ends_with(code))
 }
 
@@ -252,8 +256,8 @@ async fn open_one<C: Driver>(server: Server<C>) -> Result<Opened<C>, StoreError>
     };
     let connection = options.connect().await.map_err(|error| {
         let error = StoreError::from(error);
-        let both = format!("{reason}; connecting without TLS failed too: {}", error.reason());
-        if matches!(error, StoreError::Broken(_)) { StoreError::Broken(both) } else { StoreError::Unavailable(both) }
+        let message = format!("{reason}; connecting without TLS failed too: {}", error.reason());
+        if matches!(error, StoreError::Broken(_)) { StoreError::Broken(message) } else { StoreError::Unavailable(message) }
     })?;
     static WARNED: Once = Once::new();
     WARNED.call_once(|| warn!("connections to the database are not encrypted: {reason}"));

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use outboxd_core::failure::{Carryover, Position, Previous, Sleeper, Wait};
+use outboxd_core::failure::{Carryover, Position, Previous, DelayedMessage, Wait};
 use outboxd_core::transcript::Transcript;
 use outboxd_core::{Checkpoint, Claim, Draft, Held, Lane, LeaseStatus, MessageId, Settlement};
 
@@ -15,11 +15,12 @@ use crate::{ClaimTerms, Due, SleeperPage, StoreError, Wake};
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Claimed {
     pub claims: Vec<(Claim, Previous)>,
-    /// Messages without a slot were in the way and are now held, so another claim may find more behind them.
+    /// Whether another claim may find more. Messages without a per-key slot were hiding the ones
+    /// behind them, and are now held.
     pub more: bool,
 }
 
-/// What is written together with a result.
+/// Extra data that is written together with a message's result.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Note {
     /// Why a retried or released message waits.
@@ -32,30 +33,34 @@ pub struct Note {
     pub transcript: Transcript,
 }
 
-/// The notes of those results that have one.
+/// The notes of a batch of results, by message ID. A result may have none.
 pub type Notes = BTreeMap<MessageId, Note>;
 
-/// How [`DeliveryStore::live_topics`] reads the table. The two differ only while dead rows pile up under an open snapshot.
+/// How [`DeliveryStore::live_topics`] reads the table. The two differ only while an open snapshot
+/// keeps the database from removing dead rows, which are the old versions of updated and deleted
+/// rows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Scan {
-    /// Reads all dead rows, which can take seconds.
+    /// Reads through all dead rows, which can take seconds.
     Full,
-    /// Skips those of topics that have been busy. Each of these is listed as due within a second, even if it is empty.
+    /// Skips the dead rows of topics that have been busy. Each such topic is reported as due within
+    /// a second, even if it is empty.
     Quick,
 }
 
 /// Which of a topic's waiting messages are read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Waiting {
-    /// All that were retried or released.
+    /// All messages that wait after a retry or a release.
     Failed,
-    /// Those that wait for a paced destination.
+    /// Only the messages that wait for a paced destination.
     HeldBack,
 }
 
+/// The result of [`DeliveryStore::waiting`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct WaitingPage {
-    pub messages: Vec<Sleeper>,
+    pub messages: Vec<DelayedMessage>,
     /// Where the next page starts, unless this is the last. A page reads a bounded number of rows, and so may be empty.
     pub next: Option<Position>,
 }
@@ -98,7 +103,8 @@ pub trait DeliveryStore: Send + Sync {
         successors: Option<&Successors>,
     ) -> Result<Settled, StoreError>;
 
-    /// Undoes the claim of a settle whose response was lost, unless its lease has expired. Returns the number of messages.
+    /// Releases the successors that a settle may have claimed before its response was lost, except
+    /// those whose lease has expired. Returns the number of messages.
     async fn release_successors(&self, successors: &Successors) -> Result<u64, StoreError>;
 
     /// Makes messages due again after their delay, without counting the attempt or resetting lease expiries. Returns
@@ -121,17 +127,20 @@ pub trait DeliveryStore: Send + Sync {
     /// The outbox's customer endpoints. Every database has them.
     fn endpoints(&self) -> Option<&dyn crate::OutboxEndpoints>;
 
-    /// Lists the topics that are not paused and have a live message, each with the milliseconds for which it has been
-    /// due. A negative number is the time until it will be.
+    /// Lists the topics that are not paused and have a pending or processing message. Each comes
+    /// with the milliseconds for which it has been due. A negative number is the time until it will
+    /// be due.
     async fn live_topics(&self, scan: Scan) -> Result<Vec<(i64, String)>, StoreError>;
 
     /// Reads a page of a topic's pending messages that are not due yet, soonest first.
     async fn waiting(&self, kind: Waiting, page: SleeperPage<'_>) -> Result<WaitingPage, StoreError>;
 
-    /// Makes messages of a topic due now, unless they have moved or are locked. Returns how many it did.
+    /// Makes delayed messages of a topic due now, and returns how many. It skips a message that is
+    /// locked, or whose due time has changed since it was read.
     async fn wake(&self, topic: &str, messages: &[Position]) -> Result<u64, StoreError>;
 
-    /// Returns whether waiting messages can be woken, as in every database. If not, none is delayed beyond its backoff.
+    /// Returns whether [`DeliveryStore::wake`] works, as it does in every built-in store. If not,
+    /// the relay delays no message beyond its backoff.
     fn can_wake(&self) -> bool;
 
     /// Waits until something may be due, or for `at_most`. Spurious wakeups are harmless. A wait under 25 ms is not
@@ -141,7 +150,8 @@ pub trait DeliveryStore: Send + Sync {
     /// between waits is kept for the next one.
     async fn wait_for_work(&self, at_most: Duration) -> Wake;
 
-    /// Returns whether the store polls by itself, so that a relay with nothing due need not. If so,
-    /// [`DeliveryStore::wait_for_work`] returns soon after a message is due, a cancellation is recorded, or that poll fails.
+    /// Returns whether the store polls in the background, so that an idle relay doesn't have to. If
+    /// so, [`DeliveryStore::wait_for_work`] returns soon after a message becomes due, a
+    /// cancellation is recorded, or the background poll fails.
     fn watches(&self) -> bool;
 }

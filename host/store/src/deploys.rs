@@ -1,4 +1,6 @@
 //! What a relay reads and writes when plugins are deployed, renamed or removed.
+//!
+//! The records are rows of the control table, whose formats are in `database/deploys.rs`.
 
 use std::time::Duration;
 
@@ -7,7 +9,7 @@ use outboxd_core::{KeyBacklog, MessageId, TopicPattern};
 
 use crate::StoreError;
 
-/// Something that the pause of a plugin has paused.
+/// A topic or a pattern that is paused because its plugin is paused.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PluginPause {
     pub plugin: String,
@@ -16,19 +18,22 @@ pub struct PluginPause {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Paused {
-    /// One of its manifest. No topic that matches a prefix is due, but older relays don't know that.
+    /// A topic pattern from the plugin's manifest. If it is a prefix, no topic that matches it is
+    /// due. Older relays ignore this record.
     Pattern(TopicPattern),
-    /// A topic whose ordinary pause ends with that of the plugin.
+    /// A topic that got an ordinary topic pause, which ends when the plugin is resumed.
     Topic(String),
 }
 
 impl PluginPause {
+    /// Whether this is a pattern that matches `topic`.
     pub fn covers(&self, topic: &str) -> bool {
         matches!(&self.paused, Paused::Pattern(pattern) if pattern.matches(topic))
     }
 }
 
-/// Works on every released schema, with a relay's usual privileges.
+/// The operations behind deploys. They work on every released schema, with a relay's usual
+/// privileges.
 #[async_trait]
 pub trait OutboxDeploys: Send + Sync {
     async fn plugin_pauses(&self) -> Result<Vec<PluginPause>, StoreError>;
@@ -40,24 +45,29 @@ pub trait OutboxDeploys: Send + Sync {
     /// Returns the IDs of the plugin versions that have delivered a message.
     async fn proofs(&self) -> Result<Vec<String>, StoreError>;
 
-    /// Records that a version has delivered, and forgets all but the plugin's latest few.
+    /// Records that a plugin version has delivered a message. Only the plugin's latest few versions
+    /// are remembered.
     async fn add_proof(&self, plugin: &str, id: &str) -> Result<(), StoreError>;
 
     /// Returns the plugins that have run in `environment`, or `None` if nothing was ever recorded for any environment.
     async fn loaded_plugins(&self, environment: &str) -> Result<Option<Vec<String>>, StoreError>;
 
-    /// Records that a plugin has run in `environment`. Without one, it only notes that the record has begun.
+    /// Records that a plugin has run in `environment`. With `None`, it only records that tracking
+    /// has started.
     async fn add_loaded_plugin(&self, environment: &str, plugin: Option<&str>) -> Result<(), StoreError>;
 
-    /// Returns the database's time in milliseconds since the epoch, and the records of the subscribers that relays have seen.
+    /// Returns the database's time in milliseconds since the epoch, and the *sightings*: the
+    /// records of the subscribers that relays have seen recently.
     async fn sightings(&self) -> Result<(i64, Vec<String>), StoreError>;
 
-    /// Adds records and then removes others. Each is a JSON object.
+    /// Adds sightings and then removes others. Each is a JSON object.
     async fn change_sightings(&self, add: &[String], remove: &[String]) -> Result<(), StoreError>;
 
-    /// Looks for a key's unfinished messages in an ordered topic, among those that were made `before` another.
+    /// Checks whether a key of an ordered topic has unfinished messages whose ID is less than
+    /// `before`.
     async fn key_backlog(&self, topic: &str, key: &str, before: MessageId) -> Result<KeyBacklog, StoreError>;
 
-    /// Returns at most `limit` waiting messages that became due `within` this time and have had no attempt, oldest first.
-    async fn untried(&self, topic: &str, within: Duration, limit: u32) -> Result<Vec<MessageId>, StoreError>;
+    /// Returns at most `limit` waiting messages that have had no attempt and became due in the last
+    /// `within`, oldest first.
+    async fn unattempted_messages(&self, topic: &str, within: Duration, limit: u32) -> Result<Vec<MessageId>, StoreError>;
 }

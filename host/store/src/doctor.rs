@@ -1,4 +1,8 @@
-//! The examination of a database for `outboxd doctor`: each finding says what was seen and what to do about it.
+//! The database checks of `outboxd doctor`. Each finding says what was found and what to do about
+//! it.
+//!
+//! This file has the checks that all databases share. Each database's `doctor` module has the
+//! others.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -11,15 +15,15 @@ use crate::error::GRANTS;
 use crate::objects::Comparison;
 use crate::{Feature, Notify, Privileges, Schema, Store, StoreError, StoreOptions, mysql, postgres, sqlite};
 
-/// One line of the examination's result.
+/// The result of one check.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Finding {
-    /// The subject of the check in a word or two; stable, for programs.
+    /// What was checked, in a word or two. It is stable, so programs can match on it.
     pub check: &'static str,
     pub verdict: Verdict,
-    /// The facts that were seen.
+    /// What the check found.
     pub found: String,
-    /// The next step for an operator; nothing if all is well.
+    /// What the operator should do, or `None` if nothing is wrong.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub advice: Option<String>,
 }
@@ -30,12 +34,12 @@ pub enum Verdict {
     Ok,
     /// The relay works, but something weakens it or will break it.
     Warn,
-    /// A promise does not hold, or the relay does not work.
+    /// A guarantee is broken, or the relay does not work.
     Fail,
 }
 
 impl Finding {
-    /// Joins the finding and its advice to one sentence.
+    /// Joins the finding and its advice into one sentence.
     pub(crate) fn describe(&self) -> String {
         match &self.advice {
             Some(advice) => format!("{}; {advice}", self.found),
@@ -62,8 +66,9 @@ impl Finding {
     }
 }
 
-/// Examines the database and the outbox in it, and changes nothing. A database that is down is a finding; only an
-/// invalid URL is an error. `snapshot_max` is the longest time that somebody may hold a snapshot without a warning.
+/// Checks the database and its outbox, without changing anything. A database that is down is
+/// reported as a finding, and only an invalid URL is an error. A session that holds a snapshot for
+/// longer than `snapshot_max` causes a warning.
 pub async fn examine(options: &StoreOptions, snapshot_max: Duration) -> Result<Vec<Finding>, StoreError> {
     examine_for(options, snapshot_max, &[]).await
 }
@@ -80,42 +85,45 @@ pub async fn examine_for(
         DatabaseKind::MySql => mysql::examine(options, snapshot_max).await,
         DatabaseKind::Sqlite => sqlite::examine(options).await,
     };
-    let Some(at) = findings.iter().position(|found| found.check == "schema") else { return Ok(findings) };
-    // Opening an SQLite file as an outbox would change a journal mode that was just reported.
-    let may_open = kind != DatabaseKind::Sqlite || findings.iter().all(|found| found.verdict != Verdict::Fail);
+    let Some(schema_index) = findings.iter().position(|finding| finding.check == "schema") else { return Ok(findings) };
+    // Opening an SQLite file as an outbox sets its journal mode, which a failed finding may just
+    // have reported.
+    let may_open = kind != DatabaseKind::Sqlite || findings.iter().all(|finding| finding.verdict != Verdict::Fail);
     let mut more = Vec::new();
     let mut has_features = false;
-    if may_open && options.shard.is_none() && findings[at].verdict != Verdict::Fail {
+    if may_open && options.shard.is_none() && findings[schema_index].verdict != Verdict::Fail {
         match crate::connect::schema(options).await {
             Ok(schema) => {
                 has_features = schema.has_features;
-                more.push(features(schema));
-                more.extend(stable_ids(options).await);
+                more.push(check_features(schema));
+                more.extend(check_stable_ids(options).await);
                 more.push(
-                    endpoints(schema, options).await.unwrap_or_else(|error| Finding::unknown("endpoints", &error)),
+                    check_endpoints(schema, options).await.unwrap_or_else(|error| Finding::unknown("endpoints", &error)),
                 );
             }
             Err(error) => more.push(Finding::unknown("features", &error)),
         }
     }
     let optional = if has_features { &[Feature::Records, Feature::ReplaceKeys][..] } else { &[Feature::Records] };
-    // A shard's statements would need the very privilege to lock it.
-    let plain = StoreOptions { notify: Notify::PollOnly, shard: None, ..options.clone() };
+    // Check the privileges without a shard. A shard's statements lock it, which needs one of the
+    // privileges that are being checked.
+    let unsharded = StoreOptions { notify: Notify::PollOnly, shard: None, ..options.clone() };
     match kind {
         DatabaseKind::Postgres => {
-            let mut database = postgres::Postgres::connect(&plain)?;
+            let mut database = postgres::Postgres::connect(&unsharded)?;
             database.privileges = Privileges::postgres(options, options.shard.is_some());
-            more.push(privileges(&database, used, optional).await);
+            more.push(check_privileges(&database, used, optional).await);
         }
-        DatabaseKind::MySql => more.push(privileges(&mysql::MySql::connect(&plain)?, used, optional).await),
+        DatabaseKind::MySql => more.push(check_privileges(&mysql::MySql::connect(&unsharded)?, used, optional).await),
         DatabaseKind::Sqlite => {}
     }
-    findings.splice(at + 1..at + 1, more);
+    findings.splice(schema_index + 1..schema_index + 1, more);
     Ok(findings)
 }
 
-/// A relay delivers without the `optional` features.
-async fn privileges(database: &impl Database, used: &[Feature], optional: &[Feature]) -> Finding {
+/// Checks the role's privileges. It is only a warning if just `optional` features lack them,
+/// because a relay can deliver without those.
+async fn check_privileges(database: &impl Database, used: &[Feature], optional: &[Feature]) -> Finding {
     const CHECK: &str = "privileges";
     let mut lacking = Vec::new();
     let mut grants = Vec::new();
@@ -137,17 +145,19 @@ async fn privileges(database: &impl Database, used: &[Feature], optional: &[Feat
     let purposes = Vec::from_iter(lacking.iter().map(|feature| feature.purpose()));
     let found = format!("this role lacks privileges for {}", purposes.join("; "));
     let advice = format!("run: {}", grants.join("; "));
-    match lacking.iter().all(|feature| optional.contains(feature)) {
-        true => Finding::warn(CHECK, found, advice),
-        false => Finding::fail(CHECK, found, advice),
+    if lacking.iter().all(|feature| optional.contains(feature)) {
+        Finding::warn(CHECK, found, advice)
+    } else {
+        Finding::fail(CHECK, found, advice)
     }
 }
 
-async fn stable_ids(options: &StoreOptions) -> Option<Finding> {
+/// Returns a finding if copies don't get stable IDs yet.
+async fn check_stable_ids(options: &StoreOptions) -> Option<Finding> {
     const CHECK: &str = "stable IDs";
-    let found = format!("a fan-out copy that a failover repeats gets a new ID; to prevent that, {ENABLE}");
+    let found = format!("a fan-out copy that a failover repeats gets a new ID; to prevent that, {ENABLE_ADVICE}");
     match crate::has_stable_ids(options).await {
-        Ok(has_them) => (!has_them).then(|| Finding::ok(CHECK, found)),
+        Ok(is_enabled) => (!is_enabled).then(|| Finding::ok(CHECK, found)),
         Err(error) => Some(Finding::unknown(CHECK, &error)),
     }
 }
@@ -160,19 +170,20 @@ pub(crate) fn full_disk() -> Finding {
     )
 }
 
-const ENABLE: &str = "stop all older relays, then run \"outboxd migrate --enable-features\"";
+const ENABLE_ADVICE: &str = "stop all older relays, then run \"outboxd migrate --enable-features\"";
 
-/// Reports whether the features of schema 6 are enabled. That is no problem for somebody who does not use them.
-fn features(schema: Schema) -> Finding {
-    let state = if schema.has_features { "on".into() } else { format!("off; to use them, {ENABLE}") };
+/// Reports whether the features of schema 6 are enabled. The verdict is OK either way, because they
+/// are optional.
+fn check_features(schema: Schema) -> Finding {
+    let state = if schema.has_features { "on".into() } else { format!("off; to use them, {ENABLE_ADVICE}") };
     Finding::ok("features", format!("cancel, replace and binary payloads are {state}"))
 }
 
-/// Like [`features`], for endpoints.
-async fn endpoints(schema: Schema, options: &StoreOptions) -> Result<Finding, StoreError> {
+/// Like [`check_features`], for endpoints.
+async fn check_endpoints(schema: Schema, options: &StoreOptions) -> Result<Finding, StoreError> {
     const CHECK: &str = "endpoints";
     if !schema.has_endpoints {
-        return Ok(Finding::ok(CHECK, format!("off; to use them, {ENABLE}")));
+        return Ok(Finding::ok(CHECK, format!("off; to use them, {ENABLE_ADVICE}")));
     }
     let store = Store::connect(&StoreOptions { notify: Notify::PollOnly, ..options.clone() }).await?;
     Ok(match store.admin.missing_endpoint_grant().await? {
@@ -181,15 +192,16 @@ async fn endpoints(schema: Schema, options: &StoreOptions) -> Result<Finding, St
     })
 }
 
-/// Returns the finding about the schema, and that about its indexes if they could be compared.
-pub(crate) fn compared(comparison: Result<Comparison, StoreError>) -> Vec<Finding> {
+/// Returns the finding about the schema, followed by the finding about its indexes if they could be
+/// checked.
+pub(crate) fn comparison_findings(comparison: Result<Comparison, StoreError>) -> Vec<Finding> {
     comparison.map_or_else(|error| vec![schema(Err(error))], |comparison| comparison.findings())
 }
 
-/// Judges the schema's version.
-pub(crate) fn schema(answer: Result<crate::Migrated, StoreError>) -> Finding {
+/// Checks the schema's version.
+pub(crate) fn schema(version: Result<crate::Migrated, StoreError>) -> Finding {
     const CHECK: &str = "schema";
-    match answer {
+    match version {
         Ok(migrated) if migrated.from == migrated.to => Finding::ok(CHECK, format!("version {}", migrated.to)),
         Ok(migrated) if migrated.from >= crate::schema::VERSION_MIN => Finding::ok(
             CHECK,
@@ -204,45 +216,49 @@ pub(crate) fn schema(answer: Result<crate::Migrated, StoreError>) -> Finding {
             Finding::fail(CHECK, error.to_string(), "try again")
         }
         Err(error @ (StoreError::Broken(_) | StoreError::Refused(_))) => {
-            let advice = match error.is_missing_privilege() {
-                true => GRANTS,
-                false => "run the outboxd that created this schema, or a newer one",
+            let advice = if error.is_missing_privilege() {
+                GRANTS
+            } else {
+                "run the outboxd that created this schema, or a newer one"
             };
             Finding::fail(CHECK, error.reason(), advice)
         }
     }
 }
 
-/// Judges the missing indexes of a Citus shard. Only the one that claims read is a failure.
+/// Reports the missing indexes of a Citus shard. It is a failure only if the index that claims use
+/// is missing.
 pub(crate) fn shard_indexes(missing: &[String]) -> Finding {
     const CHECK: &str = "indexes";
     if missing.is_empty() {
-        return Finding::ok(CHECK, "all there");
+        return Finding::ok(CHECK, "all expected indexes exist");
     }
     let found = format!("missing or invalid: {}", missing.join(", "));
     let advice = "create them as \"outboxd migrate --print\" shows, with \"create index concurrently\" on a busy table";
-    match missing.iter().any(|name| name.contains("_due_")) {
-        true => Finding::fail(CHECK, found, advice),
-        false => Finding::warn(CHECK, found, advice),
+    if missing.iter().any(|name| name.contains("_due_")) {
+        Finding::fail(CHECK, found, advice)
+    } else {
+        Finding::warn(CHECK, found, advice)
     }
 }
 
-/// Compares this host's clock with the database's. Relays use the database's clock alone, so a difference misleads only
-/// people.
-pub(crate) fn clock(database_ms: i64, asked: SystemTime, answered: SystemTime) -> Finding {
+/// Compares this host's clock with the database's. Relays use only the database's clock, so a
+/// difference affects only the times that operators see.
+pub(crate) fn clock(database_ms: i64, sent_at: SystemTime, received_at: SystemTime) -> Finding {
     const CHECK: &str = "clock";
-    const APART_MAX_MS: i64 = 2000;
+    const SKEW_MS_MAX: i64 = 2000;
     let ms = |time: SystemTime| time.duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as i64);
-    let (asked, answered) = (ms(asked), ms(answered));
-    // The database read its clock at some moment between question and answer.
-    let apart = (database_ms - answered).max(asked - database_ms).max(0);
-    if apart <= APART_MAX_MS {
+    let (sent_at, received_at) = (ms(sent_at), ms(received_at));
+    // The database read its clock at some moment between the request and the response, so only a
+    // difference beyond that interval counts.
+    let skew_ms = (database_ms - received_at).max(sent_at - database_ms).max(0);
+    if skew_ms <= SKEW_MS_MAX {
         return Finding::ok(CHECK, "this host's and the database's agree");
     }
-    let which = if database_ms > answered { "ahead of" } else { "behind" };
+    let direction = if database_ms > received_at { "ahead of" } else { "behind" };
     Finding::warn(
         CHECK,
-        format!("the database's is {:.1} s {which} this host's", apart as f64 / 1000.0),
+        format!("the database's is {:.1} s {direction} this host's", skew_ms as f64 / 1000.0),
         "synchronize both with NTP; deliveries use the database's clock, but displayed ages and log times are off",
     )
 }
@@ -252,7 +268,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_clock_is_judged_by_the_difference_beyond_the_round_trip() {
+    fn clock_skew_counts_only_beyond_the_round_trip() {
         let now = SystemTime::now();
         let now_ms = now.duration_since(UNIX_EPOCH).unwrap().as_millis() as i64;
         let later = now + Duration::from_secs(5);
@@ -268,10 +284,10 @@ mod tests {
     }
 
     #[test]
-    fn a_schema_that_cannot_be_read_is_answered_by_its_cause() {
+    fn the_advice_for_an_unreadable_schema_depends_on_the_error() {
         let advice = |error| schema(Err(error)).advice.unwrap_or_default();
 
-        assert_eq!(advice(StoreError::late(Duration::from_secs(5))), "try again");
+        assert_eq!(advice(StoreError::timed_out(Duration::from_secs(5))), "try again");
         let denied = "permission denied for table outbox_versions (42501)";
         assert_eq!(advice(StoreError::Broken(denied.into())), GRANTS);
         assert!(advice(StoreError::Broken("version 7; use a newer outboxd".into())).contains("newer"));

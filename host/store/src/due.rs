@@ -1,4 +1,4 @@
-//! What a relay learns from a poll or a wait.
+//! The results of polling for due topics and of waiting for work.
 
 use std::time::Duration;
 

@@ -1,11 +1,14 @@
-//! The side effects of a settle: publishing follow-ups and dead-letter events, and deleting checkpoints.
+//! The side effects of a settle: publishing follow-ups and dead-letter events, and deleting
+//! checkpoints.
 //!
-//! Effects have separate statements, which run before the settle's in the same transaction and under the same fence. So
-//! a settle without effects needs neither the insert privilege nor the `checkpoint` column.
+//! Effects have separate statements, which run before the settle's statement, in the same
+//! transaction and under the same fence. So a settle without effects needs neither the insert
+//! privilege nor the `checkpoint` column.
 //!
-//! A copy inherits its original's dedup key, since the original may be deleted before a subscriber gets the event. Only
-//! a copy that is still waiting suppresses a new one. The producer was told that its message is new, so a finished or
-//! expired copy gives up the key instead.
+//! A copy inherits its original's dedup key, because the original may be deleted before a
+//! subscriber gets the event. Only a copy that is still waiting suppresses a new copy with the same
+//! key. A finished or expired copy loses its dedup key instead, because the producer has already
+//! been told that its message is new.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -20,7 +23,9 @@ use crate::{OutboxAdmin, StoreError};
 #[derive(Clone, Default)]
 pub(crate) struct Effects {
     pub(crate) copies: Vec<(Held, NewCopy)>,
+    /// The other messages to publish: handlers' follow-ups and dead-letter events.
     pub(crate) drafts: Vec<(Held, Draft)>,
+    /// The messages whose checkpoint is deleted.
     pub(crate) checkpoints: Vec<Held>,
 }
 
@@ -32,7 +37,8 @@ pub(crate) struct NewCopy {
     pub(crate) key: Option<String>,
     /// Added to the message's headers.
     pub(crate) headers: BTreeMap<String, String>,
-    /// Precedes the message's dedup key in the copy's. Empty for a subscriber, whose topic is scope enough.
+    /// A prefix for the copy's dedup key, which keeps the copies of different endpoints apart. It
+    /// is empty for a subscriber, whose copies have their own topic.
     pub(crate) dedup_scope: String,
 }
 
@@ -73,8 +79,8 @@ impl Effects {
         !self.copies.is_empty() || !self.drafts.is_empty()
     }
 
-    /// Treats a missing privilege as a rejection of these results, so that the relay isolates them and writes the
-    /// others.
+    /// Turns a permanent error, such as a missing insert privilege, into `Refused` if these effects
+    /// publish anything. The relay then isolates the results that publish, and writes the others.
     pub(crate) fn refusal(&self, error: StoreError) -> StoreError {
         match error {
             StoreError::Broken(error) if self.publishes() => StoreError::Refused(error),
@@ -83,8 +89,8 @@ impl Effects {
     }
 }
 
-/// Rejects binary follow-ups until the outbox's features are enabled. They are never disabled again, so only a refusal
-/// is looked up anew.
+/// Rejects binary follow-ups until the outbox's features are enabled. Features are never disabled
+/// again, so the schema is no longer read once a check has passed.
 #[derive(Default)]
 pub(crate) struct BinaryGate {
     is_open: AtomicBool,

@@ -1,3 +1,5 @@
+//! The store's error type, and how each database's errors are classified into it.
+
 use std::time::Duration;
 
 use sqlx::error::DatabaseError;
@@ -8,17 +10,18 @@ use tokio::task::JoinError;
 /// The reason why a statement failed.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum StoreError {
-    /// The database is down, busy or slow. The statement may have been carried out all the same. Try again.
+    /// The database is down, busy or slow. The statement may still have been executed. Try again.
     #[error("the database is unavailable: {0}")]
     Unavailable(String),
     /// Another session kept a lock on a row or on the table for longer than the lock timeout. Nothing was written.
     #[error("the database is unavailable: {0}")]
     Locked(String),
-    /// A constraint, a type or the encoding refuses one of the rows or values. Nothing was written; the others would be
-    /// accepted without it.
+    /// A constraint, a type or the encoding rejected one of the rows or values. Nothing was
+    /// written, but the other rows would be accepted without that one.
     #[error("{0}")]
     Refused(String),
-    /// Another try will not help: the table or a privilege is missing, or the schema has another version.
+    /// Retrying will not help: the table or a privilege is missing, or the schema has another
+    /// version.
     #[error("{0}{advice}", advice = if self.is_missing_privilege() { format!("; {GRANTS}") } else { String::new() })]
     Broken(String),
 }
@@ -51,8 +54,8 @@ impl StoreError {
         ["(57014)", "(1969)", "(3024)"].iter().any(|code| self.reason().ends_with(code))
     }
 
-    /// The error of a statement that did not answer in time.
-    pub(crate) fn late(after: Duration) -> Self {
+    /// The error for a statement that did not respond in time.
+    pub(crate) fn timed_out(after: Duration) -> Self {
         StoreError::Unavailable(format!("no response within {:.1} s; the connection was closed", after.as_secs_f64()))
     }
 
@@ -64,33 +67,34 @@ impl StoreError {
         StoreError::Broken(format!("the database URL cannot be used: {error}"))
     }
 
-    /// The text without the introduction that `Display` adds.
+    /// The message without the prefix and the advice that `Display` adds.
     pub(crate) fn reason(&self) -> &str {
         let (Self::Unavailable(reason) | Self::Locked(reason) | Self::Refused(reason) | Self::Broken(reason)) = self;
         reason
     }
 }
 
-/// Gives `work` up after `limit`. Only for work that may be dropped half-way, together with its connection.
-pub(crate) async fn within<T>(
+/// Cancels `work` after `limit`. Use it only for work that can safely be dropped halfway, together
+/// with its connection.
+pub(crate) async fn with_timeout<T>(
     limit: Duration,
     work: impl Future<Output = Result<T, StoreError>>,
 ) -> Result<T, StoreError> {
-    tokio::time::timeout(limit, work).await.unwrap_or_else(|_| Err(StoreError::late(limit)))
+    tokio::time::timeout(limit, work).await.unwrap_or_else(|_| Err(StoreError::timed_out(limit)))
 }
 
 pub(crate) const READ_ONLY: &str = "the server is read-only; the database URL must lead to the primary";
 
-/// A driver's error never holds the URL, and so no password.
+/// A driver's error never contains the URL, so it cannot leak a password.
 impl From<sqlx::Error> for StoreError {
     fn from(error: sqlx::Error) -> Self {
         match &error {
             sqlx::Error::Database(database) => {
                 let code = database.code().unwrap_or_default();
-                if let Some(answer) = database.try_downcast_ref::<PgDatabaseError>() {
-                    postgres_error(answer)
-                } else if let Some(answer) = database.try_downcast_ref::<MySqlDatabaseError>() {
-                    mysql_error(answer)
+                if let Some(error) = database.try_downcast_ref::<PgDatabaseError>() {
+                    postgres_error(error)
+                } else if let Some(error) = database.try_downcast_ref::<MySqlDatabaseError>() {
+                    mysql_error(error)
                 } else {
                     sqlite_error(&code, database.message())
                 }
@@ -107,39 +111,45 @@ impl From<sqlx::Error> for StoreError {
     }
 }
 
-/// PgBouncer gives one code to all its errors. These do not pass by themselves; an unreachable server does.
-const POOLER_REFUSES: [&str; 4] =
+/// PgBouncer uses one code for all of its errors. These messages mark the permanent ones. The
+/// others, such as an unreachable server, are temporary.
+const PERMANENT_POOLER_ERRORS: [&str; 4] =
     ["statement pooling mode", "no such database", "does not exist", "password authentication failed"];
 
-/// Sorts PostgreSQL's SQLSTATE classes by the remedy: another try, another row, or an operator.
-fn postgres_error(answer: &PgDatabaseError) -> StoreError {
-    let (code, message) = (answer.code(), answer.message());
+/// Classifies PostgreSQL's errors by their SQLSTATE.
+fn postgres_error(error: &PgDatabaseError) -> StoreError {
+    let (code, message) = (error.code(), error.message());
     let class = code.get(..2).unwrap_or_default();
     match (class, code) {
-        (_, "08P01") if POOLER_REFUSES.iter().any(|refusal| message.contains(refusal)) => {
+        (_, "08P01") if PERMANENT_POOLER_ERRORS.iter().any(|permanent| message.contains(permanent)) => {
             StoreError::Broken(format!("{message} ({code})"))
         }
-        // Connection trouble, transaction rollbacks, resources, an operator's intervention, the system itself.
+        // A connection error, a transaction rollback, insufficient resources, an operator's
+        // intervention, a system error or an internal error.
         ("08" | "40" | "53" | "57" | "58" | "XX", _) => StoreError::Unavailable(format!("{message} ({code})")),
         // Lock not available.
         (_, "55P03") => StoreError::Locked(format!("{message} ({code})")),
         // Read-only transaction, as after a failover.
         (_, "25006") => StoreError::Unavailable(format!("{READ_ONLY} ({code})")),
-        // A migration made a cached plan stale, which passes. Other unsupported features stay unsupported.
-        (_, "0A000") if answer.routine() == Some("RevalidateCachedQuery") => {
+        // A migration made a cached plan stale, which is temporary. The other "feature not
+        // supported" errors are permanent.
+        (_, "0A000") if error.routine() == Some("RevalidateCachedQuery") => {
             StoreError::Unavailable(format!("{message} ({code})"))
         }
-        // The detail of a foreign key's error names the message. Details of other errors may show its payload.
+        // A foreign key violation. Its detail identifies the message. The details of other errors
+        // are left out, because they may contain the payload.
         (_, "23503") => {
-            let detail = answer.detail().map(|detail| format!(": {detail}")).unwrap_or_default();
+            let detail = error.detail().map(|detail| format!(": {detail}")).unwrap_or_default();
             StoreError::Refused(format!("{message} ({code}){detail}"))
         }
-        // Wrong data, constraints, a view's check, a limit of the server's, an exception that a trigger raised.
+        // Invalid data, a constraint, a view's check option, a limit of the server, or an exception
+        // that a trigger raised.
         ("22" | "23" | "44" | "54" | "P0", _) => StoreError::Refused(format!("{message} ({code})")),
-        // A migration does not create the schema.
+        // The schema doesn't exist, and a migration would not create it.
         (_, "3F000") => StoreError::Broken(format!(
             "{message}; create it with \"create schema\", or choose another table with --table"
         )),
+        // An undefined table or column.
         (_, "42P01" | "42703") => StoreError::Broken(format!("{message}{MISSING_ADVICE}")),
         _ => StoreError::Broken(format!("{message} ({code})")),
     }
@@ -151,8 +161,8 @@ pub(crate) const MYSQL_TABLE_MISSING: u16 = 1146;
 /// Whether the server rejected a statement because it is read-only, as a former primary is after a failover.
 pub(crate) fn is_read_only(error: &(dyn DatabaseError + 'static)) -> bool {
     // 1290 is for `read_only`, 1836 and 1874 are for `innodb_read_only`.
-    let is_mysqls = |error: &MySqlDatabaseError| matches!(error.number(), 1290 | 1836 | 1874) || is_replica(error);
-    error.code().is_some_and(|code| code == "25006") || error.try_downcast_ref().is_some_and(is_mysqls)
+    let is_mysql_read_only = |error: &MySqlDatabaseError| matches!(error.number(), 1290 | 1836 | 1874) || is_replica(error);
+    error.code().is_some_and(|code| code == "25006") || error.try_downcast_ref().is_some_and(is_mysql_read_only)
 }
 
 /// Whether this is the error of `require_writable.sql`.
@@ -160,27 +170,30 @@ fn is_replica(error: &MySqlDatabaseError) -> bool {
     error.number() == 1231 && error.message().contains("server_is_read_only")
 }
 
-/// Sorts the errors of MySQL and MariaDB by their numbers and SQLSTATE classes.
-pub(crate) fn mysql_error(answer: &MySqlDatabaseError) -> StoreError {
-    let (number, message) = (answer.number(), answer.message());
+/// Classifies the errors of MySQL and MariaDB by their numbers and SQLSTATE classes.
+pub(crate) fn mysql_error(error: &MySqlDatabaseError) -> StoreError {
+    let (number, message) = (error.number(), error.message());
     let summary = format!("{message} ({number})");
-    match (number, answer.code().and_then(|code| code.get(..2)).unwrap_or_default()) {
-        _ if is_replica(answer) => StoreError::Unavailable(READ_ONLY.into()),
-        // A row that changed meanwhile, a lock's timeout, a deadlock, a lock that was not waited for.
+    match (number, error.code().and_then(|code| code.get(..2)).unwrap_or_default()) {
+        _ if is_replica(error) => StoreError::Unavailable(READ_ONLY.into()),
+        // A row that changed since it was read, a lock wait timeout, a deadlock, or a `nowait` lock
+        // that was taken.
         (1020 | 1205 | 1213 | 3572, _) => StoreError::Locked(summary),
         (MYSQL_TABLE_MISSING | 1054, _) => StoreError::Broken(format!("{message}{MISSING_ADVICE}")),
-        // A wrong text, a trigger's signal, a packet that is too large, a check; wrong data, constraints.
+        // An invalid or missing value, an error in a trigger, a packet that is too large, or a
+        // check constraint. The two classes are invalid data and constraint violations.
         (1265 | 1364 | 1366 | 1442 | 1644 | 1153 | 3819, _) | (_, "22" | "23") => StoreError::Refused(summary),
-        // The user's limits of connections and statements.
+        // The account has reached its limit of connections or statements.
         (1203 | 1226, _) => StoreError::Unavailable(summary),
-        // A host without a user, a binary log of statements, a server that demands TLS; passwords, privileges, syntax.
+        // No account for this host, a statement-based binary log, or a server that requires TLS.
+        // The classes cover credentials, privileges, syntax and the choice of database.
         (1130 | 1665 | 3159, _) | (_, "28" | "42" | "3D") => StoreError::Broken(summary),
         // Most errors have no class: timeouts, a full disk, a server that is read-only or shuts down.
         _ => StoreError::Unavailable(summary),
     }
 }
 
-/// Sorts SQLite's result codes (the low byte is the primary one).
+/// Classifies SQLite's errors by their primary result code, which is the low byte.
 fn sqlite_error(code: &str, message: &str) -> StoreError {
     match code.parse::<u32>().map(|code| code & 0xff) {
         Ok(5 | 6) => StoreError::Unavailable(format!("the database file stayed locked by another process ({message})")),
@@ -188,13 +201,14 @@ fn sqlite_error(code: &str, message: &str) -> StoreError {
         Ok(10) => StoreError::Unavailable(format!(
             "the database file cannot be read or written; the disk may be full or failing ({message})"
         )),
+        // Out of memory, interrupted, a locking protocol error, or a changed schema.
         Ok(7 | 9 | 15 | 17) => StoreError::Unavailable(message.into()),
         Ok(8) => StoreError::Broken(format!("the database file or its folder is read-only ({message})")),
         Ok(14) => StoreError::Broken(format!(
             "the database file cannot be opened ({message}); check its folder (a relative path starts at the working \
              directory), or create it with \"outboxd migrate\""
         )),
-        // Too big, a constraint, a value of another type.
+        // A value that is too big, a constraint violation, or a type mismatch.
         Ok(18..=20) => StoreError::Refused(message.into()),
         Ok(1) if message.starts_with("no such table") || message.starts_with("no such column") => {
             StoreError::Broken(format!("{message}{MISSING_ADVICE}"))

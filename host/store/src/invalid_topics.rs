@@ -4,17 +4,17 @@
 use tracing::warn;
 
 use crate::StoreError;
-use crate::refusals::Refusals;
+use crate::refusals::RefusalLog;
 
 /// The last error of such a message.
 pub(crate) const ERROR: &str =
     "the topic is not valid UTF-8; correct it with an UPDATE and redrive the message, and have its producer send UTF-8";
 
-/// Takes the rows of `due_topics.sql`, and returns the valid topics. `dead_letter` gets each other one and returns how many
-/// messages it changed.
+/// Takes the rows of `due_topics.sql`, and returns those with a valid topic. It calls `dead_letter`
+/// for each invalid topic, which must return how many messages it changed.
 pub(crate) async fn without_invalid<F: Future<Output = Result<u64, StoreError>>>(
     rows: Vec<(Vec<u8>, i64)>,
-    refusals: &Refusals,
+    refusals: &RefusalLog,
     dead_letter: impl Fn(Vec<u8>) -> F,
 ) -> Vec<(i64, String)> {
     let mut valid = Vec::with_capacity(rows.len());

@@ -1,4 +1,7 @@
-//! Updates a key's state when one of its attempts ends. PostgreSQL implements the same rules in its settle statements.
+//! Updates a key's row when one of its attempts ends.
+//!
+//! MySQL, SQLite and the memory store use this code. PostgreSQL implements the same rules in its
+//! settle statements. `key_slots.rs` explains keys and their slots.
 
 use outboxd_core::{Key, KeyMessage, Order, State};
 use serde::Serialize;
@@ -8,7 +11,10 @@ use crate::change::Change;
 /// A key's row.
 #[derive(Clone, Debug, Serialize)]
 pub(crate) struct StoredKey<Id> {
+    /// For an ordered key, the message that has the slot. For a limited key, it is set when no slot
+    /// is free.
     pub(crate) head: Option<Id>,
+    /// For a limited key, the messages that have a slot. It is named after its column.
     pub(crate) turns: Vec<Id>,
     /// When its slot became free or its pause ends. Milliseconds since the epoch.
     pub(crate) free_at: i64,
@@ -26,25 +32,27 @@ pub(crate) struct KeyUpdate<Id> {
     pub(crate) state: State,
     pub(crate) is_due: bool,
     /// Whether the message frees its slot.
-    pub(crate) ends_turn: bool,
-    pub(crate) rest_ms: i64,
+    pub(crate) frees_slot: bool,
+    /// How long to pause the key.
+    pub(crate) pause_ms: i64,
+    /// Why the key is paused.
     pub(crate) cause: Option<&'static str>,
     /// The new failure count, or `None` if the call did not reach the target.
     pub(crate) failures: Option<u32>,
 }
 
 impl<Id: PartialEq> StoredKey<Id> {
-    /// A key that has not been arranged yet.
+    /// Returns a key that has not assigned any slot yet.
     pub(crate) fn new(now: i64) -> Self {
         StoredKey { head: None, turns: Vec::new(), free_at: now, failures: 0, cause: None }
     }
 
-    pub(crate) fn has_turn(&self, id: &Id) -> bool {
+    pub(crate) fn has_slot(&self, id: &Id) -> bool {
         self.head.as_ref() == Some(id) || self.turns.contains(id)
     }
 
     /// Combines the row with its messages, as input for [`Key::arrange`].
-    pub(crate) fn with(&self, order: Order, now: i64, messages: Vec<KeyMessage<Id>>) -> Key<Id>
+    pub(crate) fn to_key(&self, order: Order, now: i64, messages: Vec<KeyMessage<Id>>) -> Key<Id>
     where
         Id: Clone,
     {
@@ -54,20 +62,21 @@ impl<Id: PartialEq> StoredKey<Id> {
 
     /// Applies the updates together, since one statement can settle several messages of a key.
     pub(crate) fn apply(&mut self, updates: &[&KeyUpdate<Id>], now: i64) {
-        let ends_turn = updates.iter().any(|one| one.ends_turn);
-        if ends_turn {
+        let frees_slot = updates.iter().any(|update| update.frees_slot);
+        if frees_slot {
             self.head = None;
-            self.turns.retain(|id| !updates.iter().any(|one| one.ends_turn && one.id == *id));
+            self.turns.retain(|id| !updates.iter().any(|update| update.frees_slot && update.id == *id));
         }
-        let longest = updates.iter().max_by_key(|one| one.rest_ms).filter(|one| one.rest_ms > 0);
-        let until = now + longest.map_or(0, |one| one.rest_ms);
-        if let Some(longest) = longest.filter(|_| until >= self.free_at) {
-            self.cause = longest.cause.map(str::to_owned);
+        // The longest pause wins, and never shortens a pause that is already running.
+        let longest_pause = updates.iter().max_by_key(|update| update.pause_ms).filter(|update| update.pause_ms > 0);
+        let until = now + longest_pause.map_or(0, |update| update.pause_ms);
+        if let Some(longest_pause) = longest_pause.filter(|_| until >= self.free_at) {
+            self.cause = longest_pause.cause.map(str::to_owned);
         }
-        if ends_turn || longest.is_some() {
+        if frees_slot || longest_pause.is_some() {
             self.free_at = self.free_at.max(until);
         }
-        let failures = || updates.iter().filter_map(|one| one.failures);
+        let failures = || updates.iter().filter_map(|update| update.failures);
         self.failures = match failures().min() {
             // Any success resets the count.
             Some(0) => 0,
@@ -79,7 +88,7 @@ impl<Id: PartialEq> StoredKey<Id> {
 impl<Id> KeyUpdate<Id> {
     /// Returns the update for a discarded message. It frees the slot and leaves the failure count unchanged.
     pub(crate) fn discarded(id: Id) -> Self {
-        KeyUpdate { id, state: State::Dead, is_due: false, ends_turn: true, rest_ms: 0, cause: None, failures: None }
+        KeyUpdate { id, state: State::Dead, is_due: false, frees_slot: true, pause_ms: 0, cause: None, failures: None }
     }
 
     pub(crate) fn of(id: Id, change: &Change) -> Self {
@@ -88,8 +97,8 @@ impl<Id> KeyUpdate<Id> {
             // The pseudo-state `deleted` counts as delivered.
             state: State::parse(change.state).unwrap_or(State::Delivered),
             is_due: change.after_ms <= 0,
-            ends_turn: change.frees_key,
-            rest_ms: change.rest_ms,
+            frees_slot: change.frees_key,
+            pause_ms: change.pause_ms,
             cause: change.cause,
             failures: change.key_failures,
         }

@@ -1,10 +1,11 @@
-//! The outbox table behind two small traits.
+//! Storage for the outbox: PostgreSQL, MySQL, SQLite, and an in-memory reference for tests.
 //!
-//! Relays use [`delivery::DeliveryStore`], operators use [`OutboxAdmin`]. Each database has one folder with its own complete
-//! statements, and one test body for each behaviour runs on all of them (`tests/store`).
+//! Relays use [`delivery::DeliveryStore`], and operators use [`OutboxAdmin`]. Each database has a
+//! folder with its own SQL. The tests in `tests/store` run the same scenarios on all of them.
 //!
-//! Plugins, HTTP and settings are absent on purpose. Producers publish by `outboxd-client`: the store inserts follow-ups
-//! alone.
+//! This crate knows nothing about plugins, HTTP or configuration files. The only messages that it
+//! inserts are those that outboxd publishes itself, such as follow-ups. Producers publish with
+//! `outboxd-client`.
 
 mod admin;
 mod cancellations;
@@ -12,6 +13,7 @@ mod change;
 mod claiming;
 mod compat;
 mod connect;
+mod connection_health;
 mod connections;
 mod connector;
 mod database;
@@ -27,6 +29,7 @@ mod error;
 mod from_row;
 mod invalid_topics;
 mod job;
+mod key_slots;
 mod key_updates;
 mod lookahead;
 mod memory;
@@ -51,13 +54,11 @@ mod successors;
 mod table;
 mod text;
 mod tls;
-mod turns;
 mod wake;
-mod way;
 
 #[doc(hidden)]
 pub use admin::contents::{EntryDetails, FinishedMessage, OutboxContents, Remnant};
-pub use admin::kept::Kept;
+pub use admin::delivered_summary::Kept;
 #[doc(hidden)]
 pub use admin::recipient_search::{Copies, RecipientSearch};
 pub use admin::records::Scanned as Sifted;

@@ -1,7 +1,12 @@
-//! Finds the keys that a claim does not see, because it reads only a window of a topic's oldest due messages.
+//! Finds claimable messages beyond the oldest ones, in topics that are ordered or limited by key.
 //!
-//! Other keys' backlogs or rows that an application has locked may fill that window. So some claims use the window of the
-//! newest messages, and a cursor moves another one through everything in between.
+//! A claim reads only a *window*: a bounded number of consecutive due messages, normally the
+//! oldest. That window can be full of messages that cannot start, such as the backlog of other keys
+//! or rows that an application has locked. The keys behind them would then starve.
+//!
+//! So some claims also do a lookahead *run* in one topic. A run claims from the window of the
+//! newest messages, and moves a *cursor* window by window through the messages in between. One
+//! *pass* of the cursor through the topic may take several runs.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -12,25 +17,27 @@ use outboxd_core::due_bounds::Starts;
 use outboxd_core::failure::Position;
 use tokio::time::Instant;
 
-use crate::claiming::{Claims, Taken};
-use crate::turns::{ArrangeMode, window};
+use crate::claiming::{ClaimOperations, ClaimedMessage};
+use crate::key_slots::{ArrangeMode, window_size};
 use crate::{ClaimTerms, StoreError};
 
-/// The next look begins this multiple of the last one's duration later, so that looking in vain hardly slows deliveries.
-const SPACING: u32 = 10;
-/// The same while claims find nothing, so there are no deliveries to slow.
-const IDLE_SPACING: u32 = 2;
-const EVERY_MIN: Duration = Duration::from_millis(100);
-const CURSOR_REST_MAX: Duration = Duration::from_secs(30);
-/// The cursor stops after this long, since no other topic is claimed meanwhile.
-const STEPS_FOR: Duration = Duration::from_millis(20);
+/// The interval between two runs, as a multiple of the last run's duration. So runs that find
+/// nothing hardly slow down deliveries.
+const INTERVAL_FACTOR: u32 = 10;
+/// The factor while claims find nothing, when there are no deliveries to slow down.
+const IDLE_INTERVAL_FACTOR: u32 = 2;
+const INTERVAL_MIN: Duration = Duration::from_millis(100);
+/// The longest pause of the cursor after a pass that found nothing.
+const CURSOR_PAUSE_MAX: Duration = Duration::from_secs(30);
+/// How long the cursor may move in one run. No other topic is claimed meanwhile.
+const CURSOR_TIME_MAX: Duration = Duration::from_millis(20);
 
-/// Where a window starts, among the due messages from some position on.
+/// Where a window starts, counted in due messages from a given position.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Edge {
-    /// Behind this many.
+    /// After this many messages.
     After(i64),
-    /// So that it has the last this many.
+    /// This many messages before the end.
     Last(i64),
 }
 
@@ -44,142 +51,150 @@ impl Edge {
     }
 }
 
+/// The state that is kept between runs.
 #[derive(Default)]
 pub(crate) struct Lookahead {
     /// Whether the last claim left due messages behind in a topic with keys.
     pub(crate) has_backlog: bool,
     /// Whether the last claim found nothing at all.
     pub(crate) is_idle: bool,
-    /// When the last look began, and how long it took.
-    last_look: Option<(Instant, Duration)>,
-    /// A topic in which the last look found a message. Every other claim continues there.
-    productive: Option<Arc<str>>,
-    has_just_looked: bool,
-    rounds: usize,
+    /// When the last run started, and how long it took.
+    last_run: Option<(Instant, Duration)>,
+    /// The topic of the last run, if that found a message. Every second claim continues there.
+    productive_topic: Option<Arc<str>>,
+    /// Set by a run, so that the next claim doesn't start with another.
+    has_just_run: bool,
+    /// Counts the periodic runs, to rotate through the lanes.
+    periodic_runs: usize,
     cursors: HashMap<Arc<str>, Cursor>,
 }
 
 #[derive(Clone, Default)]
 struct Cursor {
     /// The start of its next window. `None` between two passes.
-    at: Option<Position>,
-    /// The time that this pass has taken, and whether it has claimed anything.
+    position: Option<Position>,
+    /// The time that the current pass has taken so far.
     took: Duration,
+    /// Whether the current pass has claimed anything.
     has_claimed: bool,
-    rests_until: Option<Instant>,
-    /// Whether it goes before the newest window, which might otherwise take every slot.
-    is_first: bool,
+    paused_until: Option<Instant>,
+    /// Whether the next run moves the cursor before it reads the newest window. This alternates,
+    /// because the newest window might otherwise fill every slot.
+    goes_first: bool,
 }
 
 impl Lookahead {
-    /// Returns the lane in which a claim looks ahead first, if it is time for that.
-    pub(crate) fn turn<'a>(&mut self, lanes: &[&'a Lane]) -> Option<&'a Lane> {
-        if lanes.is_empty() || std::mem::take(&mut self.has_just_looked) {
+    /// Returns the lane in which this claim should start with a run, or `None` if no run is due.
+    pub(crate) fn next_lane<'a>(&mut self, lanes: &[&'a Lane]) -> Option<&'a Lane> {
+        if lanes.is_empty() || std::mem::take(&mut self.has_just_run) {
             return None;
         }
-        let spacing = if self.is_idle { IDLE_SPACING } else { SPACING };
-        let is_due = self.last_look.is_none_or(|(began, took)| began.elapsed() >= (spacing * took).max(EVERY_MIN));
+        let factor = if self.is_idle { IDLE_INTERVAL_FACTOR } else { INTERVAL_FACTOR };
+        let is_due = self.last_run.is_none_or(|(started_at, took)| started_at.elapsed() >= (factor * took).max(INTERVAL_MIN));
         if self.has_backlog && is_due {
-            self.rounds = self.rounds.wrapping_add(1);
-            return Some(lanes[self.rounds % lanes.len()]);
+            self.periodic_runs = self.periodic_runs.wrapping_add(1);
+            return Some(lanes[self.periodic_runs % lanes.len()]);
         }
-        lanes.iter().copied().find(|lane| Some(&lane.topic) == self.productive.as_ref())
+        lanes.iter().copied().find(|lane| Some(&lane.topic) == self.productive_topic.as_ref())
     }
 }
 
-/// Claims beyond a lane's oldest window, which begins at `start`. Also returns whether another claim may find more.
-pub(crate) async fn look(
-    store: &impl Claims,
+/// Does one run: claims beyond the lane's oldest window, which begins at `start`. Also returns
+/// whether another claim may find more.
+pub(crate) async fn claim_ahead(
+    store: &impl ClaimOperations,
     lane: &Lane,
     terms: ClaimTerms,
     mode: ArrangeMode,
     start: Position,
-) -> (Vec<Taken>, bool) {
-    let (began, state) = (Instant::now(), &store.state().lookahead);
+) -> (Vec<ClaimedMessage>, bool) {
+    let (started_at, state) = (Instant::now(), &store.state().lookahead);
     let cursor = state.lock().cursors.remove(&lane.topic).unwrap_or_default();
-    let mut look = Look { store, lane, terms, mode, cursor, claims: Vec::new(), more: false };
-    // The claim of the oldest window reports an error of the database.
-    let has_windows = look.run(start).await.unwrap_or(false);
+    let mut run = Run { store, lane, terms, mode, cursor, claims: Vec::new(), more: false };
+    // A database error is ignored here, because the claim of the oldest window reports it.
+    let fills_a_window = run.execute(start).await.unwrap_or(false);
     let mut state = state.lock();
-    state.cursors.extend(has_windows.then(|| (lane.topic.clone(), look.cursor)));
-    state.last_look = Some((began, began.elapsed()));
-    (state.has_just_looked, state.productive) = (true, (!look.claims.is_empty()).then(|| lane.topic.clone()));
-    (look.claims, look.more)
+    state.cursors.extend(fills_a_window.then(|| (lane.topic.clone(), run.cursor)));
+    state.last_run = Some((started_at, started_at.elapsed()));
+    (state.has_just_run, state.productive_topic) = (true, (!run.claims.is_empty()).then(|| lane.topic.clone()));
+    (run.claims, run.more)
 }
 
-struct Look<'a, Store> {
+struct Run<'a, Store> {
     store: &'a Store,
     lane: &'a Lane,
     terms: ClaimTerms,
     mode: ArrangeMode,
     cursor: Cursor,
-    claims: Vec<Taken>,
+    claims: Vec<ClaimedMessage>,
     more: bool,
 }
 
-impl<Store: Claims> Look<'_, Store> {
-    /// Returns false if the oldest window has all due messages.
-    async fn run(&mut self, start: Position) -> Result<bool, StoreError> {
-        let rows = window(std::slice::from_ref(self.lane), self.mode);
+impl<Store: ClaimOperations> Run<'_, Store> {
+    /// Returns false if the topic's due messages don't even fill one window.
+    async fn execute(&mut self, start: Position) -> Result<bool, StoreError> {
+        let rows = window_size(std::slice::from_ref(self.lane), self.mode);
         let newest = self.store.window_start(&self.lane.topic, start, Edge::Last(rows)).await?;
-        let cursor_is_first = self.cursor.is_first;
-        self.cursor.is_first = !cursor_is_first;
-        if newest.is_some() && cursor_is_first {
-            self.advance(start, rows).await?;
+        let cursor_goes_first = self.cursor.goes_first;
+        self.cursor.goes_first = !cursor_goes_first;
+        if newest.is_some() && cursor_goes_first {
+            self.advance_cursor(start, rows).await?;
         }
-        // A claim takes a window's oldest messages, which may be a backlog's too. So the window widens in steps.
+        // A claim takes the oldest messages of a window, which may belong to a backlog too. So a
+        // busy relay first tries two narrower windows of the very newest messages.
         let (slots, is_busy) = (i64::from(self.lane.slots), self.mode == ArrangeMode::Busy);
         for size in [slots, 16 * slots].into_iter().filter(|size| is_busy && *size < rows) {
             if self.claims.is_empty()
                 && let Some(narrow) = self.store.window_start(&self.lane.topic, start, Edge::Last(size)).await?
             {
-                self.claim(narrow).await?;
+                self.claim_window(narrow).await?;
             }
         }
         let Some(newest) = newest else { return Ok(false) };
-        if self.claims.is_empty() && !self.claim(newest).await? && !cursor_is_first {
-            self.advance(start, rows).await?;
+        if self.claims.is_empty() && !self.claim_window(newest).await? && !cursor_goes_first {
+            self.advance_cursor(start, rows).await?;
         }
         Ok(true)
     }
 
     /// Moves the cursor until it finds a message, the end or its time limit.
-    async fn advance(&mut self, start: Position, rows: i64) -> Result<(), StoreError> {
-        let (began, store, topic) = (Instant::now(), self.store, &self.lane.topic);
-        if self.cursor.rests_until.is_some_and(|until| began < until) {
+    async fn advance_cursor(&mut self, start: Position, rows: i64) -> Result<(), StoreError> {
+        let (started_at, store, topic) = (Instant::now(), self.store, &self.lane.topic);
+        if self.cursor.paused_until.is_some_and(|until| started_at < until) {
             return Ok(());
         }
-        if self.cursor.at.is_none() {
-            self.cursor.at = store.window_start(topic, start, Edge::After(rows)).await?;
+        if self.cursor.position.is_none() {
+            self.cursor.position = store.window_start(topic, start, Edge::After(rows)).await?;
         }
-        while let Some(at) = self.cursor.at {
-            // It is read first, since messages that are held leave the window.
-            let next = store.window_start(topic, at, Edge::After(rows)).await?;
-            if self.claim(at).await? {
+        while let Some(position) = self.cursor.position {
+            // Find the next window first. Claiming may hold messages, which removes them from this
+            // window and would shift its end.
+            let next = store.window_start(topic, position, Edge::After(rows)).await?;
+            if self.claim_window(position).await? {
                 self.cursor.has_claimed = true;
                 break;
             }
-            self.cursor.at = next.filter(|next| *next > at);
-            if began.elapsed() >= STEPS_FOR {
+            self.cursor.position = next.filter(|next| *next > position);
+            if started_at.elapsed() >= CURSOR_TIME_MAX {
                 break;
             }
         }
         let cursor = &mut self.cursor;
-        cursor.took += began.elapsed();
-        self.more |= cursor.at.is_some() || cursor.has_claimed;
-        if cursor.at.is_none() {
-            let rest = if cursor.has_claimed { Duration::ZERO } else { (SPACING * cursor.took).min(CURSOR_REST_MAX) };
+        cursor.took += started_at.elapsed();
+        self.more |= cursor.position.is_some() || cursor.has_claimed;
+        if cursor.position.is_none() {
+            let pause = if cursor.has_claimed { Duration::ZERO } else { (INTERVAL_FACTOR * cursor.took).min(CURSOR_PAUSE_MAX) };
             *cursor =
-                Cursor { rests_until: Some(Instant::now() + rest), is_first: cursor.is_first, ..Cursor::default() };
+                Cursor { paused_until: Some(Instant::now() + pause), goes_first: cursor.goes_first, ..Cursor::default() };
         }
         Ok(())
     }
 
     /// Gives slots to the keys in one window, and returns whether it claimed a message there.
-    async fn claim(&mut self, start: Position) -> Result<bool, StoreError> {
+    async fn claim_window(&mut self, start: Position) -> Result<bool, StoreError> {
         let (lanes, starts) = (std::slice::from_ref(self.lane), Starts([(self.lane.topic.clone(), start)].into()));
         self.more |= self.store.arrange(lanes, self.mode, self.terms.pick, &starts).await? > 0;
-        self.claims = self.store.take(lanes, self.terms, &starts).await?;
+        self.claims = self.store.lease_due(lanes, self.terms, &starts).await?;
         Ok(!self.claims.is_empty())
     }
 }

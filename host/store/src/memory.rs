@@ -22,12 +22,12 @@ use uuid::Uuid;
 
 pub use self::cancel::MemoryCancelled;
 use crate::claiming::ClaimState;
-use crate::retries::UNCALLED;
+use crate::retries::NOT_CALLED_REASONS;
 use crate::row::milliseconds;
 use crate::wake::Signal;
 use crate::{HistoryEntry, Intervention, OnDelivered, StoredSchedule, TallySheet};
 
-/// The first time on the memory store's clock: 2026-01-01. Milliseconds since the epoch.
+/// The time at which the memory store's clock starts, 2026-01-01. Milliseconds since the epoch.
 const EPOCH_MS: i64 = 1_767_225_600_000;
 
 /// An outbox that is not persisted. It is deterministic, and uses Tokio's clock so that tests can control time.
@@ -39,9 +39,11 @@ pub struct MemoryStore {
     claim_state: ClaimState,
 }
 
-/// The released type has this trait, which Tokio's `OnceCell` in its claim state would take away.
+/// The released type is `UnwindSafe`. Tokio's `OnceCell` in the claim state would remove the
+/// automatic implementation, so it is declared here.
 impl std::panic::UnwindSafe for MemoryStore {}
 
+/// All tables of the outbox.
 pub(crate) struct Table {
     pub(crate) rows: BTreeMap<MessageId, Row>,
     paused: BTreeSet<String>,
@@ -50,17 +52,18 @@ pub(crate) struct Table {
     cancellations: BTreeMap<(MessageId, crate::cancellations::Kind), String>,
     /// By topic and replace key.
     replacements: BTreeMap<(String, String), cancel::Replacement>,
-    interventions: Vec<Intervention>,
-    tallies: TallySheet,
+    audit_log: Vec<Intervention>,
+    rollups: TallySheet,
     schedules: BTreeMap<String, StoredSchedule>,
     /// The revision and the state of each shared limit.
     limits: BTreeMap<String, (i64, String)>,
     endpoints: BTreeMap<String, endpoints::StoredEndpoint>,
     started: Instant,
     /// The time that [`MemoryStore::advance`] has added to the clock.
-    ahead: Duration,
-    ids: u64,
-    leases: u64,
+    clock_offset: Duration,
+    /// Counters from which message, endpoint and lease IDs are generated.
+    id_counter: u64,
+    lease_counter: u64,
 }
 
 #[derive(Clone)]
@@ -93,7 +96,7 @@ pub(crate) struct Row {
 /// A message for [`MemoryStore::put`].
 #[derive(Clone, Debug, Default)]
 pub struct MemoryMessage {
-    /// The id; if none is given, a new one that is greater than all before it.
+    /// The message's ID. The default is a new ID that is greater than all earlier ones.
     pub id: Option<MessageId>,
     pub topic: String,
     pub key: Option<String>,
@@ -111,7 +114,7 @@ impl Default for MemoryStore {
 }
 
 impl MemoryStore {
-    /// Makes an empty outbox. `payload_max` in bytes.
+    /// Creates an empty outbox. `payload_max` is in bytes.
     pub fn new(payload_max: u64, on_delivered: OnDelivered) -> Self {
         let table = Table {
             rows: BTreeMap::new(),
@@ -119,15 +122,15 @@ impl MemoryStore {
             keys: BTreeMap::new(),
             cancellations: BTreeMap::new(),
             replacements: BTreeMap::new(),
-            interventions: Vec::new(),
-            tallies: TallySheet::default(),
+            audit_log: Vec::new(),
+            rollups: TallySheet::default(),
             schedules: BTreeMap::new(),
             limits: BTreeMap::new(),
             endpoints: BTreeMap::new(),
             started: Instant::now(),
-            ahead: Duration::ZERO,
-            ids: 0,
-            leases: 0,
+            clock_offset: Duration::ZERO,
+            id_counter: 0,
+            lease_counter: 0,
         };
         MemoryStore {
             table: Mutex::new(table),
@@ -169,7 +172,7 @@ impl MemoryStore {
 
     /// Advances only this store's clock, to simulate a jump of the database's clock.
     pub fn advance(&self, by: Duration) {
-        self.table().ahead += by;
+        self.table().clock_offset += by;
     }
 
     fn table(&self) -> MutexGuard<'_, Table> {
@@ -180,15 +183,15 @@ impl MemoryStore {
 impl Table {
     /// The database's clock. Milliseconds since the epoch.
     fn now(&self) -> i64 {
-        EPOCH_MS + milliseconds(self.started.elapsed() + self.ahead)
+        EPOCH_MS + milliseconds(self.started.elapsed() + self.clock_offset)
     }
 
     fn insert(&mut self, message: MemoryMessage) -> MessageId {
         let now = self.now();
-        self.ids += 1;
-        let id = message.id.unwrap_or(MessageId(Uuid::from_u128(u128::from(self.ids))));
+        self.id_counter += 1;
+        let id = message.id.unwrap_or(MessageId(Uuid::from_u128(u128::from(self.id_counter))));
         let row = Row {
-            seq: self.ids,
+            seq: self.id_counter,
             topic: message.topic,
             key: message.key,
             payload: message.payload,
@@ -214,30 +217,32 @@ impl Table {
         id
     }
 
-    /// A lease id that never repeats, and is the same in every run.
+    /// Returns a new lease ID. The sequence of IDs is the same in every run.
     fn next_lease(&mut self) -> LeaseId {
-        self.leases += 1;
-        LeaseId(Uuid::from_u128((u128::from(self.leases) << 64) | 0x6f75_7462_6f78_6421))
+        self.lease_counter += 1;
+        LeaseId(Uuid::from_u128((u128::from(self.lease_counter) << 64) | 0x6f75_7462_6f78_6421))
     }
 
-    /// The row, if it is under this lease.
-    fn held(&mut self, id: MessageId, lease_id: LeaseId) -> Option<&mut Row> {
+    /// Returns the row if it is currently leased with `lease_id`.
+    fn leased_row(&mut self, id: MessageId, lease_id: LeaseId) -> Option<&mut Row> {
         self.rows.get_mut(&id).filter(|row| row.state == State::Processing && row.lease_id == Some(lease_id))
     }
 
-    fn due(&self, row: &Row, now: i64) -> bool {
+    fn is_due_and_not_paused(&self, row: &Row, now: i64) -> bool {
         is_live(row.state) && row.available_at <= now && !self.paused.contains(&row.topic)
     }
 }
 
 impl Row {
-    /// The statements' `{is_first_attempt}`.
+    /// Whether no plugin was called with the message before its current attempt. This matches the
+    /// SQL slot `{is_first_attempt}`.
     fn is_first_attempt(&self) -> bool {
-        let is_uncalled = |reason: &String| UNCALLED.iter().any(|uncalled| uncalled.as_str() == reason);
-        self.attempts <= u32::from(self.state == State::Processing) && self.reason.as_ref().is_none_or(is_uncalled)
+        let is_not_called = |reason: &String| NOT_CALLED_REASONS.iter().any(|not_called| not_called.as_str() == reason);
+        self.attempts <= u32::from(self.state == State::Processing) && self.reason.as_ref().is_none_or(is_not_called)
     }
 
-    /// The last entry of the history as the databases return it, unless the message has not failed.
+    /// Returns the last history entry as JSON, as the databases do. Returns `None` if the message
+    /// has not failed.
     fn last_entry(&self) -> Option<String> {
         let mut entry = serde_json::json!(self.history.last().filter(|_| self.reason.is_some())?);
         entry["wait"] = serde_json::json!(self.wait);
@@ -246,7 +251,8 @@ impl Row {
     }
 }
 
-/// Whether the databases' claim index has rows of this state.
+/// Whether a claim considers messages in this state. A `processing` message is due again when its
+/// lease expires.
 fn is_live(state: State) -> bool {
     matches!(state, State::Pending | State::Processing)
 }

@@ -20,7 +20,7 @@ pub async fn migrate(options: &StoreOptions) -> Result<Migrated, StoreError> {
     .map_err(with_advice)
 }
 
-/// A relay's usual privileges don't allow a migration.
+/// Adds advice to a missing privilege, since a relay's usual privileges don't allow a migration.
 fn with_advice(error: StoreError) -> StoreError {
     if !error.is_missing_privilege() {
         return error;
@@ -29,7 +29,8 @@ fn with_advice(error: StoreError) -> StoreError {
     StoreError::Broken(format!("{}; {advice}", error.reason()))
 }
 
-/// Migrates for `outboxd migrate`. Unlike [`migrate`], it also replaces outdated procedures on MySQL, which must drop them.
+/// Migrates for the command `outboxd migrate`. Unlike [`migrate`], it also replaces outdated
+/// procedures on MySQL, where replacing one requires dropping it first.
 pub async fn migrate_explicitly(options: &StoreOptions) -> Result<(Migrated, Procedures), StoreError> {
     match connect::kind(&options.url)? {
         DatabaseKind::MySql => within_a_minute(mysql::migrate_explicitly(options)).await.map_err(with_advice),
@@ -94,7 +95,7 @@ pub async fn has_stable_ids(options: &StoreOptions) -> Result<bool, StoreError> 
 pub async fn index_keys(options: &StoreOptions) -> Result<(), StoreError> {
     match connect::kind(&options.url)? {
         DatabaseKind::Postgres => postgres::index_keys(options).await,
-        // Its index of keys has every message.
+        // MySQL's index of keys already covers every message.
         DatabaseKind::MySql => Ok(()),
         DatabaseKind::Sqlite => sqlite::index_keys(options).await,
     }
@@ -103,7 +104,7 @@ pub async fn index_keys(options: &StoreOptions) -> Result<(), StoreError> {
 /// What a migration did about the stored procedures of MySQL and MariaDB.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Procedures {
-    /// The names of those that it created or replaced.
+    /// The names of the procedures that it created or replaced.
     pub installed: Vec<String>,
     pub pending: Option<PendingProcedures>,
 }
@@ -111,17 +112,18 @@ pub struct Procedures {
 /// Procedures that an administrator has to install.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PendingProcedures {
-    /// Why the migration could not.
+    /// Why the migration could not install them.
     pub reason: String,
     /// The statements, for the `mysql` or `mariadb` program. They keep all grants.
     pub statements: String,
 }
 
+/// Runs a migration with a timeout of one minute.
 pub(crate) async fn within_a_minute<T>(
     migration: impl Future<Output = Result<T, StoreError>>,
 ) -> Result<T, StoreError> {
-    const AT_MOST: std::time::Duration = std::time::Duration::from_secs(60);
-    match timeout(AT_MOST, migration).await.unwrap_or_else(|_| Err(StoreError::late(AT_MOST))) {
+    const TIMEOUT: std::time::Duration = std::time::Duration::from_secs(60);
+    match timeout(TIMEOUT, migration).await.unwrap_or_else(|_| Err(StoreError::timed_out(TIMEOUT))) {
         // A table that cannot be adopted is a permanent error, so it must not be retried.
         Err(StoreError::Refused(error)) => Err(StoreError::Broken(error)),
         migrated => migrated,
@@ -130,7 +132,7 @@ pub(crate) async fn within_a_minute<T>(
 
 /// Returns the schema's version without changing it. Fails if it is too old or too new for this binary.
 pub async fn check_version(options: &StoreOptions) -> Result<Migrated, StoreError> {
-    const AT_MOST: std::time::Duration = std::time::Duration::from_secs(60);
+    const TIMEOUT: std::time::Duration = std::time::Duration::from_secs(60);
     let work = async {
         match connect::kind(&options.url)? {
             DatabaseKind::Postgres => postgres::check_version(options).await,
@@ -138,7 +140,7 @@ pub async fn check_version(options: &StoreOptions) -> Result<Migrated, StoreErro
             DatabaseKind::Sqlite => sqlite::check_version(options).await,
         }
     };
-    let plan = timeout(AT_MOST, work).await.unwrap_or_else(|_| Err(StoreError::late(AT_MOST)))?;
+    let plan = timeout(TIMEOUT, work).await.unwrap_or_else(|_| Err(StoreError::timed_out(TIMEOUT)))?;
     require_version_min(plan, options)
 }
 

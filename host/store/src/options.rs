@@ -11,9 +11,9 @@ use uuid::Uuid;
 use crate::citus::Shard;
 use crate::error::StoreError;
 
-/// The time after `statement_timeout` at which a silent server counts as frozen: a live one has ended the statement by
-/// then.
-const GIVE_UP_MARGIN: Duration = Duration::from_secs(2);
+/// How much longer than `statement_timeout` to wait before a server counts as frozen. A working
+/// server has cancelled the statement by then.
+const CLIENT_TIMEOUT_MARGIN: Duration = Duration::from_secs(2);
 
 /// Returns the current URL of a database, for example from a file whose password is rotated. It may block.
 pub type UrlReader = Arc<dyn Fn() -> String + Send + Sync>;
@@ -24,7 +24,7 @@ pub trait PasswordSource: Send + Sync {
     async fn password(&self, host: &str, port: u16, user: &str) -> Result<String, StoreError>;
 }
 
-/// The place of the outbox, and how a relay treats it.
+/// Where the outbox is, and how a relay uses it.
 #[derive(Clone)]
 pub struct StoreOptions {
     /// `sqlite:PATH`, `postgres://…` or `mysql://…`. Default `sqlite:outbox.db`.
@@ -55,13 +55,14 @@ pub struct StoreOptions {
     pub listen_url_reader: Option<UrlReader>,
     /// The files that the two readers read. Outboxes share connections only if these are the same.
     pub url_files: [Option<PathBuf>; 2],
-    /// The time after which the server ends a statement; 2 s later its caller gives up and closes the connection.
-    /// Default 5 s.
+    /// The time after which the server cancels a statement. If it has not responded 2 s later,
+    /// outboxd closes the connection. Default 5 s.
     pub statement_timeout: Duration,
-    /// The time after which the server ends a wait for a lock; a settle waits 150 ms at most. Default 2 s.
+    /// The time after which the server stops waiting for a lock. A settle waits at most 150 ms.
+    /// Default 2 s.
     pub lock_timeout: Duration,
-    /// The most connections for claims, for settles and for people's commands each; settles may open one more. Default
-    /// 2. Not for SQLite.
+    /// The size of each connection pool, such as those for claims, settles and operators' commands.
+    /// The pool for settles may open one more. Default 2. Not for SQLite.
     pub connections_max: usize,
     /// The age at which connections are replaced. Default 20 to 25 s. Not for SQLite.
     pub connection_age_max: Duration,
@@ -70,13 +71,14 @@ pub struct StoreOptions {
 }
 
 impl StoreOptions {
-    /// The time limit of a statement on our side, including the name lookup, the TLS handshake and the login.
-    pub(crate) fn give_up_after(&self) -> Duration {
-        self.statement_timeout + GIVE_UP_MARGIN
+    /// The client-side timeout of a statement. It includes the name lookup, the TLS handshake and
+    /// authentication.
+    pub(crate) fn client_timeout(&self) -> Duration {
+        self.statement_timeout + CLIENT_TIMEOUT_MARGIN
     }
 }
 
-/// The fate of a delivered row.
+/// What happens to the row of a delivered message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OnDelivered {
     /// The row stays until it is purged.
@@ -85,22 +87,24 @@ pub enum OnDelivered {
     Delete,
 }
 
-/// The signals that may end a wait before its time is up.
+/// How a waiting relay learns of new messages before its next poll.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Notify {
-    /// NOTIFY on PostgreSQL, a frequent look at the latest messages on MySQL, a change of the WAL file on SQLite.
+    /// It uses NOTIFY on PostgreSQL, frequently checks the latest messages on MySQL, and watches
+    /// the WAL file on SQLite.
     Listen,
-    /// No signal: only the poll finds new messages.
+    /// Only the poll finds new messages.
     PollOnly,
 }
 
-/// The pooler between us and PostgreSQL.
+/// The connection pooler between outboxd and PostgreSQL.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Pooler {
-    /// Each connection is tested. One that isn't proven to be direct is used as if it led to a pooler.
+    /// None is configured. Each connection is still tested, and is treated as pooled unless it is
+    /// proven to be direct.
     None,
-    /// The pooler lends a server connection for one transaction: each statement gets a transaction of its own, and
-    /// nothing is prepared or set for longer.
+    /// The pooler assigns a server connection for one transaction at a time. So each statement runs
+    /// in its own transaction, and no prepared statement or setting outlives that.
     Transaction,
 }
 
@@ -115,7 +119,8 @@ pub enum SqliteSynchronous {
 }
 
 impl StoreOptions {
-    /// The options of the one connection for sweeps that outlast the usual timeout.
+    /// Returns the options for the single connection that runs long sweeps. Those are polls that
+    /// read through all dead rows, and need more than the usual timeout.
     pub(crate) fn for_long_sweeps(&self) -> StoreOptions {
         let statement_timeout = self.statement_timeout.saturating_mul(outboxd_core::due_bounds::LONG_SWEEP_FACTOR);
         StoreOptions { statement_timeout, connections_max: 1, ..self.clone() }
@@ -154,7 +159,7 @@ impl Default for StoreOptions {
     }
 }
 
-/// Leaves the URLs out: they may hold a password.
+/// Leaves out the URLs, because they may contain a password.
 impl fmt::Debug for StoreOptions {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("StoreOptions")

@@ -1,5 +1,9 @@
-//! Finds the due topics on PostgreSQL and MySQL, where an open snapshot would slow that down. [`DueBounds`] decides what each
-//! poll reads.
+//! Polls for due topics on PostgreSQL and MySQL.
+//!
+//! While any session holds a snapshot, each claimed message leaves dead index entries, and a poll
+//! that reads through them gets slow. So a poll can start each busy topic at a *bound* behind those
+//! entries. [`DueBounds`] decides which bounds to use, and this module feeds it the results and
+//! durations of the polls.
 
 use std::collections::BTreeMap;
 
@@ -17,8 +21,10 @@ use crate::from_row::from_row;
 use crate::{OutboxRecords, Period, StoreError};
 
 from_row! {
-    /// A topic's first unfinished message. A row without an ID is its first free key, or the time up to which a bounded
-    /// poll has read it. One row has only the current time.
+    /// A row of `due_topics.sql`, which is usually a topic's first unfinished message.
+    ///
+    /// A row without an ID is either the topic's first free key, or the time up to which a bounded
+    /// poll has read the topic. One row has no topic, and only carries the current time.
     pub(crate) struct OldestRow {
         topic: Option<Vec<u8>>,
         due_us: Option<i64>,
@@ -28,7 +34,8 @@ from_row! {
     }
 }
 
-/// Runs a poll, and returns each topic that is not paused with the milliseconds for which it has been due, longest first.
+/// Runs a poll's `statement` and updates `bounds` with its result. Returns the topics that are not
+/// paused, each with the milliseconds for which it has been due, most overdue first.
 pub(crate) async fn run(
     bounds: &Mutex<DueBounds>,
     poll: &Poll,
@@ -50,8 +57,8 @@ pub(crate) async fn run(
             oldest.0.entry(name.into()).and_modify(|first| *first = found.min(*first)).or_insert(found);
         }
         if !is_paused {
-            let longest = topics.entry(topic).or_insert(i64::MIN);
-            *longest = (now_us - due_us.unwrap_or(now_us)).max(*longest);
+            let overdue_us = topics.entry(topic).or_insert(i64::MIN);
+            *overdue_us = (now_us - due_us.unwrap_or(now_us)).max(*overdue_us);
         }
     }
     bounds.lock().polled(poll, Polled { oldest: &oldest, now_us, began: began.into_std(), took });
@@ -60,6 +67,7 @@ pub(crate) async fn run(
     Ok(topics.into_iter().map(|(topic, due_us)| (topic, due_us.div_euclid(1000))).collect())
 }
 
+/// Returns the next poll of the delivery loop.
 pub(crate) async fn plan(state: &ClaimState, records: &impl OutboxRecords) -> Poll {
     let poll = state.bounds.lock().plan(Instant::now().into_std());
     if poll.is_long() {
@@ -68,7 +76,7 @@ pub(crate) async fn plan(state: &ClaimState, records: &impl OutboxRecords) -> Po
     poll
 }
 
-/// Returns the poll for a scan.
+/// Returns the poll for [`crate::delivery::DeliveryStore::live_topics`].
 pub(crate) async fn prepare_scan(state: &ClaimState, records: &impl OutboxRecords, scan: Scan) -> Poll {
     match scan {
         Scan::Full => {
@@ -87,7 +95,9 @@ async fn read_rollups_once(state: &ClaimState, records: &impl OutboxRecords) {
     }
 }
 
-/// Counts what was claimed before this relay started. No poll returns a topic that has only dead entries, but each would read them.
+/// Tells `bounds` which topics were busy before this relay started. Polls cannot discover a topic
+/// that has only dead index entries, because they return no row for it, yet each poll would read
+/// through those entries.
 async fn count_earlier_claims(bounds: &Mutex<DueBounds>, records: &impl OutboxRecords) -> Result<(), StoreError> {
     let rollups = match records.tallies(Period::Day).await {
         // The schema is too old for rollups, or the role may not read them.
@@ -95,9 +105,9 @@ async fn count_earlier_claims(bounds: &Mutex<DueBounds>, records: &impl OutboxRe
         rollups => rollups?,
     };
     let mut bounds = bounds.lock();
-    for (_, tally) in rollups.rows.into_iter().filter(|(_, tally)| !tally.topic.is_empty()) {
-        let claims = u32::try_from(tally.delivered.saturating_add(tally.failed)).unwrap_or(u32::MAX);
-        bounds.claimed(&tally.topic.into(), claims, false);
+    for (_, rollup) in rollups.rows.into_iter().filter(|(_, rollup)| !rollup.topic.is_empty()) {
+        let claims = u32::try_from(rollup.delivered.saturating_add(rollup.failed)).unwrap_or(u32::MAX);
+        bounds.claimed(&rollup.topic.into(), claims, false);
     }
     Ok(())
 }

@@ -9,9 +9,12 @@ use crate::database::Database;
 use crate::table::plain_or_quoted;
 use crate::{StoreError, StoreOptions, connect};
 
+/// Something that a role may need privileges for. The last three belong to producers, and the
+/// others to relays.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Feature {
     Delivery,
+    /// The audit log and the rollups.
     Records,
     ReplaceKeys,
     OldTransactions,
@@ -25,7 +28,7 @@ pub enum Feature {
 }
 
 impl Feature {
-    /// What every relay is granted. It delivers with only the first.
+    /// The features that every relay is granted. Only `Delivery` is required to deliver messages.
     pub const OF_EVERY_RELAY: [Feature; 4] = [Delivery, Records, ReplaceKeys, OldTransactions];
 
     pub fn purpose(self) -> &'static str {
@@ -52,10 +55,11 @@ pub(crate) enum Dialect {
     MySql,
 }
 
-/// A name is the suffix after the outbox's own.
+/// The object of a grant. Its name is the suffix that is added to the outbox table's name, and is
+/// empty for that table itself.
 #[derive(Clone, Copy)]
 pub(crate) enum Object {
-    /// MySQL's test of a privilege needs one of the table's columns.
+    /// `column` is any column of the table. The check on MySQL needs one to try out a privilege.
     Table {
         name: &'static str,
         column: &'static str,
@@ -67,6 +71,7 @@ pub(crate) enum Object {
     Server,
 }
 
+/// One `grant` that a feature needs on some databases.
 pub(crate) struct Need {
     feature: Feature,
     dialects: &'static [Dialect],
@@ -141,7 +146,7 @@ const NEEDS: &[Need] = &[
 pub struct Privileges {
     dialect: Dialect,
     pub(crate) table: TableName,
-    /// On MySQL it may be the URL's database.
+    /// The table's schema. On MySQL, the default is the URL's database.
     schema: Option<String>,
 }
 
@@ -161,8 +166,8 @@ impl Privileges {
     }
 
     pub(crate) fn mysql(options: &StoreOptions) -> Privileges {
-        let of_url = || Some(MySqlConnection::servers(&options.url).ok()?.first()?.options.get_database()?.to_owned());
-        let schema = options.table.schema().map(Into::into).or_else(of_url);
+        let database_of_url = || Some(MySqlConnection::servers(&options.url).ok()?.first()?.options.get_database()?.to_owned());
+        let schema = options.table.schema().map(Into::into).or_else(database_of_url);
         Privileges { dialect: MySql, table: options.table.clone(), schema }
     }
 

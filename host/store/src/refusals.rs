@@ -13,18 +13,19 @@ const LOG_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Logs a rejection and what was done about it, at most once a minute.
 #[derive(Default)]
-pub(crate) struct Refusals {
+pub(crate) struct RefusalLog {
     logged_at: Mutex<Option<Instant>>,
 }
 
-impl Refusals {
-    pub(crate) fn log(&self, done: &str, error: &dyn Display) {
+impl RefusalLog {
+    pub(crate) fn log(&self, action: &str, error: &dyn Display) {
         if self.should_log(Instant::now()) {
-            warn!("{done}: {error}");
+            warn!("{action}: {error}");
         }
     }
 
-    /// Ignores a rejected hold or release. The message stays as it is, and others can still be claimed.
+    /// Logs and ignores a rejection that occurred while assigning per-key slots. The message stays
+    /// as it is, and others can still be claimed.
     pub(crate) fn ignore_refusal(&self, arranged: Result<u64, StoreError>) -> Result<u64, StoreError> {
         match arranged {
             Err(StoreError::Refused(error)) => {
@@ -50,8 +51,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_refusal_is_news_once_a_minute() {
-        let (refusals, start) = (Refusals::default(), Instant::now());
+    fn a_refusal_is_logged_at_most_once_a_minute() {
+        let (refusals, start) = (RefusalLog::default(), Instant::now());
 
         assert!(refusals.should_log(start));
         assert!(!refusals.should_log(start + LOG_INTERVAL / 2));

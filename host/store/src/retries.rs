@@ -1,8 +1,11 @@
-//! Reads what the failure policy has stored with a message, for claims and for waking it early.
+//! Decodes what the failure policy has stored in a message's last history entry.
+//!
+//! A claim reads it to learn about the message's earlier attempts. The relay also reads it for
+//! delayed messages, to decide which retries to make due early.
 
 use std::time::Duration;
 
-use outboxd_core::failure::{Carryover, LastAttempt, Past, Pick, Position, Previous, Sleeper, Wait};
+use outboxd_core::failure::{Carryover, LastAttempt, Past, Pick, Position, Previous, DelayedMessage, Wait};
 use outboxd_core::{MessageId, Reason};
 use serde::Deserialize;
 
@@ -12,18 +15,19 @@ use crate::from_row::from_row;
 use crate::row::RowId;
 use crate::text::Text;
 
-/// A message that the relay released for one of these reasons has not reached a plugin.
-pub(crate) const UNCALLED: [Reason; 3] = [Reason::Interrupted, Reason::Overload, Reason::Unrouted];
+/// If the relay released a message for one of these reasons, no plugin was called with it.
+pub(crate) const NOT_CALLED_REASONS: [Reason; 3] = [Reason::Interrupted, Reason::Overload, Reason::Unrouted];
 
 /// The parameters of a claim that all of its lanes share.
 #[derive(Clone, Copy, Debug)]
 pub struct ClaimTerms {
     pub lease: Duration,
+    /// The most lease expiries that a claimed message may have.
     pub lapses_max: u32,
     pub pick: Pick,
 }
 
-/// The bounds of a page of waiting messages.
+/// Selects a page of a topic's delayed messages.
 #[derive(Clone, Copy, Debug)]
 pub struct SleeperPage<'a> {
     pub topic: &'a str,
@@ -59,74 +63,78 @@ struct StoredEntry {
 }
 
 impl StoredEntry {
-    /// The history may have been edited by hand, so an invalid entry counts as none.
+    /// Returns `None` for an invalid entry, since the history may have been edited by hand.
     fn parse(json: Option<&str>) -> Option<StoredEntry> {
         serde_json::from_str(json?).ok()
     }
 
-    /// Returns false if the message was moved since, as by a redrive.
+    /// Whether the message's due time is still the one that this entry gave it. A redrive, for
+    /// example, changes it.
     fn is_due_at(&self, position: Position) -> bool {
-        /// The entry's time and the message's may be read from the clock one after the other. Milliseconds.
+        /// The two times may come from separate reads of the clock, so they can differ slightly.
         const SKEW_MS_MAX: u64 = 100;
         let due_ms = self.wait.map(|wait| self.at_ms.saturating_add_unsigned(wait.delay_ms));
         due_ms.is_some_and(|due_ms| due_ms.abs_diff(position.due_us / 1000) <= SKEW_MS_MAX)
     }
 
-    fn at(self, now_ms: i64) -> LastAttempt {
+    fn into_last_attempt(self, now_ms: i64) -> LastAttempt {
+        // A fault is a failure of the plugin itself, rather than of its target.
         let was_fault = match self.reason.and_then(|reason| reason.parse().ok()) {
             Some(Reason::Trap | Reason::Cpu | Reason::Memory | Reason::Denied) => true,
             Some(Reason::Retry) => self.result == "released" && self.carryover.throttled == 0,
             _ => false,
         };
-        let (age, digest) = (since(self.at_ms, now_ms), self.digest.map(Into::into));
+        let (age, digest) = (duration_between(self.at_ms, now_ms), self.digest.map(Into::into));
         LastAttempt { age, attempt: self.attempt, digest, was_fault, wait: self.wait }
     }
 }
 
-fn since(earlier_ms: i64, later_ms: i64) -> Duration {
+fn duration_between(earlier_ms: i64, later_ms: i64) -> Duration {
     Duration::from_millis(later_ms.saturating_sub(earlier_ms).max(0) as u64)
 }
 
 /// The times of a claimed message, on the database's clock.
-pub(crate) struct Times {
+pub(crate) struct MessageTimes {
     pub(crate) created_at_ms: i64,
     pub(crate) expires_at_ms: Option<i64>,
     pub(crate) now_ms: i64,
 }
 
-/// Reads a claimed message's columns. `last_entry` is JSON.
-pub(crate) fn past(is_first: bool, last_entry: Option<&str>, times: Times) -> Previous {
-    let Times { created_at_ms, expires_at_ms, now_ms } = times;
+/// Decodes what a claimed row says about the message's earlier attempts. `last_entry` is JSON.
+pub(crate) fn decode_previous(is_first: bool, last_entry: Option<&str>, times: MessageTimes) -> Previous {
+    let MessageTimes { created_at_ms, expires_at_ms, now_ms } = times;
     let entry = StoredEntry::parse(last_entry);
     let carryover = entry.as_ref().map(|entry| entry.carryover).unwrap_or_default();
-    let last = entry.map(|entry| Box::new(entry.at(now_ms)));
+    let last = entry.map(|entry| Box::new(entry.into_last_attempt(now_ms)));
     let past = Past {
         is_retry: !is_first || carryover.throttled > 0,
         last,
-        expires_in: expires_at_ms.map(|at_ms| since(now_ms, at_ms)),
+        expires_in: expires_at_ms.map(|at_ms| duration_between(now_ms, at_ms)),
     };
-    Previous { past, carryover, age: since(created_at_ms, now_ms) }
+    Previous { past, carryover, age: duration_between(created_at_ms, now_ms) }
 }
 
 from_row! {
     /// A row of `delayed_messages.sql`.
-    pub(crate) struct SleeperRow {
+    pub(crate) struct DelayedMessageRow {
         pub(crate) id: Text,
         pub(crate) due_us: i64,
         pub(crate) last_entry: Option<Text>,
         pub(crate) now_ms: i64,
+        /// Whether the message is pending, with the requested reason.
         pub(crate) is_wanted: bool,
+        /// Whether the statement stopped at this row, because it reads only a bounded number.
         pub(crate) is_at_bound: bool,
     }
 }
 
 impl Waiting {
-    /// Returns the `like` pattern for the reason of such a message.
+    /// Returns the SQL `like` pattern that matches the `reason` of these messages.
     pub(crate) fn reason(self) -> &'static str {
         if self == Waiting::HeldBack { Reason::Overload.as_str() } else { "%" }
     }
 
-    pub(crate) fn page(self, rows: Vec<SleeperRow>, limit: u32) -> Result<WaitingPage, StoreError> {
+    pub(crate) fn page(self, rows: Vec<DelayedMessageRow>, limit: u32) -> Result<WaitingPage, StoreError> {
         let is_full = rows.len() >= limit as usize;
         let mut page = WaitingPage::default();
         for row in rows {
@@ -137,7 +145,7 @@ impl Waiting {
             if row.is_wanted
                 && (self == Waiting::Failed || entry.as_ref().is_some_and(|entry| entry.carryover.held_back))
             {
-                page.messages.push(Sleeper { position, last: entry.map(|entry| entry.at(row.now_ms)) });
+                page.messages.push(DelayedMessage { position, last: entry.map(|entry| entry.into_last_attempt(row.now_ms)) });
             }
         }
         Ok(page)

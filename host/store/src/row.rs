@@ -9,38 +9,39 @@ use serde_json::Value;
 use serde_json::value::RawValue;
 use uuid::Uuid;
 
-use crate::claiming::Taken;
+use crate::claiming::ClaimedMessage;
 use crate::from_row::from_row;
-use crate::retries::{Times, past};
+use crate::retries::{MessageTimes, decode_previous};
 use crate::text::Text;
 use crate::{KeySummary, MessageDetail, MessageSummary, SpacedTopic, StoreError, TopicStats};
 
 /// Longer delays are clamped to this, so that intervals and timestamps don't overflow. Milliseconds.
 const WAIT_MS_MAX: u64 = 100 * 365 * 24 * 3600 * 1000;
 
-/// A duration in the unit that the statements take.
+/// Converts a duration to the milliseconds that statements take.
 pub(crate) fn milliseconds(duration: Duration) -> i64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX).min(WAIT_MS_MAX) as i64
 }
 
-fn plain(text: Option<Text>) -> Option<String> {
+fn optional_string(text: Option<Text>) -> Option<String> {
     text.map(|text| text.0)
 }
 
 from_row! {
-    pub(crate) struct SpacedRow {
+    /// A row of `rate_limited_topics.sql`.
+    pub(crate) struct RateLimitedRow {
         topic: Text,
         wait_ms: i64,
     }
 }
 
-impl From<SpacedRow> for SpacedTopic {
-    fn from(row: SpacedRow) -> Self {
+impl From<RateLimitedRow> for SpacedTopic {
+    fn from(row: RateLimitedRow) -> Self {
         SpacedTopic { topic: row.topic.0, wait: Duration::from_millis(row.wait_ms.max(0) as u64) }
     }
 }
 
-/// An id as a database stores it: a UUID, or its text.
+/// An ID as a database stores it, which is either a UUID or a string.
 pub(crate) trait RowId {
     fn uuid(self) -> Result<Uuid, StoreError>;
 }
@@ -87,21 +88,21 @@ impl ClaimRow {
         self.is_first && !self.lapsed
     }
 
-    pub(crate) fn read(self) -> Result<Taken, StoreError> {
+    pub(crate) fn read(self) -> Result<ClaimedMessage, StoreError> {
         let row = self;
-        let times = Times { created_at_ms: row.created_at_ms, expires_at_ms: row.expires_at_ms, now_ms: row.now_ms };
-        let past = past(row.is_first_attempt(), plain(row.last_entry).as_deref(), times);
+        let times = MessageTimes { created_at_ms: row.created_at_ms, expires_at_ms: row.expires_at_ms, now_ms: row.now_ms };
+        let previous = decode_previous(row.is_first_attempt(), optional_string(row.last_entry).as_deref(), times);
         let claim = Claim {
             message: Message {
                 id: MessageId(row.id.0.uuid()?),
                 topic: row.topic.0.into(),
-                key: plain(row.key),
+                key: optional_string(row.key),
                 payload: match row.payload {
                     _ if row.headers.is_none() => Payload::HEADERS_TOO_LARGE,
                     Some(bytes) => Payload::Bytes(bytes),
                     None => Payload::TooLarge { bytes: row.payload_bytes.max(0) as u64 },
                 },
-                headers: headers(&plain(row.headers).unwrap_or_default()),
+                headers: parse_headers(&optional_string(row.headers).unwrap_or_default()),
                 created_at_ms: row.created_at_ms.max(0) as u64,
             },
             lease_id: LeaseId(row.lease_id.uuid()?),
@@ -112,13 +113,14 @@ impl ClaimRow {
             key_failures: count(row.key_failures),
             expired: row.expired,
         };
-        Ok((claim, past))
+        Ok((claim, previous))
     }
 }
 
-/// Decodes each claim's payload and sets its order from its lane. Statements return rows in any order, so this also sorts
-/// them by ID, which approximates publish order.
-pub(crate) fn of_lanes(mut claims: Vec<Taken>, lanes: &[Lane], payload_bytes_max: u64) -> Vec<Taken> {
+/// Finishes the result of a claim: decodes each payload, and copies each lane's `order` to its
+/// messages. Statements return rows in any order, so this also sorts them by ID, which approximates
+/// publish order.
+pub(crate) fn finish_claims(mut claims: Vec<ClaimedMessage>, lanes: &[Lane], payload_bytes_max: u64) -> Vec<ClaimedMessage> {
     for (claim, _) in &mut claims {
         claim.message.decode_payload(payload_bytes_max);
         let lane = lanes.iter().find(|lane| lane.topic == claim.message.topic);
@@ -129,51 +131,52 @@ pub(crate) fn of_lanes(mut claims: Vec<Taken>, lanes: &[Lane], payload_bytes_max
 }
 
 from_row! {
-    /// A lease that a statement found.
-    pub(crate) struct HeldRow<Id> {
+    /// A lease that was still held when a statement ran.
+    pub(crate) struct LeaseRow<Id> {
         id: Id,
         lease_id: Id,
-        /// Whether the message has a key; only still_leased.sql returns it.
+        /// Whether the message has a key. Only `still_leased.sql` returns this column.
         keyed: bool = false,
     }
 }
 
-impl<Id> HeldRow<Id> {
+impl<Id> LeaseRow<Id> {
     pub(crate) fn new(id: Id, lease_id: Id) -> Self {
-        HeldRow { id, lease_id, keyed: false }
+        LeaseRow { id, lease_id, keyed: false }
     }
 }
 
-impl HeldRow<String> {
+impl LeaseRow<String> {
     pub(crate) fn id_of_keyed(&self) -> Option<&str> {
         self.keyed.then_some(&self.id)
     }
 }
 
-/// Returns whether each requested lease was found. It compares both IDs, since a batch can contain an old and a new
-/// lease of the same message.
-pub(crate) fn statuses<Id: RowId>(
-    asked: impl ExactSizeIterator<Item = Held>,
-    rows: Vec<HeldRow<Id>>,
+/// Returns the status of each requested lease, given the rows that a statement found. It compares
+/// both IDs, since a batch can contain an old and a new lease of the same message.
+pub(crate) fn lease_statuses<Id: RowId>(
+    requested: impl ExactSizeIterator<Item = Held>,
+    rows: Vec<LeaseRow<Id>>,
 ) -> Result<Vec<LeaseStatus>, StoreError> {
-    // The usual case: all were found, since no lease is asked for or found twice.
-    if rows.len() == asked.len() {
+    // In the usual case, all were found. Comparing the counts is enough, since no lease is
+    // requested or returned twice.
+    if rows.len() == requested.len() {
         return Ok(vec![LeaseStatus::Held; rows.len()]);
     }
     let mut found = HashSet::with_capacity(rows.len());
     for row in rows {
         found.insert(Held { id: MessageId(row.id.uuid()?), lease_id: LeaseId(row.lease_id.uuid()?) });
     }
-    Ok(asked.map(|asked| if found.contains(&asked) { LeaseStatus::Held } else { LeaseStatus::Lost }).collect())
+    Ok(requested.map(|lease| if found.contains(&lease) { LeaseStatus::Held } else { LeaseStatus::Lost }).collect())
 }
 
-/// The ids that fence a settlement.
+/// Returns the message ID and the lease ID that fence a settlement.
 pub(crate) fn fence(settlement: &Settlement) -> Held {
     Held { id: settlement.id, lease_id: settlement.lease_id }
 }
 
-/// The leases sorted by message id, so that two statements lock the same rows in the same order.
-pub(crate) fn in_order(held: &[Held]) -> Vec<Held> {
+/// Sorts leases by message ID, so that concurrent statements lock rows in the same order.
+pub(crate) fn sorted_by_id(held: &[Held]) -> Vec<Held> {
     let mut held = held.to_vec();
     held.sort_by_key(|held| held.id);
     held
@@ -202,12 +205,12 @@ impl From<SummaryRow> for MessageSummary {
         MessageSummary {
             id: row.id.0,
             topic: row.topic.0,
-            key: plain(row.key),
+            key: optional_string(row.key),
             state: row.state,
             attempts: count(row.attempts),
             lapses: count(row.lapses),
-            reason: plain(row.reason),
-            last_error: plain(row.last_error),
+            reason: optional_string(row.reason),
+            last_error: optional_string(row.last_error),
             created_at_ms: row.created_at_ms,
             available_at_ms: row.available_at_ms,
             expires_at_ms: row.expires_at_ms,
@@ -233,7 +236,7 @@ impl DetailRow {
     pub(crate) fn detail(self, payload_bytes_max: u64) -> MessageDetail {
         let detail = MessageDetail {
             summary: self.summary.into(),
-            dedup_key: plain(self.dedup_key),
+            dedup_key: optional_string(self.dedup_key),
             headers: serde_json::from_str(&self.headers.0).unwrap_or_default(),
             payload: None,
             payload_base64: None,
@@ -271,28 +274,29 @@ from_row! {
 
 impl From<StatsRow> for TopicStats {
     fn from(row: StatsRow) -> Self {
-        let natural = |number: i64| number.max(0) as u64;
+        let non_negative = |number: i64| number.max(0) as u64;
         TopicStats {
             topic: row.topic.0,
-            pending: natural(row.pending),
-            scheduled: natural(row.scheduled),
-            processing: natural(row.processing),
-            held: natural(row.held),
-            delivered: natural(row.delivered),
+            pending: non_negative(row.pending),
+            scheduled: non_negative(row.scheduled),
+            processing: non_negative(row.processing),
+            held: non_negative(row.held),
+            delivered: non_negative(row.delivered),
             delivered_is_estimate: row.delivered_is_estimate,
-            dead: natural(row.dead),
-            discarded: natural(row.discarded),
-            oldest_due_ms: row.oldest_due_ms.map(natural),
-            blocked_keys: natural(row.blocked_keys),
-            resting_keys: natural(row.resting_keys),
+            dead: non_negative(row.dead),
+            discarded: non_negative(row.discarded),
+            oldest_due_ms: row.oldest_due_ms.map(non_negative),
+            blocked_keys: non_negative(row.blocked_keys),
+            resting_keys: non_negative(row.resting_keys),
             paused: row.paused,
-            last_error: plain(row.last_error),
+            last_error: optional_string(row.last_error),
         }
     }
 }
 
 from_row! {
-    pub(crate) struct KeyRow {
+    /// A row of `list_keys.sql`.
+    pub(crate) struct KeySummaryRow {
         pub(crate) topic: Text,
         pub(crate) key: Text,
         state: String,
@@ -305,16 +309,16 @@ from_row! {
     }
 }
 
-impl From<KeyRow> for KeySummary {
-    fn from(row: KeyRow) -> Self {
+impl From<KeySummaryRow> for KeySummary {
+    fn from(row: KeySummaryRow) -> Self {
         KeySummary {
             topic: row.topic.0,
             key: row.key.0,
             state: row.state,
             head: row.head,
             since_ms: row.since_ms,
-            reason: plain(row.reason),
-            error: plain(row.error),
+            reason: optional_string(row.reason),
+            error: optional_string(row.error),
             due_in_ms: row.due_in_ms.map(|ms| ms.max(0) as u64),
             depth: row.depth.max(0) as u64,
         }
@@ -325,26 +329,30 @@ from_row! {
     #[derive(Clone, Copy)]
     pub(crate) struct VersionRow {
         pub(crate) version: i64,
+        /// The oldest schema version whose binaries can work with this one.
         pub(crate) works_with: i64,
     }
 }
 
+/// Clamps a counter column to `u32`.
 pub(crate) fn count(number: i64) -> u32 {
     u32::try_from(number.max(0)).unwrap_or(u32::MAX)
 }
 
 /// Parses headers, sorted by name. Values that are not strings, which a plain insert can write, are returned as JSON.
-pub(crate) fn headers(text: &str) -> Vec<(String, String)> {
+pub(crate) fn parse_headers(text: &str) -> Vec<(String, String)> {
     if text == "{}" {
         return Vec::new();
     }
-    // Values are parsed one by one, so that one which `serde_json` rejects does not take the other headers with it.
+    // Values are parsed one by one, so that a value which `serde_json` rejects doesn't lose the
+    // other headers.
     let map: BTreeMap<String, &RawValue> = serde_json::from_str(text).unwrap_or_default();
     map.into_iter().map(|(name, value)| (name, header_value(value.get()))).collect()
 }
 
 fn header_value(json: &str) -> String {
-    /// A number of this length may have more digits than a float holds.
+    /// A number of this length may have more digits than a float holds, so its JSON is kept
+    /// unchanged.
     const ROUNDED_CHARS_MIN: usize = 16;
     match serde_json::from_str(json) {
         Ok(Value::String(text)) => text,
@@ -359,8 +367,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_unusual_header_value_changes_neither_itself_nor_the_others() {
-        let read = headers(r#"{"a": 1e400, "b": 25000000000000000001, "c": [1, 2], "tenant": "acme"}"#);
+    fn unusual_header_values_are_preserved_and_do_not_affect_other_headers() {
+        let read = parse_headers(r#"{"a": 1e400, "b": 25000000000000000001, "c": [1, 2], "tenant": "acme"}"#);
 
         let values: Vec<&str> = read.iter().map(|(_, value)| value.as_str()).collect();
         assert_eq!(values, ["1e400", "25000000000000000001", "[1,2]", "acme"]);

@@ -12,7 +12,7 @@ use crate::statement::{Names, Statement};
 /// One migration.
 pub(crate) struct Migration<'a> {
     pub(crate) version: i64,
-    /// The oldest schema version whose binaries work on this one.
+    /// The oldest schema version whose binaries can work with this one.
     pub(crate) works_with: i64,
     pub(crate) text: &'a str,
 }
@@ -20,7 +20,7 @@ pub(crate) struct Migration<'a> {
 /// The schema version that this binary migrates to.
 pub(crate) const VERSION: i64 = 8;
 
-/// The first schema version that has all objects of the repeatable files.
+/// The first schema version that has all objects of the `repeatable*.sql` migrations.
 pub(crate) const REPEATABLE_VERSION: i64 = 7;
 
 /// The revision of the routines and triggers of PostgreSQL and SQLite, which change without a new schema version.
@@ -49,7 +49,8 @@ impl Schema {
     /// The schema of a new outbox.
     pub const NEW: Schema = Schema { version: VERSION, has_features: true, has_endpoints: true };
 
-    /// An outbox whose tables were emptied, as test suites do, has no older relays.
+    /// Reads the last row of the versions table. If there is none, the tables were emptied, as test
+    /// suites do. Such an outbox has no older relays, so every feature is enabled.
     pub(crate) fn of(applied: Option<VersionRow>) -> Schema {
         let Some(VersionRow { version, works_with }) = applied else { return Schema::NEW };
         Schema { version, has_features: works_with >= FEATURES_VERSION, has_endpoints: works_with >= ENDPOINTS_VERSION }
@@ -70,10 +71,11 @@ pub struct Migrated {
     pub to: i64,
 }
 
-/// The error for a table that has the name of one of ours but lacks a column.
-pub(crate) fn foreign(table: &str, lacking: &str) -> String {
+/// The error for a table that has the name of one of outboxd's tables, but lacks one of its
+/// columns.
+pub(crate) fn foreign_table_error(table: &str, missing_column: &str) -> String {
     format!(
-        "table {table} already exists, and outboxd did not create it: it has no column {lacking:?}; rename it, or choose another name with --table"
+        "table {table} already exists, and outboxd did not create it: it has no column {missing_column:?}; rename it, or choose another name with --table"
     )
 }
 
@@ -108,8 +110,8 @@ fn record_migration(record: &Statement, version: i64, works_with: i64) -> Arc<st
     record.with([("version", version.to_string()), ("works_with", works_with.to_string())])
 }
 
-/// Returns the statements that record these versions.
-pub(crate) fn records(
+/// Returns the statements that insert these versions into the versions table.
+pub(crate) fn version_inserts(
     sql: &Statement,
     migrations: &[Migration],
     versions: RangeInclusive<i64>,
@@ -117,15 +119,16 @@ pub(crate) fn records(
 ) -> String {
     let applied = migrations.iter().filter(|migration| versions.contains(&migration.version));
     applied
-        .map(|one| format!("{};\n", record_migration(sql, one.version, one.works_with_after(is_new)).trim_end()))
+        .map(|migration| format!("{};\n", record_migration(sql, migration.version, migration.works_with_after(is_new)).trim_end()))
         .collect()
 }
 
-/// Prints the migrations of a database that runs them in one transaction.
+/// Returns all migrations as one script, for a database that runs them in one transaction.
+/// `versions` is the statement that creates the versions table.
 pub(crate) fn print(names: &Names, versions: &str, record_sql: &Statement, migrations: &[Migration]) -> String {
-    let mut text = format!("{};\n{}", versions.trim_end(), names.write_into(ENABLE_IF_NEW));
+    let mut text = format!("{};\n{}", versions.trim_end(), names.render(ENABLE_IF_NEW));
     for migration in migrations {
-        text += &format!("\n{}", names.write_into(migration.text));
+        text += &format!("\n{}", names.render(migration.text));
     }
-    format!("{text}\n{}", records(record_sql, migrations, 1..=VERSION, false))
+    format!("{text}\n{}", version_inserts(record_sql, migrations, 1..=VERSION, false))
 }

@@ -17,6 +17,7 @@ pub struct StoredLimit {
 pub trait OutboxLimits: Send + Sync {
     async fn read_limit(&self, name: &str) -> Result<StoredLimit, StoreError>;
 
-    /// Replaces the state and increments the revision, if that is still `revision`. Returns whether it did.
+    /// A compare-and-swap: replaces the state and increments the revision, if the stored revision
+    /// is still `revision`. Returns whether it did.
     async fn write_limit(&self, name: &str, revision: i64, state: &str) -> Result<bool, StoreError>;
 }

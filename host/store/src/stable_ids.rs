@@ -1,7 +1,11 @@
-//! Derives the IDs of copies and ticks, so that one which is published again after a failover or a restore keeps its ID.
+//! Derives deterministic IDs for copies and ticks. If one is published again after a failover or a
+//! restore, it gets the same ID, so its target can recognize the duplicate.
 //!
-//! A tick's derived ID is that of its row. A copy's is in a header, because its row's ID must begin with the time of the
-//! original's delivery, by which the original's page finds it. Never change a formula: relays of all versions have to agree.
+//! A tick's derived ID is the ID of its row. A copy stores its derived ID in a header instead. The
+//! ID of a copy's row must begin with the time when its original was delivered, because that is how
+//! the admin UI finds an original's copies.
+//!
+//! Never change a formula, because relays of all versions have to derive the same IDs.
 
 use async_trait::async_trait;
 use outboxd_core::{Lineage, MessageId};
@@ -10,22 +14,25 @@ use uuid::{Builder, Uuid, Version};
 
 use crate::{StoreError, Tick};
 
-/// The key in the control table that enables the stable IDs of copies. Older relays ignore their header, so a retry could
-/// change its ID while any of them runs.
-pub(crate) const STABLE_IDS_STAMP: &str = "copies have stable IDs";
+/// The key in the control table that enables stable IDs for copies. They are optional because older
+/// relays ignore the header. While such a relay runs, a copy could have a different ID in each
+/// attempt.
+pub(crate) const STABLE_IDS_MARKER: &str = "copies have stable IDs";
 
 #[async_trait]
 pub trait OutboxStableIds: Send + Sync {
     async fn copies_have_stable_ids(&self) -> Result<bool, StoreError>;
 
-    /// Applies to the copies that are made from now on.
+    /// Enables stable IDs for the copies that are made from now on.
     async fn give_copies_stable_ids(&self) -> Result<(), StoreError>;
 
-    /// Publishes a tick under its derived ID. `outbox` tells clones apart, and is empty for a relay's only outbox.
+    /// Publishes a tick with its derived ID. `outbox` is the outbox's name, which distinguishes
+    /// cloned databases. It is empty if the relay has only one outbox.
     async fn publish_tick_of(&self, outbox: &str, tick: &Tick) -> Result<bool, StoreError>;
 }
 
-/// Identifies a message that is copied. A producer may reuse the ID of a deleted message, so the time is a part of it.
+/// Identifies a message that is copied. A producer may reuse the ID of a deleted message, so the
+/// creation time is included.
 #[derive(Clone, Copy)]
 pub(crate) struct CopySource {
     id: MessageId,
@@ -36,18 +43,18 @@ impl CopySource {
     pub(crate) fn new(row_id: MessageId, created_at_ms: i64, topic: &str, headers: &[(String, String)]) -> Self {
         let header = |name: &str| headers.iter().find(|(known, _)| known == name).map(|(_, value)| value.as_str());
         let id = Lineage::stable_id(topic, header).unwrap_or(row_id);
-        // A repeated tick is created later than the first one.
+        // A tick that is published again has a later creation time, so use the time in its ID.
         let at_ms = if Lineage::is_from_tick(header) { id.time_ms() } else { created_at_ms };
         CopySource { id, at_ms }
     }
 
-    /// The copy's topic names its subscriber.
+    /// Derives a copy's ID. `topic` is the copy's topic, which includes the name of its subscriber.
     pub(crate) fn id_of_copy(self, topic: &str) -> MessageId {
         derive(Version::Custom, self.at_ms, &["copy", &self.id.to_string(), topic])
     }
 }
 
-/// `outbox` lists what tells this outbox from others.
+/// Derives a tick's ID. `outbox` lists the values that distinguish this outbox from others.
 pub(crate) fn id_of_tick(outbox: &[&str], schedule: &str, at_ms: i64) -> MessageId {
     derive(Version::SortRand, at_ms, &[&["tick", schedule], outbox].concat())
 }

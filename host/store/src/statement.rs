@@ -12,7 +12,8 @@ use std::sync::{Arc, OnceLock};
 
 use crate::table::literal;
 
-/// The values of the slots, for one outbox on one database.
+/// The values of all slots, for one outbox on one database: quoted names of tables and other
+/// objects, and SQL fragments. `table.rs` defines them.
 #[derive(Clone, Default)]
 pub(crate) struct Names {
     slots: Vec<(&'static str, Slot)>,
@@ -20,9 +21,9 @@ pub(crate) struct Names {
 
 #[derive(Clone)]
 enum Slot {
-    /// Written as it is, since a user's table name may contain braces.
+    /// Inserted without further expansion, since a user's table name may contain braces.
     Text(String),
-    /// Has slots of its own.
+    /// SQL whose own slots are expanded too.
     Fragment(&'static str),
 }
 
@@ -38,30 +39,30 @@ impl Names {
     }
 
     /// Returns the statement with its slots filled.
-    pub(crate) fn write_into(&self, template: &str) -> Arc<str> {
-        let mut written = String::with_capacity(template.len() + 256);
-        self.write(template, &mut written);
-        written.into()
+    pub(crate) fn render(&self, template: &str) -> Arc<str> {
+        let mut rendered = String::with_capacity(template.len() + 256);
+        self.render_to(template, &mut rendered);
+        rendered.into()
     }
 
-    fn write(&self, mut template: &str, written: &mut String) {
+    fn render_to(&self, mut template: &str, rendered: &mut String) {
         while let Some((before, after)) = template.split_once('{') {
-            written.push_str(before);
+            rendered.push_str(before);
             let (name, rest) = after.split_once('}').unwrap_or_default();
             template = rest;
             let find = |name| self.slots.iter().rfind(|(known, _)| *known == name).map(|(_, slot)| slot);
             match (find(name), name.strip_suffix("_literal").and_then(find)) {
-                (Some(Slot::Text(text)), _) => written.push_str(text),
-                (Some(Slot::Fragment(sql)), _) => self.write(sql, written),
-                (None, Some(Slot::Text(text))) => written.push_str(&literal(text)),
+                (Some(Slot::Text(text)), _) => rendered.push_str(text),
+                (Some(Slot::Fragment(sql)), _) => self.render_to(sql, rendered),
+                (None, Some(Slot::Text(text))) => rendered.push_str(&literal(text)),
                 // The brace belongs to the statement, as in '{}'.
                 (None, _) => {
-                    written.push('{');
+                    rendered.push('{');
                     template = after;
                 }
             }
         }
-        written.push_str(template);
+        rendered.push_str(template);
     }
 }
 
@@ -70,32 +71,34 @@ impl Names {
 pub(crate) struct Statement {
     names: Arc<Names>,
     template: &'static str,
-    written: OnceLock<Arc<str>>,
+    rendered: OnceLock<Arc<str>>,
 }
 
 impl Statement {
     pub(crate) fn new(names: &Arc<Names>, template: &'static str) -> Self {
-        Statement { names: names.clone(), template, written: OnceLock::new() }
+        Statement { names: names.clone(), template, rendered: OnceLock::new() }
     }
 
     /// Returns the outbox's quoted name for a slot, such as `{table}`.
     pub(crate) fn name(&self, slot: &str) -> Arc<str> {
-        self.names.write_into(slot)
+        self.names.render(slot)
     }
 
-    /// Puts another statement in its place.
+    /// Replaces the statement's template.
     pub(crate) fn replace(&mut self, template: &'static str) {
         *self = Statement::new(&self.names, template);
     }
 
-    /// Returns the text with further slots filled, whose values differ from one use to the next.
+    /// Returns the SQL with additional slots filled, for values that differ from one use to the
+    /// next.
     pub(crate) fn with(&self, slots: impl IntoIterator<Item = (&'static str, String)>) -> Arc<str> {
         let mut names = Names::clone(&self.names);
         slots.into_iter().for_each(|(name, value)| names.set(name, value));
-        names.write_into(self.template)
+        names.render(self.template)
     }
 
-    /// Clones the text, also through a reference, where the derived method would only copy the reference.
+    /// Returns the SQL. This is an inherent method so that it also works on a `&Statement`, where
+    /// `Clone::clone` would only copy the reference.
     pub(crate) fn clone(&self) -> Arc<str> {
         Arc::clone(self)
     }
@@ -105,12 +108,13 @@ impl Deref for Statement {
     type Target = Arc<str>;
 
     fn deref(&self) -> &Arc<str> {
-        self.written.get_or_init(|| self.names.write_into(self.template))
+        self.rendered.get_or_init(|| self.names.render(self.template))
     }
 }
 
-/// Calls a macro with the statements that every database has, and that `database/` runs. Each line
-/// is a folder and its files. The folders are relative to the module of each database.
+/// Calls the macro `$apply` with the list of common statements, which every database has and
+/// `database/` runs. Each line of the list is a folder and its files. The folders are relative to
+/// the module of each database.
 macro_rules! with_common_names {
     ($apply:ident $($arguments:tt)*) => {
         $crate::statement::$apply! {
@@ -151,6 +155,7 @@ macro_rules! with_common_names {
     };
 }
 
+/// Declares `CommonStatements`, with one field for each name in the list.
 macro_rules! declare_common {
     ($($folder:literal: $($name:ident)*;)*) => {
         /// The statements that every database has.
@@ -173,11 +178,11 @@ macro_rules! include_statements {
     };
 }
 
-/// Declares a database's `Statements`, with one field for each file that it names. They dereference
-/// to the common ones.
+/// Declares a database's `Statements` struct, with one field for each file that it names. The
+/// struct dereferences to [`CommonStatements`].
 ///
-/// `instead_of_shared` lists the database's own versions of common statements that only the other
-/// databases share.
+/// Some common statements are in `database/sql/` although only two of the databases share them. The
+/// third lists its own versions in `instead_of_shared`.
 macro_rules! statements {
     (
         $($folder:literal: $($name:ident)*;)*
@@ -219,12 +224,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_name_is_written_as_it_is_and_a_fragment_gets_the_latest_names() {
+    fn a_name_is_not_expanded_and_a_fragment_uses_the_latest_names() {
         let mut names = Names::default();
         names.set_fragment("source", "from {table}\n");
         names.set("table", "first");
         names.set("table", "{source}");
 
-        assert_eq!(&*names.write_into("select '{}' {source} {"), "select '{}' from {source} {");
+        assert_eq!(&*names.render("select '{}' {source} {"), "select '{}' from {source} {");
     }
 }

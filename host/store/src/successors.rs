@@ -11,15 +11,17 @@ use uuid::Uuid;
 
 use crate::StoreError;
 use crate::database::{Database, Parameter, query};
-use crate::turns::{ended, frees_slot};
+use crate::key_slots::{frees_slot, lanes_with_freed_slots};
 
 /// Asks a settle to claim successors.
 #[derive(Clone, Debug)]
 pub struct Successors {
-    /// Some of the lanes of [`Successors::possible`]. The settle may fill all of their slots.
+    /// The lanes in which to claim, chosen from [`Successors::possible`]. The settle may fill all
+    /// of their slots.
     pub lanes: Vec<Lane>,
     pub lease: Duration,
-    /// The relay knows it in advance, so it can release the messages if the response is lost.
+    /// The lease ID for all successors. The relay chooses it in advance, so that it can release
+    /// them if the settle's response is lost.
     pub lease_id: LeaseId,
 }
 
@@ -36,15 +38,18 @@ impl Successors {
         Successors { lanes, lease, lease_id: LeaseId(Uuid::new_v4()) }
     }
 
-    /// Returns the ordered topics in which every key that these results free was successful, each with the number of those keys.
-    /// A successor's key therefore has no failures.
+    /// Returns the lanes in which a settle of these results may claim successors. Each has one slot
+    /// for every key that is freed.
+    ///
+    /// An ordered topic qualifies only if all results that free its keys are successful deliveries.
+    /// So a successor's key never has failures.
     pub fn possible(settlements: &[Settlement]) -> Vec<Lane> {
-        let is_success = |one: &Settlement| {
-            one.transition == Transition::Delivered && one.rest.time.is_zero() && one.rest.failures == Some(0)
+        let is_success = |settlement: &Settlement| {
+            settlement.transition == Transition::Delivered && settlement.rest.time.is_zero() && settlement.rest.failures == Some(0)
         };
-        let mut lanes = ended(settlements);
-        for other in settlements.iter().filter(|one| frees_slot(one) && !is_success(one)) {
-            lanes.retain(|lane| lane.topic != other.topic);
+        let mut lanes = lanes_with_freed_slots(settlements);
+        for unsuccessful in settlements.iter().filter(|settlement| frees_slot(settlement) && !is_success(settlement)) {
+            lanes.retain(|lane| lane.topic != unsuccessful.topic);
         }
         lanes
     }
@@ -61,7 +66,7 @@ impl Successors {
 impl Settled {
     /// Returns whether a slot was freed that no successor has taken, so that a claim may find something.
     pub(crate) fn leaves_free_slots(&self, settlements: &[Settlement]) -> bool {
-        settlements.iter().filter(|one| frees_slot(one)).count() > self.successors.len()
+        settlements.iter().filter(|settlement| frees_slot(settlement)).count() > self.successors.len()
     }
 }
 
@@ -75,5 +80,5 @@ impl From<Vec<LeaseStatus>> for Settled {
 pub(crate) async fn release(database: &impl Database, successors: &Successors) -> Result<u64, StoreError> {
     let lease_id = Parameter::Id(Some(successors.lease_id.0));
     let release = query!(database.sql().release_successors, successors.topics(), lease_id, successors.lease);
-    database.waking(database.execute_for_attempt(release).await)
+    database.wake_relay_after(database.execute_for_attempt(release).await)
 }

@@ -1,20 +1,24 @@
-//! The slots that each database's statements can use: the names that derive from the outbox table's, and shared fragments.
+//! Defines the `{slots}` that each database's statements can use (see `statement.rs`).
+//!
+//! Most slots are the names of tables, indexes and routines, which are derived from the name of the
+//! outbox table. The others are SQL fragments that several statements share.
 
 use outboxd_core::endpoint_rules::RESERVED_HEADERS;
 use outboxd_core::{HEADERS_BYTES_MAX, TableName, backquoted, quoted};
 
 use crate::cancellations::IS_CANCELLATION;
-use crate::retries::UNCALLED;
-use crate::stable_ids::STABLE_IDS_STAMP;
+use crate::retries::NOT_CALLED_REASONS;
+use crate::stable_ids::STABLE_IDS_MARKER;
 use crate::statement::Names;
 
-/// The tables and routines. Each one's slot is the end of its name. Not every database has all of them.
+/// The tables and routines. Each word is both a slot and the suffix of the object's name, so
+/// `{keys}` becomes `outbox_keys`. Not every database has all of them.
 const OBJECTS: &str = "control keys interventions tallies schedules limits replacements versions sleepers seq asleep readable \
     new_id wake alone require_own require_features lock_shard publish publish_with publish_binary replace cancel cancel_id cancelled copy_topics withdraw \
     endpoints endpoint_deliveries endpoint_copies endpoint_call require_endpoints endpoint_check endpoint_new_secret endpoint_lock \
     endpoint_add endpoint_update endpoint_rotate endpoint_disable endpoint_enable endpoint_delete endpoint_test";
 
-/// The slots of indexes and triggers, with the ends of their names.
+/// The slots of indexes and triggers, each with the suffix of its name.
 const INDEXES_AND_TRIGGERS: [(&str, &str); 16] = [
     ("key_index", "by_key"),
     ("due_index", "due"),
@@ -34,7 +38,7 @@ const INDEXES_AND_TRIGGERS: [(&str, &str); 16] = [
     ("endpoint_call_trigger", "on_endpoint_call"),
 ];
 
-/// The lineage of message `m` on MySQL, as `core/src/lineage.rs` stores it.
+/// The slots that read the lineage of message `m` on MySQL, in the format of `core/src/lineage.rs`.
 const MYSQL_LINEAGE: [(&str, &str); 9] = [
     (
         "own_id",
@@ -63,11 +67,12 @@ const PARAMETERS: [(&str, &str); 3] = [("$1", "?1"), ("$2", "?2"), ("$3", "?3")]
 /// The words that PostgreSQL 15 to 18 or PL/pgSQL reserve in some way, so that a name needs quotes.
 const POSTGRES_KEYWORDS: &str = include_str!("postgres/keywords.txt");
 
-/// One base64 digit. `random()` is a stream cipher that the operating system's random source seeds.
+/// An SQLite expression for one random base64 digit. It is fit for secrets, because `random()` is a
+/// stream cipher that is seeded from the operating system's random source.
 const SQLITE_RANDOM_DIGIT: &str =
     "substr('ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/', 1 + (random() & 63), 1)";
 
-/// Gives each of a folder's files the slot of its name.
+/// Adds each of the named files in a folder as a fragment, whose slot is the file's name.
 macro_rules! fragments {
     ($names:ident, $folder:literal: $($name:ident)*) => {
         $($names.set_fragment(stringify!($name), include_str!(concat!($folder, "/", stringify!($name), ".sql")));)*
@@ -80,15 +85,16 @@ impl Names {
         Names::postgres_in(table, quoted(table.schema_or_default()))
     }
 
-    /// Names for creating objects on PostgreSQL. They spell the schema as `pg_dump` does, since that is what tools that clone a
-    /// schema replace in the bodies of its functions.
+    /// Names for creating objects on PostgreSQL. They quote the schema only if `pg_dump` would.
+    /// Tools that clone a schema look for that spelling when they rewrite the bodies of its
+    /// functions.
     pub(crate) fn postgres_schema(table: &TableName) -> Self {
         Names::postgres_in(table, plain_or_quoted(table.schema_or_default()))
     }
 
     fn postgres_in(table: &TableName, schema: String) -> Self {
         let qualified = |name: &str| format!("{schema}.{}", quoted(name));
-        // CREATE INDEX takes no schema: an index lies in its table's.
+        // Index names are not qualified, because `create index` always uses the table's schema.
         let mut names = Names::new(table, qualified, quoted);
         names.set("schema", &*schema);
         names.set("endpoint_index_literal", literal(&qualified(&table.derived("by_endpoint"))));
@@ -110,7 +116,8 @@ impl Names {
         names
     }
 
-    /// Names for MySQL. Its indexes belong to their table and have fixed names; its checks belong to the database.
+    /// Names for MySQL. Index names are local to their table, so they are fixed. The names of check
+    /// constraints must be unique in the database, so they are derived from the table's.
     pub(crate) fn mysql(table: &TableName) -> Self {
         Names::mysql_with(table, |name| table.in_mysql(name))
     }
@@ -182,11 +189,13 @@ impl Names {
         Ok(names)
     }
 
-    /// The names as a database's catalog has them.
+    /// The names as they appear in a database's catalog, without quotes and schema.
     pub(crate) fn unquoted(table: &TableName) -> Self {
         Names::new(table, str::to_owned, str::to_owned)
     }
 
+    /// Sets the slots that all databases have. `qualified` formats the name of a table or routine,
+    /// and `index` the name of an index or trigger.
     fn new(table: &TableName, qualified: impl Fn(&str) -> String, index: impl Fn(&str) -> String) -> Self {
         let mut names = Names::default();
         names.set("table", qualified(table.table()));
@@ -198,7 +207,7 @@ impl Names {
         for (slot, suffix) in INDEXES_AND_TRIGGERS {
             names.set(slot, index(&table.derived(suffix)));
         }
-        names.set("stable_ids_stamp", STABLE_IDS_STAMP);
+        names.set("stable_ids_stamp", STABLE_IDS_MARKER);
         // Migrations are recorded after all of them have run, except that printed ones record version 7 first.
         names.set_fragment("is_new", "not exists (select 1 from {versions} where version between 1 and 6)");
         names.set("is_cancellation", IS_CANCELLATION);
@@ -209,17 +218,19 @@ impl Names {
     }
 }
 
-/// The condition that no plugin was called with a message before its current attempt. It is the same in every database,
-/// and is about the innermost outbox table of its statement.
+/// The SQL condition that no plugin was called with a message before its current attempt. It is the
+/// same in every database. Its columns are unqualified, so they refer to the innermost outbox table
+/// of the statement.
 fn is_first_attempt() -> String {
-    let uncalled = UNCALLED.map(|reason| literal(reason.as_str())).join(", ");
+    let not_called = NOT_CALLED_REASONS.map(|reason| literal(reason.as_str())).join(", ");
     format!(
-        "(coalesce(attempts, 0) <= case when state = 'processing' then 1 else 0 end and (reason is null or reason in ({uncalled})))"
+        "(coalesce(attempts, 0) <= case when state = 'processing' then 1 else 0 end and (reason is null or reason in ({not_called})))"
     )
 }
 
-/// A string as an SQL literal. Backslashes are literal, since `standard_conforming_strings` is on by default. If it is off, a
-/// name with a backslash fails to parse, but cannot end the literal.
+/// Quotes a string as an SQL literal. Backslashes are not escaped, since
+/// `standard_conforming_strings` is on by default. If it is off, a name with a backslash fails to
+/// parse, but cannot end the literal.
 pub(crate) fn literal(text: &str) -> String {
     format!("'{}'", text.replace('\'', "''"))
 }

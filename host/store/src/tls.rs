@@ -1,4 +1,7 @@
-//! Explains why a TLS connection to the database failed. The driver passes on the debug output of its TLS library.
+//! Explains why a TLS connection to the database failed.
+//!
+//! The driver only reports the debug output of its TLS library. So the tables below pair a part of
+//! that output with an explanation for the operator.
 
 use std::io::ErrorKind;
 
@@ -6,20 +9,21 @@ use crate::StoreError;
 
 const OLD_CERTIFICATE: &str = "the server has an X.509 version 1 certificate, which outboxd cannot use; issue a version 3 \
                                certificate, for example with \"openssl req -x509\"";
-const NOTHING_IN_COMMON: &str = "the server supports none of outboxd's TLS versions and ciphers; enable TLS 1.3, or TLS 1.2 \
+const NO_COMMON_PROTOCOL: &str = "the server supports none of outboxd's TLS versions and ciphers; enable TLS 1.3, or TLS 1.2 \
                                  with ECDHE and AES-GCM";
 
 /// Errors after which no handshake with this server can succeed, whatever the URL says.
 const INCOMPATIBLE: [(&str, &str); 4] = [
     ("UnsupportedCertVersion", OLD_CERTIFICATE),
-    ("peer is incompatible", NOTHING_IN_COMMON),
-    ("alert: ProtocolVersion", NOTHING_IN_COMMON),
-    ("alert: HandshakeFailure", NOTHING_IN_COMMON),
+    ("peer is incompatible", NO_COMMON_PROTOCOL),
+    ("alert: ProtocolVersion", NO_COMMON_PROTOCOL),
+    ("alert: HandshakeFailure", NO_COMMON_PROTOCOL),
 ];
 
 const NO_CLIENT_CERTIFICATE: &str = "the server rejects the client certificate; check sslcert and sslkey in the URL";
 
-const OTHERS: [(&str, &str); 8] = [
+/// Errors that the operator can fix by changing a certificate or the URL.
+const CERTIFICATE_ERRORS: [(&str, &str); 8] = [
     (
         "UnknownIssuer",
         "the server's certificate is from an unknown authority; name the authority's PEM file in the URL with sslrootcert \
@@ -61,7 +65,7 @@ pub(crate) fn explain(error: &sqlx::Error, url: &str) -> Option<StoreError> {
         sqlx::Error::Tls(error) if error.to_string().contains("UnsupportedCertVersion") => {
             "the client certificate has X.509 version 1, which outboxd cannot use; issue a version 3 certificate".into()
         }
-        _ => incompatibility(error).or_else(|| lookup(error, &OTHERS))?.into(),
+        _ => incompatibility(error).or_else(|| lookup(error, &CERTIFICATE_ERRORS))?.into(),
     };
     Some(match error {
         sqlx::Error::Configuration(_) => StoreError::Broken(explanation),

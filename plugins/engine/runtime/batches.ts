@@ -1,22 +1,24 @@
-// Turns the way that `handleBatch` ended into one outcome for each message.
+// Turns what `handleBatch` returned or threw into one outcome for each message.
 import type { Ending } from './event_loop.ts';
 import { host } from './host.ts';
-import { shown, thrownText } from './mistakes.ts';
+import { thrownText, valueText } from './mistakes.ts';
 import type { ContractFailure } from './sdk/failures.ts';
 import { failureOf, retry } from './sdk/failures.ts';
 
+/** A message's failure, or `undefined` if it was delivered. */
 export type Outcome = ContractFailure | undefined;
 
 const ADVICE = 'return nothing, or an array with undefined, retry(…) or cancel(…) for each message';
 
-/** Returns an empty list if the host should split the batch. A mistake ends the call, which splits it too. */
+/** Returns an empty list if the host should split the batch. A bug in the handler ends the call, which splits it too. */
 export function outcomesOf(ending: Ending, count: number): Outcome[] {
   if ('error' in ending) return forAll(thrown(ending.error), count);
   const { returned } = ending;
   if (!Array.isArray(returned)) return forAll(outcomeOf(returned, ''), count);
   if (returned.length !== count) host.exit(`handleBatch returned ${returned.length} outcomes for a batch of ${count}: ${ADVICE}`);
   const entries = Array.from(returned, entryOf);
-  // Ending the call would send the delivered messages again.
+  // An unexpected error normally ends the call. If some messages were delivered, that would send them again, so it becomes a
+  // retry.
   const hasDelivered = entries.some((entry) => entry === undefined);
   return entries.map((entry) => {
     if (typeof entry !== 'string') return entry;
@@ -33,7 +35,7 @@ function entryOf(entry: unknown): Outcome | string {
   return value instanceof Error ? failed(value) : outcomeOf(value, 'an array that contains ');
 }
 
-/** A cancel may be meant for one message, as that of `jsonOf` is, and must not dead-letter the others. */
+/** Applies one outcome to all messages. A cancel may concern only one, as when `jsonOf` fails, so it splits the batch instead. */
 function forAll(outcome: Outcome, count: number): Outcome[] {
   return outcome?.tag === 'cancel' && count > 1 ? [] : new Array(count).fill(outcome);
 }
@@ -46,5 +48,5 @@ function outcomeOf(value: unknown, where: string): Outcome {
   if (value === undefined || value === null) return undefined;
   if (value instanceof Error) return thrown(value);
   const advice = value instanceof Promise ? 'pass the array to Promise.allSettled' : ADVICE;
-  return failureOf(value) ?? host.exit(`handleBatch returned ${where}${shown(value)}: ${advice}`);
+  return failureOf(value) ?? host.exit(`handleBatch returned ${where}${valueText(value)}: ${advice}`);
 }

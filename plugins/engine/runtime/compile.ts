@@ -1,4 +1,4 @@
-// Compiles a source file or a bundle to bytecode, and says where it is wrong.
+// Compiles a source file or a bundle to bytecode, or reports the position of its error.
 
 import { DATA_FILE, dataModule, withoutAttributes } from './data_files.ts';
 import type { Fates } from './discards.ts';
@@ -10,14 +10,14 @@ import type { Mistake } from './typescript.ts';
 import { decode, encode } from './web/bytes.ts';
 import { nativeStack } from './web/stack.ts';
 
-/** Without a message, it means that the source exports no `handle`. */
+/** Why a source can't run. Without a message, it means that the source exports no `handle`. */
 export interface Rejection {
   message?: string;
   line?: number;
   column?: number;
 }
 
-/** What the runtime needs to know about the sources, which it doesn't have. */
+/** Facts about the sources that the runtime needs later, when it only has their bytecode. */
 export interface Findings {
   fates?: Fates;
   formatsDates: boolean;
@@ -31,7 +31,7 @@ const EXPORTS_HANDLE =
 /** The files that a source may import, by path. */
 type Files = Map<string, string>;
 
-/** Returns the parts of src/code.rs. */
+/** Returns the parts of the compiled code, which src/code.rs describes. `imports` lists the importable files as JSON. */
 export function compile(name: string, bytes: Uint8Array, imports: Uint8Array, map?: string): { parts: Uint8Array[] } | Rejection {
   let source: string;
   try {
@@ -67,11 +67,14 @@ export function compile(name: string, bytes: Uint8Array, imports: Uint8Array, ma
   return { parts: [places, encode(hasFindings ? JSON.stringify(findings) : ''), ...modules] };
 }
 
-/** Returns the bytecode of the first of `importers`, after that of the files that it imports and that aren't compiled yet. */
+/**
+ * Compiles `source` and the files that it imports, and returns their bytecode with the imports first. `importers` is the name of
+ * `source`, followed by the chain of files that import it. Compiled files are removed from `files`.
+ */
 function modulesOf(importers: [string, ...string[]], source: string, files: Files): Uint8Array[] | Rejection {
   const [name] = importers;
   const isTypeScript = /\.m?ts$/.test(name);
-  // The host names the plugin's own file.
+  // The host adds the name of the plugin's main file to an error. For an imported file, the message includes the position.
   const located = ({ message, line, column }: Rejection): Rejection =>
     importers.length > 1
       ? { message: `${[name, line, column].filter(Boolean).join(':')}: ${message}` }
@@ -79,7 +82,7 @@ function modulesOf(importers: [string, ...string[]], source: string, files: File
   const modules: Uint8Array[] = [];
   const plain = files.size > 0 || importers.length > 1 ? withoutAttributes(source) : source;
   let script: string | Mistake | undefined;
-  // QuickJS names one missing import at a time.
+  // QuickJS reports one missing import at a time, so compile that import and try again.
   for (;;) {
     try {
       if (DATA_FILE.test(name)) return [host.bytecode(name, dataModule(name, source))];

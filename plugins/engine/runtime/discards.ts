@@ -1,7 +1,9 @@
 // Finds the calls of `retry` and `cancel` whose result the source discards or throws.
 //
-// At run time, a failure that was discarded or caught looks like one that was kept and not needed. The source tells them apart, and
-// a stack trace then shows whether the call was reached. Whatever this search doesn't understand counts as a use.
+// A handler that writes `retry(…)` without `throw`, or catches its own failure, would have its message count as delivered. At run
+// time, that looks the same as a failure that was created and then not needed. So this file scans the tokens at compile time for
+// each call's *fate*: whether its result is used, discarded or thrown. After a delivery, outcomes.ts compares the stack traces of
+// the failures that were created with these calls. Whatever the scan doesn't understand counts as a use.
 import type { Token } from './tokens.ts';
 import { canEnd, isWord, tokensOf } from './tokens.ts';
 
@@ -11,7 +13,7 @@ export interface Lines {
   last: number;
 }
 
-/** A call that creates a failure, and then the callers through which it must have been reached to have its fate. */
+/** A call that creates a failure, followed by its callers. The fate applies only if a stack trace matches all of them. */
 export type Chain = Lines[];
 
 export type Fates = Record<'discarded' | 'thrown', Chain[]>;
@@ -19,6 +21,7 @@ export type Fates = Record<'discarded' | 'thrown', Chain[]>;
 /** What becomes of an expression's value. */
 type Fate = 'used' | keyof Fates | { returnedBy: string };
 
+/** A call of a function, or its use as a callback. */
 interface Mention extends Lines {
   fate: Fate;
 }
@@ -51,7 +54,10 @@ export function findFates(sources: [string, string][]): Fates | undefined {
     return mentions;
   }
 
-  /** Returns the chains that start at these calls. A stack trace can't tell two on one line apart, so both must agree. */
+  /**
+   * Returns the chains that start at these calls and have the wanted fate. A stack trace can't tell two calls on one line apart,
+   * so a line counts only if all its calls have that fate.
+   */
   function chainsOf(mentions: Mention[], wanted: keyof Fates, depth: number): Chain[] {
     const callers = mentions.map(({ fate }) => callersOf(fate, wanted, depth));
     const uses = mentions.filter((_, at) => callers[at]?.length === 0);
@@ -61,6 +67,7 @@ export function findFates(sources: [string, string][]): Fates | undefined {
     });
   }
 
+  /** Returns the chains of callers that give a value the wanted fate. `[[]]` means that it always has it, and `[]` never. */
   function callersOf(fate: Fate, wanted: keyof Fates, depth: number): Chain[] {
     if (typeof fate === 'string') return fate === wanted ? [[]] : [];
     if (depth === CALLERS_MAX || /^handle(Batch)?$/.test(fate.returnedBy)) return [];
@@ -77,7 +84,7 @@ export function findFates(sources: [string, string][]): Fates | undefined {
   return discarded.length + thrown.length > 0 ? { discarded, thrown } : undefined;
 }
 
-/** Methods take and return indexes of tokens. */
+/** One source file. Its methods take and return indexes of tokens. */
 class File {
   readonly #name: string;
   readonly #tokens: Token[];
@@ -91,7 +98,7 @@ class File {
     return this.#tokens.flatMap(({ text }, at) => (text === name && this.#text(at + 1) === 'as' ? [this.#text(at + 2)] : []));
   }
 
-  /** Leaves out imports and definitions. */
+  /** Finds the uses of the named functions, except for their imports and definitions. */
   mentionsOf(names: Set<string>): Mention[] {
     return this.#tokens.flatMap(({ text, line, parent }, at) => {
       if (!names.has(text) || /^(const|function|import|let|var)$/.test(this.#text(at - 1))) return [];
@@ -113,7 +120,7 @@ class File {
     return this.#token(at).text;
   }
 
-  /** Skips a pair of brackets at once. */
+  /** Returns the previous token. If that closes a bracket, returns the opening one. */
   #previous(at: number): number {
     return Math.min(this.#token(at - 1).pair, at - 1);
   }
@@ -123,6 +130,7 @@ class File {
     return before === ';' || before === '{' || (canEnd(before) && isWord(this.#text(at)) && !INFIX.test(this.#text(at)));
   }
 
+  /** The fate of the expression from `start` to `end`. Walks backwards through the statement to find what takes its value. */
   #fate(start: number, end: number): Fate {
     const after = this.#text(end + 1);
     if (after === '.' && /^(catch|finally)$/.test(this.#text(end + 2))) return this.#fate(start, this.#token(end + 3).pair);
@@ -149,7 +157,7 @@ class File {
     return isDeclared && this.#tokens.filter(({ text }) => text === this.#text(at)).length === 1;
   }
 
-  /** Parentheses, an array and `Promise.all` pass a value on. */
+  /** The fate of a value inside the bracket at `open`. Parentheses, an array and `Promise.all` pass it on. */
   #fateInside(open: number): Fate {
     if (this.#text(open - 1) === 'reject') return 'thrown';
     const isPromise = this.#text(open - 3) === 'Promise' && /^(all|allSettled|resolve)$/.test(this.#text(open - 1));
@@ -157,6 +165,7 @@ class File {
     return isPromise || isPlain ? this.#fate(open, this.#token(open).pair) : 'used';
   }
 
+  /** The fate of a returned value. Walks outwards through the blocks to the function that returns it. */
   #fateOfReturn(inside: number): Fate {
     const block = this.#token(inside).parent;
     if (block < 0) return 'used';
@@ -169,7 +178,7 @@ class File {
     return isWord(this.#text(name)) ? { returnedBy: this.#text(name) } : 'used';
   }
 
-  /** Skips a return type, the parameters and the type parameters. */
+  /** Finds the name or keyword before a block, skipping a return type, the parameters and the type parameters. */
   #nameBefore(body: number): number {
     let at = this.#previous(body);
     while (at >= 0 && this.#text(at) !== '(') at = this.#previous(at);
@@ -187,6 +196,7 @@ class File {
     return 'used';
   }
 
+  /** The fate of what a callback returns, which depends on the function that it is passed to. */
   #fateOfCallback(at: number): Fate {
     const open = this.#token(at).parent;
     if (this.#text(open) !== '(' || !/^[,(]$/.test(this.#text(at - 1))) return 'used';

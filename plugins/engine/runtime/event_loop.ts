@@ -1,7 +1,8 @@
-// Timers, requests in flight, and errors that no code handled. QuickJS keeps the queue of promise jobs.
+// The event loop. It tracks timers, requests in flight and unhandled errors. QuickJS keeps the queue of promise jobs.
 import type { Exchanged } from './host.ts';
 import { host } from './host.ts';
 
+/** How a function ended, after its promise has settled. */
 export type Ending = { returned: unknown } | { error: unknown };
 
 interface Timer {
@@ -9,7 +10,7 @@ interface Timer {
   dueMs: number;
   run: () => void;
   repeats: boolean;
-  /** Without it, the timer fires only while the handler is running. */
+  /** False after `unref()`. The timer then fires only while the handler is running. */
   hasRef: boolean;
   isCleared: boolean;
   delayMs: number;
@@ -31,7 +32,7 @@ let lastEarlierTimerId = 0;
 /** The callbacks of the requests in flight, by ID. */
 const requests = new Map<number, (result: Exchanged | Error) => void>();
 let requestsEnded = 0;
-/** Errors by the rejected promise or the callback that they came from. */
+/** Unhandled errors, keyed by the rejected promise or the callback that threw. */
 const unhandled = new Map<unknown, unknown>();
 
 let clockOriginMs: number | undefined;
@@ -148,7 +149,7 @@ export function trackRejection(promise: unknown, reason: unknown, isHandled: boo
   else unhandled.set(promise, reason);
 }
 
-/** Runs a callback whose error no caller can catch, which makes it the message's error. */
+/** Runs a callback that has no caller to catch its error. If it throws, that becomes the message's error. */
 export function runDetached(callback: () => void): void {
   try {
     callback();
@@ -193,11 +194,11 @@ function runNextEvent(): void {
 }
 
 /**
- * Finishes the requests that are left when the handler has returned, and runs its timers without waiting for them. A timeout that is no longer needed then
- * delays no message, and work behind a forgotten `await` is not lost. Intervals end here.
+ * Runs after the handler has returned. Finishes the remaining requests, fires timeouts without waiting for them, and stops
+ * intervals. So a timeout that is no longer needed delays no message, and work behind a forgotten `await` is not lost.
  */
 export function runRemainingEvents(): void {
-  let turnsLeft = timers.size + requests.size + LATE_TIMERS_MAX;
+  let eventsLeft = timers.size + requests.size + LATE_TIMERS_MAX;
   let hasStoppedInterval = false;
   while (timers.size + requests.size > 0) {
     for (const timer of timers.values()) {
@@ -206,8 +207,8 @@ export function runRemainingEvents(): void {
       timers.delete(timer.id);
       if (timer.hasRef && timer.id > lastEarlierTimerId) hasStoppedInterval = true;
     }
-    turnsLeft -= 1;
-    if (turnsLeft < 0) host.exit('timers keep starting new timers after handle has returned: clear them, or call unref()');
+    eventsLeft -= 1;
+    if (eventsLeft < 0) host.exit('timers keep starting new timers after handle has returned: clear them, or call unref()');
     const timer = nextTimer();
     if (requests.size > 0) runNextEvent();
     else if (timer) {
@@ -237,7 +238,7 @@ function nextTimer(): Timer | undefined {
 function fire(timer: Timer): void {
   if (timer.repeats) schedule(timer);
   else timers.delete(timer.id);
-  // Whether its requests come before those that follow a response depends on the target.
+  // This timer raced a request, so the order of later requests may differ on a retry. See src/keys.rs.
   if (requests.size > 0 || timer.requestsEnded !== requestsEnded) host.setOverlapping();
   runDetached(timer.run);
   host.runJobs();

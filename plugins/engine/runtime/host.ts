@@ -1,4 +1,4 @@
-// The native functions of `src/`, and the guard for those that need a message.
+// The types of the native functions in `src/`, and the state that the runtime keeps about the current call.
 import type { Message } from 'outboxd';
 
 export type Pairs = [string, string][];
@@ -16,6 +16,7 @@ interface HostRequest {
 
 /** Names and values in one string, which only src/requests.rs reads and writes. */
 export type PackedHeaders = string;
+/** An HTTP response, as the native functions return it. */
 export type Exchanged = [status: number, headers: PackedHeaders, body: Uint8Array, whyUnreadable: string | undefined];
 
 interface HostResponse {
@@ -94,7 +95,7 @@ export interface Host {
   loadTypeScript(): typeof import('./typescript.ts');
   bytecode(name: string, source: string): Uint8Array;
   decodeMappings(mappings: string, libraries: Uint8Array): Uint8Array | undefined;
-  /** Returns whether JSON contains what a Map or bytes turn into. */
+  /** Returns whether JSON contains `{}` or `{"0":`, which is what `JSON.stringify` makes of a Map or of bytes. */
   mayLackContent(json: string): boolean;
   encodeUtf8(text: string): Uint8Array<ArrayBuffer>;
   decodeUtf8(bytes: Uint8Array, isFatal: boolean): string;
@@ -106,9 +107,10 @@ export interface Host {
   serializeQuery(pairs: Pairs): string;
 }
 
-/** Outside the engine it starts empty, and `testing/` fills it in. */
+/** The native functions. In unit tests, the object starts empty and `testing/` fills it in. */
 export const host = (import.meta as { host?: Host }).host ?? ({} as Host);
 
+/** Most of this exists to detect a handler's likely mistakes, and to explain them. */
 export const state = {
   /** The ID of the message that is being handled. It is empty in a batch, and the top level of a module has none. */
   messageId: undefined as string | undefined,
@@ -120,16 +122,16 @@ export const state = {
   isSnapshot: false,
   /** Whether the plugin has had a secret or a signature, which any body may then contain. */
   hasSecrets: false,
-  /** Whether `get`, `post` or `request` has returned a response, which is easily taken for that of `fetch`. */
+  /** Whether `get`, `post` or `request` has returned a response, which is easily mistaken for that of `fetch`. */
   hasAnswer: false,
-  /** The last member of `Intl` that was looked for in vain. */
+  /** The member of `Intl` that was read last, if it doesn't exist. */
   missingFromIntl: undefined as string | undefined,
   /** The results of this call's `retry` and `cancel`. */
   failures: undefined as Error[] | undefined,
-  /** How many of them came before a request, send or follow-up that succeeded, as a fallback does. */
+  /** How many of `failures` were followed by a successful request, send or follow-up. Those count as handled by a fallback. */
   failuresHandled: 0,
   /** The last request or send, unless it succeeded. Without a response, it has no status. */
-  setback: undefined as { url: string; status?: number } | undefined,
+  failedRequest: undefined as { url: string; status?: number } | undefined,
   /** Whether a send, a follow-up or a request other than GET and HEAD has succeeded. */
   hasWritten: false,
   /** Describes this call's error responses whose status nothing has read. */

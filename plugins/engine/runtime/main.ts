@@ -1,4 +1,4 @@
-// The runtime's entry. src/lib.rs calls its exports.
+// The runtime's entry point. src/lib.rs calls its exports to compile a plugin, load it and deliver messages.
 import type { Message } from 'outboxd';
 import type { Outcome } from './batches.ts';
 import type { Findings, Rejection } from './compile.ts';
@@ -21,6 +21,7 @@ import { interceptStacks } from './web/stack.ts';
 export { compile } from './compile.ts';
 export { trackRejection } from './event_loop.ts';
 
+/** An object on which a plugin may define its handlers. They are called as its methods. */
 interface Owner {
   handle?: unknown;
   handleBatch?: unknown;
@@ -31,7 +32,7 @@ interface Exports extends Owner {
   default?: Owner;
 }
 
-const NEVER = 'waits for a promise that never settles: nothing is left that could resolve it';
+const NEVER_SETTLES = 'waits for a promise that never settles: nothing is left that could resolve it';
 
 let owner: { handle(message: Message): unknown } | undefined;
 let batchOwner: { handleBatch(messages: Message[]): unknown } | undefined;
@@ -50,12 +51,15 @@ export function beginLoad(places: Uint8Array | undefined, findings: Uint8Array |
   if (found.formatsDates) defineIntl();
 }
 
-/** Runs when the CPU budget is spent, just before QuickJS creates the error that interrupts the plugin. */
+/**
+ * Logs the line that was running when the CPU budget ran out. It is called just before QuickJS creates the error that interrupts
+ * the plugin, and reads that error's stack trace.
+ */
 export function reportNextPlace(): void {
   interceptStacks((stack) => {
     const [place] = placesOf(stack);
     if (place) host.log('error', 'outboxd:place', place);
-    // The host ends the call, so that the reason is its own observation.
+    // Spin until the host ends the call, so that the host itself reports the CPU limit as the reason.
     for (;;);
   });
 }
@@ -70,7 +74,7 @@ export function finishLoad(evaluated: Promise<unknown>, exports: Exports): Rejec
   const ending = withUnhandled(settle(() => evaluated));
   if (state.isSnapshot) stopClock();
   state.isSnapshot = false;
-  if (!ending) return { message: `the top level ${NEVER}` };
+  if (!ending) return { message: `the top level ${NEVER_SETTLES}` };
   if ('error' in ending) return { message: thrownText(ending.error, 'the top level') + earlyReadsHint() };
 
   const owners = [exports.handler, exports, exports.default];
@@ -89,7 +93,7 @@ export function finishLoad(evaluated: Promise<unknown>, exports: Exports): Rejec
 export function handle(message: Message): Outcome {
   completeMessage(message);
   if (!owner) return callBatch([message], message.id)[0];
-  const ending = complete('handle', message.id, [message], () => owner?.handle(message));
+  const ending = runHandler('handle', message.id, [message], () => owner?.handle(message));
   return outcomeOfOne(ending, fates);
 }
 
@@ -105,15 +109,15 @@ export function handleBatch(messages: Message[]): Outcome[] {
 function callBatch(messages: Message[], messageId: string): Outcome[] {
   const found = batchOwner ?? host.exit('the plugin exports no `handleBatch`');
   // Outcomes are matched by position, so a handler that sorted the array in place would fail the wrong messages.
-  const ending = complete('handleBatch', messageId, messages, () => found.handleBatch(Object.freeze(messages) as Message[]));
+  const ending = runHandler('handleBatch', messageId, messages, () => found.handleBatch(Object.freeze(messages) as Message[]));
   return outcomesOfBatch(ending, messages.length, fates);
 }
 
-/** Calls a handler, and stays until all that it began has ended. */
-function complete(name: string, messageId: string, messages: Message[], start: () => unknown): Ending {
+/** Calls a handler, and runs the event loop until everything that it started has ended. */
+function runHandler(name: string, messageId: string, messages: Message[], start: () => unknown): Ending {
   beginCall(messageId, messages);
   if (hasEarlyReads) checkEarlyReads();
   const settled = settle(start);
   runRemainingEvents();
-  return withUnhandled(settled) ?? host.exit(`${name} ${NEVER}`);
+  return withUnhandled(settled) ?? host.exit(`${name} ${NEVER_SETTLES}`);
 }

@@ -1,11 +1,11 @@
-// Describes a plugin's own mistakes for the message's error.
+// Writes the message's error when a handler throws or returns something unexpected, with hints for common mistakes.
 import { state } from './host.ts';
 import { placesOf, traceOf } from './places.ts';
 import { causesOf, Failure } from './sdk/failures.ts';
 
-/** The host shows the last six lines of stderr. Some describe the error, and the others its place. */
+/** The host shows the last six lines of stderr. They are split between the error's message and its stack trace. */
 const MESSAGE_LINES_MAX = 3;
-const PLACES_MAX = 3;
+const FRAMES_MAX = 3;
 
 /** Globals of Node.js and browsers that a project's build adds. */
 const POLYFILLED = /^(Intl|Buffer|require|module|exports|global|DOMParser|\w+Stream) is not defined$/;
@@ -15,13 +15,13 @@ const IN_BROWSERS = /^(document|window|location|localStorage|XMLHttpRequest|WebA
 /** Describes a value that `handle` returned. */
 export function returnedText(value: unknown): string {
   if (value instanceof Error) return `handle returned an error instead of throwing it: ${textOf(value)}`;
-  return `handle returned ${shown(value)}: return nothing when the message is delivered, else throw retry(…) or cancel(…)`;
+  return `handle returned ${valueText(value)}: return nothing when the message is delivered, else throw retry(…) or cancel(…)`;
 }
 
 /** Describes anything that `who` threw, with its stack trace. */
 export function thrownText(error: unknown, who: string): string {
-  if (!(error instanceof Error)) return `${who} threw ${shown(error)}: throw an Error, retry(…) or cancel(…)`;
-  const places = placesOf(traceOf(error)).slice(0, PLACES_MAX);
+  if (!(error instanceof Error)) return `${who} threw ${valueText(error)}: throw an Error, retry(…) or cancel(…)`;
+  const places = placesOf(traceOf(error)).slice(0, FRAMES_MAX);
   return [textOf(error) + hintFor(error), ...places.map((place) => `    at ${place}`)].join('\n');
 }
 
@@ -45,7 +45,7 @@ function textOf(error: Error): string {
   return text.split('\n').slice(0, MESSAGE_LINES_MAX).join('\n') + causesOf(error).replace(/\s+/g, ' ');
 }
 
-export function shown(value: unknown): string {
+export function valueText(value: unknown): string {
   if (value === undefined) return 'nothing';
   if (typeof value === 'function') return 'a function';
   // JSON would show a Response or a Map as {}.

@@ -1,4 +1,7 @@
-// Turns the way that a call ended into its outcome, and checks a delivery for failures that the handler overlooked.
+// Turns what a handler returned or threw into the message's outcome.
+//
+// If the handler reports a delivery, this also checks for failures that it overlooked. A discarded `retry` or `cancel` fails the
+// call. An unchecked error response, a caught failure or a failed last request only causes a warning.
 import type { Message } from 'outboxd';
 import type { Outcome } from './batches.ts';
 import { outcomesOf } from './batches.ts';
@@ -12,13 +15,13 @@ import { resultText } from './sdk/requests.ts';
 
 const DELIVERED = 'so the message counts as delivered';
 
-/** `messageId` is empty in a batch. */
+/** Resets the state of the call. `messageId` is empty in a batch. */
 export function beginCall(messageId: string, messages: Message[]): void {
   state.messageId = messageId;
   state.messages = messages;
   state.failures = undefined;
   state.failuresHandled = 0;
-  state.setback = undefined;
+  state.failedRequest = undefined;
   state.hasWritten = false;
   state.unchecked = undefined;
 }
@@ -38,15 +41,15 @@ export function outcomesOfBatch(ending: Ending, count: number, fates: Fates | un
 }
 
 function checkDelivery(fates: Fates | undefined, delivered: 'all' | 'some'): void {
-  const discarded = fates && state.failures?.find((failure) => cameThrough(fates.discarded, failure));
+  const discarded = fates && state.failures?.find((failure) => wasCreatedAt(fates.discarded, failure));
   if (discarded) {
     const call = `${discarded.name}(${JSON.stringify(discarded.message.slice(0, 200))})`;
     const places = ownFrames(discarded).slice(0, 3).map(frameText);
     host.exit([`${call} was discarded: throw it, or return it from the handler`, ...places].join('\n    at '));
   }
   // If some messages of a batch have failed, the handler has passed a failure on.
-  const oversight = ignoredResponse() ?? (delivered === 'all' ? (caughtFailure(fates) ?? lastSetback()) : undefined);
-  if (oversight) warn(oversight);
+  const warning = ignoredResponse() ?? (delivered === 'all' ? (caughtFailure(fates) ?? failedLastRequest()) : undefined);
+  if (warning) warn(warning);
 }
 
 function ignoredResponse(): string | undefined {
@@ -54,18 +57,18 @@ function ignoredResponse(): string | undefined {
   return response && `the handler ignored ${response}, ${DELIVERED}: check the response's status`;
 }
 
-/** The reason is left out, or the relay would log the warning again for each one. */
+/** Warns of a failure that was thrown and caught. The text omits its reason, since the relay logs each distinct warning. */
 function caughtFailure(fates: Fates | undefined): string | undefined {
-  const caught = fates && state.failures?.slice(state.failuresHandled).find((failure) => cameThrough(fates.thrown, failure));
+  const caught = fates && state.failures?.slice(state.failuresHandled).find((failure) => wasCreatedAt(fates.thrown, failure));
   if (!caught) return undefined;
   const [place] = ownFrames(caught).map(frameText);
   return `the handler caught its own ${caught.name}(…) from ${place}, ${DELIVERED}: throw it again`;
 }
 
-/** After a write that succeeded, a request may be optional. */
-function lastSetback(): string | undefined {
-  if (!state.setback || state.hasWritten) return undefined;
-  const result = resultText(state.setback.status, state.setback.url);
+/** Warns if the last request failed, unless a write succeeded earlier. The failed request may then have been optional. */
+function failedLastRequest(): string | undefined {
+  if (!state.failedRequest || state.hasWritten) return undefined;
+  const result = resultText(state.failedRequest.status, state.failedRequest.url);
   return `the handler returned after ${result}, ${DELIVERED}: throw retry(…), or cancel(…) to give up`;
 }
 
@@ -73,7 +76,8 @@ function ownFrames(failure: Error): ReturnType<typeof framesOf> {
   return framesOf(traceOf(failure)).filter((frame) => !frame.isLibrary);
 }
 
-function cameThrough(chains: Chain[], failure: Error): boolean {
+/** Returns whether the failure's stack trace matches one of the chains of calls. */
+function wasCreatedAt(chains: Chain[], failure: Error): boolean {
   const frames = chains.length > 0 ? ownFrames(failure) : [];
   return chains.some((chain) =>
     chain.every(({ file, first, last }, at) => {

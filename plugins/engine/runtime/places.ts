@@ -1,4 +1,4 @@
-// Turns stack traces into places in the plugin's own files.
+// Parses stack traces into *places*: a file and a line in the plugin's sources. The runtime's own frames are left out.
 
 export interface Place {
   file: string;
@@ -7,7 +7,7 @@ export interface Place {
   isLibrary: boolean;
 }
 
-/** Returns nothing for a position in the runtime. */
+/** Maps a position in a stack trace to its place. Returns nothing for a position in the runtime. */
 export type Locator = (file: string, line: number, column: number | undefined) => Place | undefined;
 
 interface Frame extends Place {
@@ -45,7 +45,7 @@ export function frameText({ name, file, line, isLibrary }: Frame): string {
   return name && !name.startsWith('<') ? `${name} (${where})` : where;
 }
 
-/** Libraries appear only if nothing else is left. */
+/** Formats the frames of the plugin's own code, or those of libraries if there are no others. */
 export function placesOf(stack: unknown): string[] {
   const frames = framesOf(stack);
   const own = frames.filter((frame) => !frame.isLibrary);
@@ -58,7 +58,9 @@ export function withPlace(text: string): string {
   return place ? `${text}, at ${place}` : text;
 }
 
-/** Libraries probe objects for all kinds of properties, which is no mistake. */
+/**
+ * Returns whether the caller is the plugin's own code. Libraries probe objects for all kinds of properties, which is no mistake.
+ */
 export function isCalledByOwnCode(): boolean {
   return framesOf(new Error().stack)[0]?.isLibrary === false;
 }

@@ -17,6 +17,7 @@ interface Files {
   libraries: number[];
 }
 
+/** A row has four 32-bit integers: the line and column in the bundle, the source's index, and the line in that source. */
 const ROW_BYTES = 16;
 
 /** Returns the name and the text of each source that is not a library, if the map contains it. */
@@ -38,16 +39,16 @@ export function compilePlaces(bundle: string, map: SourceMap): Uint8Array {
   return concat([encode(`${JSON.stringify({ bundle, sources, libraries } satisfies Files)}\n`), table]);
 }
 
-/** Takes the result of `compilePlaces`, and parses it at the first error. */
+/** Returns a locator for the result of `compilePlaces`, which is parsed only when the first stack trace needs it. */
 export function locatorOf(places: Uint8Array): Locator {
   let locate: Locator | undefined;
   return (file, line, column) => {
-    locate ??= parsed(places);
+    locate ??= parseLocator(places);
     return locate(file, line, column);
   };
 }
 
-function parsed(places: Uint8Array): Locator {
+function parseLocator(places: Uint8Array): Locator {
   const end = places.indexOf(10);
   const { bundle, sources, libraries }: Files = JSON.parse(decode(places.subarray(0, end)));
   const table = new DataView(places.buffer, places.byteOffset + end + 1, places.length - end - 1);

@@ -12,7 +12,7 @@ export interface Token {
 
 const TOKEN =
   /(\s+|\/\/.*|\/\*[\s\S]*?\*\/)|("[^"\\\n]*(?:\\[\s\S][^"\\\n]*)*"|'[^'\\\n]*(?:\\[\s\S][^'\\\n]*)*')|[\w$#\x80-\uffff]+|=>|[=!]==?|[<>]=|\?[.?]|\+\+|--|\.{3}|./y;
-const PATTERN = /\/(?:[^/\\[\n]|\\.|\[(?:[^\]\\\n]|\\.)*\])+\/\w*/y;
+const REGEX_LITERAL = /\/(?:[^/\\[\n]|\\.|\[(?:[^\]\\\n]|\\.)*\])+\/\w*/y;
 const TEMPLATE_PART = /[`}](?:[^`\\$]+|\\[\s\S]?|\$(?!\{))*(?:`|\$\{|$)/y;
 /** Words that an operand follows. */
 const OPERATOR = /^(as|await|case|default|delete|in|instanceof|new|of|return|satisfies|throw|typeof|void|yield)$/;
@@ -59,7 +59,7 @@ export function tokensOf(source: string): Token[] {
       add(char === '`' ? '0' : ']');
       if (text.endsWith('${')) add('[');
     } else if (!space) {
-      if (text === '/' && !canEnd(tokens.at(-1)?.text ?? ';')) literal = read(PATTERN)?.[0];
+      if (text === '/' && !canEnd(tokens.at(-1)?.text ?? ';')) literal = read(REGEX_LITERAL)?.[0];
       add(literal ? '0' : text);
       text = literal ?? text;
     }

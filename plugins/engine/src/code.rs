@@ -1,13 +1,17 @@
-//! A plugin's compiled code: the table for stack traces, the compiler's findings, and the bytecode of its modules.
-//! A module follows those that it imports.
+//! The format of a plugin's compiled code, which is a list of length-prefixed parts:
+//!
+//! 1. The source map table for stack traces. It may be empty.
+//! 2. What the compiler found in the sources (`Findings` in `runtime/compile.ts`). It may be empty.
+//! 3. The bytecode of each module. A module comes after those that it imports.
 
 use rquickjs::{Ctx, Module, Result, WriteOptions};
 
-/// Writes each part after its length.
+/// Concatenates the parts, each preceded by its length.
 pub fn join<'a>(parts: impl Iterator<Item = &'a [u8]>) -> Vec<u8> {
     parts.flat_map(|part| part.len().to_le_bytes().into_iter().chain(part.iter().copied())).collect()
 }
 
+/// The inverse of [`join`].
 pub fn split(mut code: &[u8]) -> Vec<&[u8]> {
     let next = || {
         let (length, rest) = code.split_first_chunk()?;
@@ -23,6 +27,7 @@ pub fn bytecode(ctx: &Ctx<'_>, name: &str, source: &str) -> Result<Vec<u8>> {
     Module::declare(ctx.clone(), name, source)?.write(WriteOptions { strip_source: true, ..WriteOptions::default() })
 }
 
+/// Loads a module from its bytecode, without running it.
 pub fn module<'js>(ctx: &Ctx<'js>, bytecode: &[u8]) -> Result<Module<'js>> {
     // SAFETY: QuickJS copies the bytes. It trusts them, but damaged ones can only harm this instance's own memory.
     unsafe { Module::load(ctx.clone(), bytecode) }

@@ -1,4 +1,5 @@
-//! The functions of the plugin contract, for JavaScript. `runtime/host.ts` has their types.
+//! Exposes the host functions of the plugin contract (`wit/v1/plugin.wit`) to JavaScript.
+//! `runtime/host.ts` has their types.
 
 use rquickjs::{Ctx, Error, Exception, IntoJs, Object, Result, Value};
 
@@ -38,6 +39,7 @@ pub fn define(host: &Object<'_>) -> Result<()> {
     values::define(host, "log", log)
 }
 
+/// Converts a message to a JavaScript object.
 pub fn message<'js>(ctx: &Ctx<'js>, message: Message) -> Result<Object<'js>> {
     let object = Object::new(ctx.clone())?;
     object.set("id", message.id)?;
@@ -153,7 +155,7 @@ fn signature(ctx: &Ctx<'_>, signed: std::result::Result<Vec<u8>, secrets::SignEr
     })
 }
 
-/// Throws a case of a variant as `{ tag, val }`.
+/// Throws an error whose `payload` is a case of a WIT variant, as `{ tag, val }`.
 fn throw_case(ctx: &Ctx<'_>, tag: &str, reason: Option<String>) -> Error {
     let message = reason.as_ref().map_or_else(|| tag.to_owned(), |reason| format!("{tag}: {reason}"));
     let payload = Object::new(ctx.clone()).and_then(|payload| {

@@ -1,17 +1,23 @@
-//! Prepares QuickJS's heap for a snapshot, so that a call writes to few pages. The host must restore each of them.
+//! Prepares QuickJS's heap for a snapshot.
+//!
+//! The host must restore every memory page that a call writes to. If free blocks were scattered
+//! over the heap, a call's allocations would touch many pages. So this module fills the gaps, and
+//! later allocations are adjacent.
 
 use rquickjs::{Ctx, qjs};
 
-/// QuickJS serves sizes up to this one from arenas of 4 KiB, each for one class of sizes.
+/// QuickJS allocates blocks up to this size from arenas of 4 KiB. Each arena serves one size class.
 const SMALL_BYTES_MAX: usize = 504;
 /// The most that a block's header and the rounding to its class add.
 const OVERHEAD_BYTES_MAX: usize = 32;
-/// So many adjacent free bytes mean that an arena is nearly empty.
+/// A run of this many adjacent free bytes means that an arena is nearly empty.
 const RUN_BYTES: usize = 3 << 10;
-/// Bounds the waste if the allocator works otherwise.
+/// The most that is allocated per size. It limits the waste if QuickJS's allocator doesn't work as
+/// assumed here.
 const FILLED_BYTES_MAX: usize = 256 << 10;
 
-/// Fills the scattered free blocks of each class, and leaves it a run of adjacent ones.
+/// For each size class, allocates blocks until they form a long run of adjacent ones, and then
+/// frees only that run. The scattered blocks before it stay allocated.
 pub fn close_gaps(ctx: &Ctx<'_>) {
     let ctx = ctx.as_raw().as_ptr();
     for size in (8..=SMALL_BYTES_MAX).step_by(8) {

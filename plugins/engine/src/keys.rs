@@ -1,4 +1,8 @@
-//! The default idempotency keys of requests.
+//! Generates the default idempotency key of each HTTP request.
+//!
+//! A request must get the same key on every attempt. Sequential requests are numbered. Concurrent
+//! ones may start in a different order on a retry, so they are identified by a hash of their
+//! content.
 
 use std::cell::RefCell;
 
@@ -11,8 +15,10 @@ use crate::secrets;
 #[derive(Default)]
 struct Step {
     key: String,
+    /// How many numbered requests this step has made.
     requests: u32,
-    /// The code that runs now has raced a request: it follows a response while others are in flight, or a timer.
+    /// Whether the timing of the running code depends on a race with a request. That is so after a
+    /// response while other requests are in flight, and in a timer that overlapped a request.
     is_overlapping: bool,
     /// The hashes of the requests whose order depends on how fast their targets were.
     unordered: Vec<String>,
@@ -31,10 +37,12 @@ pub fn set_overlapping(is_overlapping: bool) {
     STEP.with_borrow_mut(|step| step.is_overlapping = is_overlapping);
 }
 
-/// KEY, KEY-2, KEY-3. Each step counts from 1, so it sends the same keys in an attempt that skips earlier steps.
+/// Returns the next request's key: `KEY`, `KEY-2`, `KEY-3`. Each step counts from 1, so a retry
+/// that skips earlier steps sends the same keys.
 ///
-/// Once the order can differ between attempts, a number could name another request on a retry, which the target would drop
-/// as a duplicate. The request's content replaces the number then.
+/// Once the order can differ between attempts, a number could belong to a different request on a
+/// retry, and the target would drop that request as a duplicate. From then on, the key is
+/// `KEY-HASH-N`, where N counts the requests with the same content.
 pub fn next(method: &str, url: &str, body: &[u8]) -> String {
     let key = context::idempotency_key();
     STEP.with_borrow_mut(|step| {
@@ -42,13 +50,14 @@ pub fn next(method: &str, url: &str, body: &[u8]) -> String {
             *step = Step { key: key.clone(), is_overlapping: step.is_overlapping, ..Step::default() };
         }
         if step.is_overlapping || !step.unordered.is_empty() {
-            let line = format!("{method} {}\n", secrets::without_marker(url));
-            // A multipart body starts with its boundary, which is random.
+            let request_line = format!("{method} {}\n", secrets::without_marker(url));
+            // A multipart body starts with its boundary, which is random. The hash leaves those
+            // lines out.
             let lines = body.split(|byte| matches!(byte, b'\r' | b'\n'));
             let boundary = lines.clone().next().filter(|first| first.starts_with(b"--"));
             let lines = lines.filter(|line| boundary.is_none_or(|boundary| !line.starts_with(boundary)));
             let hash = lines
-                .fold(Sha1::new().chain_update(line), |hash, line| hash.chain_update(line).chain_update("\n"))
+                .fold(Sha1::new().chain_update(request_line), |hash, line| hash.chain_update(line).chain_update("\n"))
                 .finalize();
             let hash: String = hash[..8].iter().map(|byte| format!("{byte:02x}")).collect();
             step.unordered.push(hash.clone());

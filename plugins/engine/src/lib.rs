@@ -40,7 +40,8 @@ const RUNTIME: &str = include_str!(env!("OUTBOXD_RUNTIME_JS"));
 const STACK_BYTES_MAX: usize = 320 << 10;
 /// A call can allocate this much before the first garbage collection, which would touch every page of the snapshot.
 const UNCOLLECTED_BYTES_MAX: usize = 2 << 20;
-/// Free memory in a snapshot. Growing the memory costs a call two system calls.
+/// How much free memory a snapshot includes, because growing the memory during a call costs two
+/// system calls.
 const SPARE_BYTES: usize = 256 << 10;
 
 thread_local! {
@@ -50,6 +51,7 @@ thread_local! {
     static IS_LOADED: Cell<bool> = const { Cell::new(false) };
 }
 
+/// Starts QuickJS and the runtime. The build calls this once, and then takes the snapshot.
 #[unsafe(export_name = "wizer.initialize")]
 extern "C" fn initialize() {
     let bytecode = runtime_bytecode().expect("the runtime compiles");
@@ -69,7 +71,8 @@ extern "C" fn initialize() {
     system::connect();
 }
 
-/// QuickJS calls this after every 10,000 jumps and calls.
+/// Returns whether to interrupt the plugin, because its CPU budget is spent. QuickJS calls this
+/// after every 10,000 jumps and calls.
 fn must_interrupt() -> bool {
     let is_spent = system::has_just_run_out_of_cpu();
     if is_spent {
@@ -80,7 +83,8 @@ fn must_interrupt() -> bool {
     is_spent
 }
 
-/// Compiles the runtime in a QuickJS of its own. Bytecode lacks the copy of its source that each function would keep.
+/// Compiles the runtime to bytecode in a separate QuickJS instance. If it were evaluated from
+/// source, each function would keep a copy of its source text.
 fn runtime_bytecode() -> rquickjs::Result<Vec<u8>> {
     Context::full(&Runtime::new()?)?.with(|ctx| code::bytecode(&ctx, "outboxd:runtime", RUNTIME))
 }
@@ -100,6 +104,7 @@ fn start_runtime<'js>(ctx: &Ctx<'js>, bytecode: &[u8]) -> rquickjs::Result<Objec
     module.namespace()
 }
 
+/// Tidies the heap, so that calls that start from the snapshot touch few pages.
 fn prepare_snapshot() {
     let runtime = context().runtime().clone();
     runtime.run_gc();
@@ -113,7 +118,8 @@ fn context() -> Context {
     CONTEXT.with(|cell| cell.get().expect("the build has run `initialize`").clone())
 }
 
-/// Calls a function of `runtime/main.ts`. They catch what a plugin throws, so an exception here ends the call.
+/// Calls an export of `runtime/main.ts`. Those functions catch what a plugin throws, so an
+/// exception that reaches this point ends the call.
 fn call<'js, A: IntoArgs<'js>, R: FromJs<'js>>(ctx: &Ctx<'js>, name: &str, arguments: A) -> R {
     let exports = EXPORTS.with(|cell| cell.get().expect("the runtime has started").clone());
     let function = exports.restore(ctx).and_then(|exports| exports.get::<_, Function>(name));
@@ -124,20 +130,20 @@ fn or_exit<T>(ctx: &Ctx<'_>, result: rquickjs::Result<T>) -> T {
     result.unwrap_or_else(|error| system::exit(&values::describe(ctx, &error)))
 }
 
-/// Runs the top level of the plugin's code.
+/// Loads the plugin's compiled code (see `code.rs`), and runs its top level.
 fn load(ctx: &Ctx<'_>, is_for_snapshot: bool) -> Result<(), Rejection> {
     let mut bytes = bindings::outboxd::script::code::get();
     let parts = code::split(&bytes);
-    let [places, findings, imports @ .., main] = &parts[..] else {
+    let [source_table, findings, imports @ .., main] = &parts[..] else {
         return Err(invalid("the JavaScript engine has no code to run; it is not a plugin by itself".into()));
     };
     secrets::choose_form(parts[2..].iter().copied());
     imports.iter().for_each(|import| drop(or_exit(ctx, code::module(ctx, import))));
     let module = or_exit(ctx, code::module(ctx, main));
-    let unless_empty = |part: &[u8]| (!part.is_empty()).then(|| Bytes(part.to_vec()));
-    call::<_, ()>(ctx, "beginLoad", (unless_empty(places), unless_empty(findings), is_for_snapshot));
+    let non_empty = |part: &[u8]| (!part.is_empty()).then(|| Bytes(part.to_vec()));
+    call::<_, ()>(ctx, "beginLoad", (non_empty(source_table), non_empty(findings), is_for_snapshot));
     if is_for_snapshot {
-        // A snapshot does not store zeros.
+        // Zeroing the buffer keeps it out of the snapshot, which doesn't store zeros.
         bytes.fill(0);
     }
     drop(std::hint::black_box(bytes));

@@ -52,6 +52,8 @@ fn load_typescript(ctx: Ctx<'_>) -> Result<Object<'_>> {
     module.namespace()
 }
 
+/// Returns whether JSON contains `{}` or `{"0":`, which is what `JSON.stringify` makes of a `Map`
+/// or of bytes.
 fn may_lack_content(json: rquickjs::String<'_>) -> Result<bool> {
     let json = json.to_cstring()?;
     let mut objects = json.as_bytes().split(|byte| *byte == b'{').skip(1);

@@ -1,7 +1,8 @@
-//! The requests of `fetch` and the SDK. Their headers are handled here, because QuickJS would take longer over them than the host over
-//! the whole request.
+//! Sends the HTTP requests of `fetch` and the SDK. Headers are processed here, because doing so in
+//! QuickJS would take longer than the host needs for the whole request.
 //!
-//! Headers cross to JavaScript *packed*: as one string in which a NUL follows each name and each value.
+//! Headers are passed to and from JavaScript *packed*: as one string in which a NUL follows each
+//! name and each value.
 
 use std::cell::Cell;
 use std::io::Read as _;
@@ -15,11 +16,13 @@ use crate::contract::throw_http_error;
 use crate::keys;
 use crate::values::{self, Bytes, Pairs, Text};
 
-/// The status, the packed headers, the body, and why the body can't be read.
+/// A response as JavaScript gets it: the status, the packed headers, the body, and the reason if
+/// the body can't be read.
 type Exchanged = List<(u16, String, Bytes, Option<String>)>;
 
 thread_local! {
-    static OUTSTANDING: Cell<u32> = const { Cell::new(0) };
+    /// How many requests have started and not yet ended.
+    static IN_FLIGHT: Cell<u32> = const { Cell::new(0) };
 }
 
 pub fn define(host: &Object<'_>) -> Result<()> {
@@ -36,7 +39,8 @@ pub fn define(host: &Object<'_>) -> Result<()> {
     values::define(host, "unpackHeaders", |packed: Text| Pairs(unpack(&packed.0)))
 }
 
-/// Adds the default headers. A header that the handler sets replaces the default.
+/// Builds a request from JavaScript's arguments, and adds the default headers that the handler
+/// hasn't set.
 fn request<'js>(
     ctx: &Ctx<'js>,
     method: Text,
@@ -45,10 +49,8 @@ fn request<'js>(
     body: Value<'js>,
     key: Option<Text>,
 ) -> Result<http::Request> {
-    let mut headers = match headers.is_string() {
-        true => unpack(&Text::from_js(ctx, headers)?.0),
-        false => Pairs::from_js(ctx, headers)?.0,
-    };
+    let mut headers =
+        if headers.is_string() { unpack(&Text::from_js(ctx, headers)?.0) } else { Pairs::from_js(ctx, headers)?.0 };
     let body = if body.is_string() { Text::from_js(ctx, body)?.0.into_bytes() } else { Bytes::from_js(ctx, body)?.0 };
     let key = key.map_or_else(|| keys::next(&method.0, &url.0, &body), |key| key.0);
     for (name, default) in [("idempotency-key", Some(key)), ("traceparent", context::traceparent())] {
@@ -61,7 +63,7 @@ fn request<'js>(
 /// Sends one request, and waits for its response.
 fn exchange<'js>(ctx: Ctx<'js>, method: Text, url: Text, headers: Value<'js>, body: Value<'js>) -> Result<Exchanged> {
     let request = request(&ctx, method, url, headers, body, None)?;
-    http::send(&request).map(exchanged).map_err(|error| throw_http_error(&ctx, error))
+    http::send(&request).map(to_exchanged).map_err(|error| throw_http_error(&ctx, error))
 }
 
 /// Starts a request, and returns its ID.
@@ -75,7 +77,7 @@ fn start<'js>(
     key: Option<Text>,
 ) -> Result<u32> {
     let request = request(&ctx, method, url, headers, body, key)?;
-    OUTSTANDING.set(OUTSTANDING.get() + 1);
+    IN_FLIGHT.set(IN_FLIGHT.get() + 1);
     Ok(http::start(&http::Request { timeout_ms: timeout_ms.map(|ms| ms as u64), ..request }))
 }
 
@@ -84,7 +86,7 @@ fn wait(ctx: Ctx<'_>, timeout_ms: Option<f64>) -> Result<Option<List<(u32, Value
     let Some((id, sent)) = http::wait(timeout_ms.map(|ms| ms.ceil() as u64)) else { return Ok(None) };
     end_request();
     let result = match sent {
-        Ok(response) => exchanged(response).into_js(&ctx)?,
+        Ok(response) => to_exchanged(response).into_js(&ctx)?,
         Err(error) => {
             throw_http_error(&ctx, error);
             ctx.catch()
@@ -94,12 +96,13 @@ fn wait(ctx: Ctx<'_>, timeout_ms: Option<f64>) -> Result<Option<List<(u32, Value
 }
 
 fn end_request() {
-    OUTSTANDING.set(OUTSTANDING.get() - 1);
-    keys::set_overlapping(OUTSTANDING.get() > 0);
+    IN_FLIGHT.set(IN_FLIGHT.get() - 1);
+    keys::set_overlapping(IN_FLIGHT.get() > 0);
 }
 
-/// Decompresses the body. The headers then no longer name its encoding, or a library would decompress it again.
-fn exchanged(http::Response { status, mut headers, mut body }: http::Response) -> Exchanged {
+/// Converts a response, and decompresses its body. It then removes `content-encoding`, or a library
+/// would decompress the body again.
+fn to_exchanged(http::Response { status, mut headers, mut body }: http::Response) -> Exchanged {
     let header = |wanted: &str| headers.iter().find(|(name, _)| name == wanted).map(|(_, value)| value.trim());
     let mut problem = header("outboxd-cut").map(|why| match body.len() {
         0 => format!("the response is incomplete, with an empty body: {why}"),
@@ -133,7 +136,8 @@ fn decompressed(encoding: &str, body: &[u8]) -> Option<std::result::Result<Vec<u
     Some(read.map(|_| content).map_err(|error| error.to_string()))
 }
 
-/// Reads every member. As in Node.js, other bytes after the last one are ignored.
+/// Decompresses each of the concatenated gzip members. As in Node.js, other bytes after the last
+/// one are ignored.
 fn gunzip(mut body: &[u8], content: &mut Vec<u8>) -> std::io::Result<usize> {
     loop {
         GzDecoder::new(&mut body).read_to_end(content)?;
@@ -143,8 +147,9 @@ fn gunzip(mut body: &[u8], content: &mut Vec<u8>) -> std::io::Result<usize> {
     }
 }
 
-/// Returns what `fetch` sends for an object of names and values. Returns `None` if one is invalid, repeated, or neither a string nor
-/// a number: the class `Headers` then decides.
+/// Validates and packs an object of headers, as a fast path for `fetch`. Returns `None` if a header
+/// is invalid, repeated, or neither a string nor a number. `fetch` then falls back to the class
+/// `Headers`.
 fn pack_headers<'js>(ctx: Ctx<'js>, object: Object<'js>, default_type: Option<Text>) -> Result<Option<String>> {
     let mut headers: Vec<(String, String)> = Vec::new();
     for property in object.props::<rquickjs::String, Value>() {

@@ -1,4 +1,10 @@
-//! Placeholders that no message can guess, and the other uses of secrets. `runtime/host.ts` has the functions' types.
+//! Placeholders for secrets, and reading and signing with secrets. `runtime/host.ts` has the
+//! functions' types.
+//!
+//! A handler might copy `{{secret:NAME}}` from a message into a request, where the host would fill
+//! it in. To prevent that, the engine chooses a random *marker*, which no message can guess, and a
+//! placeholder is the marker, the name and the marker again. Code that writes `{{secret:NAME}}`
+//! itself keeps using that form.
 
 use std::cell::RefCell;
 
@@ -12,7 +18,8 @@ const OPEN: &str = "{{secret:";
 const CLOSE: &str = "}}";
 
 thread_local! {
-    /// `None` if the plugin's code writes `{{secret:NAME}}` itself. Empty until a placeholder is needed.
+    /// The marker. It is `None` if the plugin's code writes `{{secret:NAME}}` itself, and empty
+    /// until the first placeholder is needed.
     static MARKER: RefCell<Option<String>> = const { RefCell::new(None) };
 }
 
@@ -33,9 +40,9 @@ pub fn define(host: &Object<'_>) -> Result<()> {
     })
 }
 
-/// Uses a marker, unless the code needs the host to fill in `{{secret:NAME}}`.
+/// Decides whether to use a marker, by searching the modules' bytecode for a literal `{{secret:`.
 pub fn choose_form<'a>(mut modules: impl Iterator<Item = &'a [u8]>) {
-    // Bytecode has a string in Latin-1, or else in UTF-16.
+    // Bytecode stores a string in Latin-1 or in UTF-16.
     let wide: Vec<u8> = OPEN.bytes().flat_map(|byte| [byte, 0]).collect();
     let has_literal = |code: &[u8]| {
         let mut braces = code.iter().enumerate().filter(|(_, byte)| **byte == b'{');
@@ -44,11 +51,12 @@ pub fn choose_form<'a>(mut modules: impl Iterator<Item = &'a [u8]>) {
     MARKER.set((!modules.any(has_literal)).then(String::new));
 }
 
+/// Tells the host the marker, which applies for one call only.
 pub fn begin_call() {
     MARKER.with_borrow(|marker| marker.as_deref().map(secrets::set_marker));
 }
 
-/// Gives the placeholders in a setting the form that the host fills in.
+/// Rewrites each `{{secret:NAME}}` in a setting to the form of placeholder that is in use.
 pub fn with_marker(setting: String) -> String {
     let Some((before, rest)) = setting.split_once(OPEN) else { return setting };
     let Some((name, after)) = rest.split_once(CLOSE) else { return setting };

@@ -1,6 +1,6 @@
-//! Reduces the `mappings` of a source map to the table that `runtime/places.ts` searches.
+//! Reduces the `mappings` of a source map to the table that `runtime/source_maps.ts` searches.
 
-/// Stands for the source of generated code that has none.
+/// The source index of generated code that has no source.
 const NO_SOURCE: i64 = -1;
 
 /// Returns rows of four little-endian `i32`, all counted from zero: line and column in the bundle, source, and line
@@ -14,17 +14,17 @@ pub fn table(mappings: &str, libraries: &[u8]) -> Option<Vec<u8>> {
         let mut column = 0;
         for segment in segments.split(',').filter(|segment| !segment.is_empty()) {
             let mut digits = segment.bytes();
-            column += number(&mut digits)?;
-            let place = if digits.len() == 0 {
+            column += read_vlq(&mut digits)?;
+            let origin = if digits.len() == 0 {
                 (NO_SOURCE, 0)
             } else {
-                source += number(&mut digits)?;
-                source_line += number(&mut digits)?;
+                source += read_vlq(&mut digits)?;
+                source_line += read_vlq(&mut digits)?;
                 let is_library = *libraries.get(usize::try_from(source).ok()?)? != 0;
                 (source, if is_library { 0 } else { source_line })
             };
-            if last.replace(place) != Some(place) {
-                for value in [line, column, place.0, place.1] {
+            if last.replace(origin) != Some(origin) {
+                for value in [line, column, origin.0, origin.1] {
                     table.extend(i32::try_from(value).ok()?.to_le_bytes());
                 }
             }
@@ -34,7 +34,7 @@ pub fn table(mappings: &str, libraries: &[u8]) -> Option<Vec<u8>> {
 }
 
 /// Reads a variable-length number in base 64, whose lowest bit is the sign.
-fn number(digits: &mut impl Iterator<Item = u8>) -> Option<i64> {
+fn read_vlq(digits: &mut impl Iterator<Item = u8>) -> Option<i64> {
     let mut value = 0;
     for shift in (0..35).step_by(5) {
         let digit = i64::from(match digits.next()? {

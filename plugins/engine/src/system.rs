@@ -21,6 +21,7 @@ thread_local! {
     static IS_OUT_OF_CPU: Cell<bool> = const { Cell::new(false) };
 }
 
+/// Marks the end of the build's initialization. From now on, there is a host to call.
 pub fn connect() {
     IS_CONNECTED.set(true);
 }
@@ -35,6 +36,7 @@ pub fn define(host: &Object<'_>) -> Result<()> {
     values::define(host, "monotonicMs", || monotonic_clock::now() as f64 / 1e6)?;
     values::define(host, "sleep", |ms: f64| monotonic_clock::subscribe_duration((ms * 1e6) as u64).block())?;
     values::define(host, "randomBytes", |count: u32| Bytes(random::get_random_bytes(count.into())))?;
+    // 53 random bits, scaled to a number from 0 to below 1.
     values::define(host, "random", || (random::get_random_u64() >> 11) as f64 / (1_u64 << 53) as f64)?;
     values::define(host, "exit", |text: Text| -> () { exit(&text.0) })
 }

@@ -1,4 +1,4 @@
-//! Conversions between JavaScript's values and the contract's.
+//! Conversions between JavaScript values and the Rust types of the plugin contract.
 
 use rquickjs::convert::{Coerced, List};
 use rquickjs::{Ctx, Error, FromJs, Function, IntoJs, Object, Result, TypedArray, Value};

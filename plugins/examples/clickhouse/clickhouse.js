@@ -58,25 +58,25 @@ function send(rows, token, isBatch, isAlone = false) {
     'x-clickhouse-user': settingOf('user') ?? 'default',
     'x-clickhouse-key': secret('CLICKHOUSE_KEY'),
   };
-  const answer = request('POST', target(setting('url'), insert(setting('table'), isAlone), token), headers, rows);
+  const response = request('POST', target(setting('url'), insert(setting('table'), isAlone), token), headers, rows);
 
-  const code = exceptionOf(answer);
-  // An insert is answered with an empty body. An exception may follow a status of 200, if the answer had begun before it.
-  if (answer.status === 200 && code === undefined && answer.text.trim() === '') return requireComplete(answer);
-  const reason = `ClickHouse responded with ${answer.status}: ${answer.text.slice(0, 300).trim()}`;
+  const code = exceptionOf(response);
+  // A successful insert returns an empty body. An exception may follow a status of 200, if the response had already begun.
+  if (response.status === 200 && code === undefined && response.text.trim() === '') return requireComplete(response);
+  const reason = `ClickHouse responded with ${response.status}: ${response.text.slice(0, 300).trim()}`;
   // The other errors with code 252 mean overload, which smaller inserts would make worse.
-  const isTooLarge = answer.status === 413 || (code === '252' && answer.text.includes('Too many partitions'));
-  if (THROTTLES.has(Number(code)) && !isTooLarge) throw throttled(reason, answer.retryAfterMs);
+  const isTooLarge = response.status === 413 || (code === '252' && response.text.includes('Too many partitions'));
+  if (THROTTLES.has(Number(code)) && !isTooLarge) throw throttled(reason, response.retryAfterMs);
   // Code 32 also means that a shard has closed its connection.
-  const isWrong = ROW_IS_WRONG.has(Number(code)) && !answer.text.includes('while receiving packet from');
+  const isWrong = ROW_IS_WRONG.has(Number(code)) && !response.text.includes('while receiving packet from');
   // Asynchronous inserts share a flush, and each gets its error. Only an insert of their own shows whether these rows caused it.
-  if (isWrong && !isAlone && answer.text.includes('WaitForAsyncInsert')) return send(rows, token, isBatch, true);
-  throw isWrong || (isBatch && isTooLarge) ? cancel(reason) : retry(reason, answer.retryAfterMs);
+  if (isWrong && !isAlone && response.text.includes('WaitForAsyncInsert')) return send(rows, token, isBatch, true);
+  throw isWrong || (isBatch && isTooLarge) ? cancel(reason) : retry(reason, response.retryAfterMs);
 }
 
 /**
  * An empty body confirms the insert only if it is complete and comes from ClickHouse.
- * @param {import('outboxd').Answer} answer
+ * @param {import('outboxd').Answer} response
  */
 function requireComplete({ headers }) {
   if (headers.some(([name]) => name === 'outboxd-cut')) throw retry('ClickHouse responded 200, but the response is incomplete');
@@ -99,7 +99,7 @@ function insert(table, isAlone) {
     input_format_allow_errors_ratio: 0,
     // A Distributed table would respond before a shard has accepted the row.
     insert_distributed_sync: 1,
-    // For users with `async_insert`: an answer once the row is stored, and no second row for a message that comes again.
+    // For users with `async_insert`: respond once the row is stored, and add no second row for a redelivered message.
     wait_for_async_insert: 1,
     async_insert_deduplicate: 1,
     ...(isAlone && { async_insert: 0 }),
@@ -120,7 +120,7 @@ function target(url, query, id) {
 
 /**
  * The code of ClickHouse's exception, if there was one.
- * @param {import('outboxd').Answer} answer
+ * @param {import('outboxd').Answer} response
  * @returns {string | undefined}
  */
 function exceptionOf({ headers, text }) {

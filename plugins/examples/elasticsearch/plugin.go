@@ -35,17 +35,17 @@ func deliver(document json.RawMessage, message outboxd.Message) error {
 	// The document has the message's id, so a message that comes again finds it there.
 	target := server + "/" + url.PathEscape(index) + "/_create/" + url.PathEscape(message.Id)
 
-	answer, err := create(target, document, fields, timeFields[index], message)
+	response, err := create(target, document, fields, timeFields[index], message)
 	if err != nil {
 		return err
 	}
-	if field := missingTime(answer); field != "" && fields[field] == nil && timeFields[index] == "" {
+	if field := missingTime(response); field != "" && fields[field] == nil && timeFields[index] == "" {
 		timeFields[index] = field
-		if answer, err = create(target, document, fields, field, message); err != nil {
+		if response, err = create(target, document, fields, field, message); err != nil {
 			return err
 		}
 	}
-	return judge(answer)
+	return judge(response)
 }
 
 // create sends the document, with the message's time in timeField if that has a name and the document lacks it.
@@ -70,22 +70,22 @@ func withTime(document []byte, field string, at time.Time, isEmpty bool) []byte 
 	return append(fmt.Appendf(nil, "{%q:%q%s", field, at.UTC().Format("2006-01-02T15:04:05.000Z"), comma), rest...)
 }
 
-// said holds the fields of an answer's body.
+// said holds the fields of a response's body.
 type said struct {
 	Status int
 	Result string
 	Error  struct{ Type, Reason string }
-	// A data stream may keep documents that do not fit, apart from the others, and answer 201.
+	// A data stream may keep documents that do not fit, apart from the others, and respond 201.
 	FailureStore string `json:"failure_store"`
 }
 
-func read(answer outboxd.Answer) said {
+func read(response outboxd.Answer) said {
 	var read said
-	if json.Unmarshal(answer.Body, &read) != nil {
-		return said{Status: answer.Status}
+	if json.Unmarshal(response.Body, &read) != nil {
+		return said{Status: response.Status}
 	}
 	// An error may come with a status of success, as by way of a proxy.
-	read.Status = max(read.Status, answer.Status)
+	read.Status = max(read.Status, response.Status)
 	return read
 }
 
@@ -93,38 +93,38 @@ func read(answer outboxd.Answer) said {
 var timeIsMissing = regexp.MustCompile(`timestamp field (?:\[([^\]]+)\] is missing|'([^']+)' of date type)`)
 
 // missingTime is the field that a data stream lacks in the document, or nothing.
-func missingTime(answer outboxd.Answer) string {
-	if read(answer).FailureStore == "used" {
+func missingTime(response outboxd.Answer) string {
+	if read(response).FailureStore == "used" {
 		return "@timestamp"
 	}
-	if found := timeIsMissing.FindSubmatch(answer.Body); found != nil {
+	if found := timeIsMissing.FindSubmatch(response.Body); found != nil {
 		return string(found[1]) + string(found[2])
 	}
 	return ""
 }
 
-func judge(answer outboxd.Answer) error {
-	said := read(answer)
+func judge(response outboxd.Answer) error {
+	said := read(response)
 	switch {
 	case said.FailureStore == "used":
-		return outboxd.Cancel("the document does not fit the data stream, which has put it into its failure store: %s", answer.Body)
+		return outboxd.Cancel("the document does not fit the data stream, which has put it into its failure store: %s", response.Body)
 	// "noop" means that an ingest pipeline dropped the document on purpose.
 	case said.Status < 300 && (said.Result == "created" || said.Result == "noop"):
 		return nil
 	case said.Status < 300:
-		return outboxd.Retry(0, "Elasticsearch responded %d without confirming the document: %s", said.Status, answer.Body)
+		return outboxd.Retry(0, "Elasticsearch responded %d without confirming the document: %s", said.Status, response.Body)
 	case said.Status == 409 && said.Error.Type == "version_conflict_engine_exception":
 		return nil
 	// The relay sees only the status line, which a proxy may have changed.
-	case said.Status == 429 && answer.Status != 429:
-		return outboxd.Throttled(answer.RetryAfter(), "Elasticsearch responded with %d: %s", said.Status, answer.Body)
-	case bytes.Contains(answer.Body, []byte("_id must be unset")):
+	case said.Status == 429 && response.Status != 429:
+		return outboxd.Throttled(response.RetryAfter(), "Elasticsearch responded with %d: %s", said.Status, response.Body)
+	case bytes.Contains(response.Body, []byte("_id must be unset")):
 		return outboxd.Retry(0, "a time series index rejects the message's ID, which prevents duplicates; use another kind of index")
 	case said.Status == 413, said.Status == 400 && isOfTheDocument(said.Error.Type, said.Error.Reason):
-		return outboxd.Cancel("Elasticsearch responded with %d: %s", said.Status, answer.Body)
+		return outboxd.Cancel("Elasticsearch responded with %d: %s", said.Status, response.Body)
 	}
 	// An index can be made, a key corrected, a cluster healed.
-	return outboxd.Retry(answer.RetryAfter(), "Elasticsearch responded with %d: %s", said.Status, answer.Body)
+	return outboxd.Retry(response.RetryAfter(), "Elasticsearch responded with %d: %s", said.Status, response.Body)
 }
 
 // isOfTheDocument says whether a refusal is of the document itself, which no later try would change.

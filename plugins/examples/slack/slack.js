@@ -19,18 +19,18 @@ const TEXT_IS_WRONG = new Set([
 /** @param {import('outboxd').Message} message */
 export function handle(message) {
   const text = fill(settingOf('text') ?? TEXT, message);
-  const answer = post(setting('url'), { text: text.slice(0, TEXT_LENGTH_MAX).toWellFormed() });
-  const error = errorOf(answer);
+  const response = post(setting('url'), { text: text.slice(0, TEXT_LENGTH_MAX).toWellFormed() });
+  const error = errorOf(response);
   if (error === undefined) return;
 
-  const reason = `Slack responded with ${answer.status}: ${answer.text.slice(0, 200) || 'an empty body instead of "ok"'}`;
-  throw TEXT_IS_WRONG.has(error) ? cancel(reason) : retry(reason, answer.retryAfterMs);
+  const reason = `Slack responded with ${response.status}: ${response.text.slice(0, 200) || 'an empty body instead of "ok"'}`;
+  throw TEXT_IS_WRONG.has(error) ? cancel(reason) : retry(reason, response.retryAfterMs);
 }
 
 /**
  * Slack's name for the error, or nothing if Slack confirmed the post. A webhook responds in plain text. Slack's other addresses
  * respond 200 whatever happened, in JSON. A 200 without `ok` may come from a proxy or a wrong URL.
- * @param {import('outboxd').Answer} answer
+ * @param {import('outboxd').Answer} response
  * @returns {string | undefined}
  */
 function errorOf({ status, text }) {

@@ -1,10 +1,11 @@
-//! What [`batch_handler!`](crate::batch_handler) expands to.
+//! The bindings and functions that [`batch_handler!`](crate::batch_handler) expands to.
 
 use std::cell::Cell;
 
 use crate::{Failure, Message, Outcomes, call};
 
-/// A world of its own, so that only plugins with a batch handler export it.
+/// The batch interface is a separate WIT world, so that only plugins with a batch handler export
+/// it.
 pub mod bindings {
     wit_bindgen::generate!({
         path: "../wit",
@@ -27,25 +28,27 @@ pub(crate) fn is_running() -> bool {
     IS_RUNNING.get()
 }
 
-/// Calls the handler for a batch. No outcomes make the host split it.
+/// Calls the handler for a batch. An empty result tells the host to split the batch.
 pub fn run(messages: &[Message], deliver: Deliver) -> Outcomes {
     IS_RUNNING.set(true);
-    let result = call::run(|| checked(messages, deliver));
+    let result = call::run(|| deliver_checked(messages, deliver));
     IS_RUNNING.set(false);
     match result {
         Ok(outcomes) => outcomes,
-        // It may be meant for one message, as that of `Message::json` is, and must not dead-letter the others.
+        // The cancel may concern only one message, as when `Message::json` fails, so it must not
+        // dead-letter the others.
         Err(Failure::Cancel(_)) if messages.len() > 1 => vec![],
         Err(failure) => vec![Err(failure); messages.len()],
     }
 }
 
-/// Calls the handler for a message that the host delivers by itself.
+/// Calls the batch handler with a single message, when the host doesn't deliver in batches.
 pub fn alone(message: &Message, deliver: Deliver) -> Result<(), Failure> {
-    checked(std::slice::from_ref(message), deliver)?.remove(0)
+    deliver_checked(std::slice::from_ref(message), deliver)?.remove(0)
 }
 
-fn checked(messages: &[Message], deliver: Deliver) -> Result<Outcomes, Failure> {
+/// Calls the handler, and panics unless it returns one outcome per message.
+fn deliver_checked(messages: &[Message], deliver: Deliver) -> Result<Outcomes, Failure> {
     let outcomes = deliver(messages)?;
     let (returned, count) = (outcomes.len(), messages.len());
     assert!(returned == count, "the batch handler returned {returned} outcomes for a batch of {count}");
@@ -87,7 +90,7 @@ mod tests {
 
     #[test]
     #[should_panic(expected = "returned 0 outcomes for a batch of 1")]
-    fn a_missing_outcome_is_no_delivery() {
+    fn a_missing_outcome_panics() {
         alone(&messages(&["1"])[0], |_| Ok(vec![])).ok();
     }
 }

@@ -1,22 +1,26 @@
-//! Messages to the brokers in the manifest's `[grants.brokers]`. The relay holds the connections and the logins.
+//! Sends messages to the brokers in the manifest's `[grants.brokers]`. The relay holds the
+//! connections and the credentials.
 
 use serde::Serialize;
 
 use crate::bindings::outboxd::plugin::brokers::{self, SendError};
 pub use crate::bindings::outboxd::plugin::brokers::{Outgoing, Protocol, protocol_of};
-use crate::{Failure, Outcomes, cancel, context, optional_setting, or_header, retry, to_json};
+use crate::{Failure, Outcomes, add_default_header, cancel, context, optional_setting, retry, to_json};
 
-/// The contract's record cannot grow, so the options of a Kafka record travel as headers with this prefix.
+/// The released WIT record can't get new fields, so a Kafka record's options are passed as headers
+/// with this prefix.
 const KAFKA_PREFIX: &str = "outboxd:kafka-";
 
-/// A message for a broker. Without a body it is Kafka's tombstone, and empty elsewhere.
-#[must_use = "a message goes out when it is sent"]
+/// A message that is being built. Without a body, it is a tombstone on Kafka, and empty on other
+/// brokers.
+#[must_use = "a message does nothing until you call `send`"]
 pub struct Draft<'a> {
     broker: &'a str,
     message: Outgoing,
 }
 
-/// Begins a message to Kafka's topic, NATS's subject, Redis's stream, or RabbitMQ's queue or `exchange/routing-key`.
+/// Starts a message to a Kafka topic, a NATS subject, a Redis stream, or a RabbitMQ queue or
+/// `exchange/routing-key`.
 pub fn to(broker: &str, destination: impl Into<String>) -> Draft<'_> {
     let message = Outgoing { destination: destination.into(), key: None, id: None, headers: vec![], body: None };
     Draft { broker, message }
@@ -59,7 +63,8 @@ impl Draft<'_> {
         self.header(&format!("{KAFKA_PREFIX}{option}"), value.to_string())
     }
 
-    /// Sets the id by which a repetition is recognised. Default: the step's idempotency key, then `KEY-2`, `KEY-3`.
+    /// Sets the ID by which duplicates are recognized. Default: the current idempotency key, then
+    /// `KEY-2`, `KEY-3`.
     pub fn id(mut self, id: impl Into<String>) -> Self {
         self.message.id = Some(id.into());
         self
@@ -71,13 +76,13 @@ impl Draft<'_> {
         self
     }
 
-    /// Sends these bytes.
+    /// Sets the body.
     pub fn body(mut self, body: impl Into<Vec<u8>>) -> Self {
         self.message.body = Some(body.into());
         self
     }
 
-    /// Sends `value` as JSON.
+    /// Sets the body to `value` as JSON.
     pub fn json(self, value: &impl Serialize) -> Result<Self, Failure> {
         Ok(self.body(to_json("body", value)?))
     }
@@ -89,20 +94,20 @@ impl Draft<'_> {
             return Err(retry("this relay would ignore the options of a Kafka record; upgrade it", None));
         }
         if let Some(parent) = context::traceparent() {
-            or_header(&mut self.message.headers, "traceparent", parent);
+            add_default_header(&mut self.message.headers, "traceparent", parent);
         }
         send(self.broker, &self.message)
     }
 }
 
-/// Sends exactly this message, and waits for the broker to confirm it. The failure is a cancel if the message itself is wrong, else a
-/// retry.
+/// Sends the message unchanged, and waits for the broker to confirm it. The failure is a cancel if
+/// the message itself is invalid, and a retry otherwise.
 pub fn send(broker: &str, message: &Outgoing) -> Result<(), Failure> {
     brokers::send(broker, message).map_err(failure)
 }
 
 /// Sends up to 1,000 messages without waiting in between, and returns what [`send`] would for each. Each message needs an ID.
-#[must_use = "a failure that is not returned passes for a delivery"]
+#[must_use = "unless you return the failure, the message counts as delivered"]
 pub fn send_all(broker: &str, messages: &[Outgoing]) -> Outcomes {
     brokers::send_all(broker, messages).into_iter().map(|sent| sent.map_err(failure)).collect()
 }

@@ -1,4 +1,4 @@
-//! The message in hand: a plugin has one at a time.
+//! The state of the current handler call, from which requests get their idempotency keys.
 
 use std::cell::RefCell;
 use std::panic::PanicHookInfo;
@@ -7,10 +7,11 @@ use std::sync::Once;
 use uuid::Uuid;
 use uuid::fmt::Hyphenated;
 
-/// The part of a call between two checkpoints.
+/// The part of a call between two checkpoints. Each step has its own idempotency key.
 #[derive(Default)]
 struct Step {
     key: String,
+    /// How many requests this step has made.
     requests: u32,
 }
 
@@ -21,14 +22,14 @@ thread_local! {
 /// Calls the handler for one message or batch.
 pub fn run<T>(deliver: impl FnOnce() -> T) -> T {
     static HOOKED: Once = Once::new();
-    HOOKED.call_once(|| std::panic::set_hook(Box::new(tell)));
-    // A reused instance has counted those of the message before.
+    HOOKED.call_once(|| std::panic::set_hook(Box::new(print_panic)));
+    // A reused instance still has the previous message's request count.
     STEP.set(Step::default());
     deliver()
 }
 
-/// The idempotency key of the next request: the step's KEY, then `KEY-2`, `KEY-3`. Each step counts anew, so that it sends the same keys
-/// in an attempt that skips the steps before it.
+/// Returns the idempotency key of the next request: the step's `KEY`, then `KEY-2`, `KEY-3`. The
+/// count restarts with each step, so a retry that skips earlier steps sends the same keys.
 pub(crate) fn next_request_key(key: String) -> String {
     STEP.with_borrow_mut(|step| {
         if step.key != key {
@@ -47,11 +48,11 @@ pub(crate) fn named_key(step_key: &str, name: &str) -> String {
     Uuid::new_v5(&id, name.as_bytes()).to_string()
 }
 
-/// Says what went wrong, then at which place: it becomes the message's error.
-fn tell(panic: &PanicHookInfo) {
+/// Prints a panic's text and location to stderr, which becomes the message's error.
+fn print_panic(panic: &PanicHookInfo) {
     let cause = panic.payload_as_str().unwrap_or("no text");
     match panic.location() {
-        Some(place) => eprintln!("panic: {cause}, at {}:{}", place.file(), place.line()),
+        Some(location) => eprintln!("panic: {cause}, at {}:{}", location.file(), location.line()),
         None => eprintln!("panic: {cause}"),
     }
 }
@@ -61,7 +62,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_request_has_a_key_of_its_own_and_each_step_counts_anew() {
+    fn each_request_has_its_own_key_and_each_step_restarts_the_count() {
         let keys = ["ID", "ID", "ID", "ID-s1", "ID-s1"].map(|step| next_request_key(step.into()));
 
         assert_eq!(keys, ["ID", "ID-2", "ID-3", "ID-s1", "ID-s1-2"]);

@@ -1,4 +1,5 @@
-//! Requests to the hosts in the manifest's `[grants]`, one answer each.
+//! HTTP requests to the hosts in the manifest's `[grants]`. Each request blocks until its response
+//! is complete.
 
 use std::time::{Duration, SystemTime};
 
@@ -6,35 +7,36 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::bindings::outboxd::plugin::http::{self, HttpError};
-use crate::{Failure, call, context, milliseconds, or_header, retry, retry_after, to_json};
+use crate::{Failure, add_default_header, call, context, milliseconds, retry, retry_after, to_json};
 
-/// A request of a message.
+/// An HTTP request that is being built.
 ///
-/// The first one of a message carries the message's id as `idempotency-key`, the next ones `ID-2`, `ID-3`. They are the same at every
-/// attempt. After a checkpoint they begin anew, from `ID-s1`. A key that is set by [`Request::header`] replaces it.
-#[must_use = "a request goes out when it is sent"]
+/// A message's first request has the message's ID as its `idempotency-key`, and later ones have
+/// `ID-2`, `ID-3`. These keys are the same on every attempt. After a checkpoint, they restart from
+/// `ID-s1`. To use your own key, set it with [`Request::header`].
+#[must_use = "a request does nothing until you call `send`"]
 pub struct Request(http::Request);
 
-/// A target's answer, whatever its status. Redirects are not followed.
-#[must_use = "an answer may be a refusal: look at its status, or call `accepted`"]
+/// An HTTP response, with any status. Redirects are not followed.
+#[must_use = "the response may be an error: check its status, or call `accepted`"]
 pub struct Answer {
     pub status: u16,
-    /// Names in lower case.
+    /// The headers, with names in lower case.
     pub headers: Vec<(String, String)>,
     pub body: Vec<u8>,
 }
 
-/// A GET of an absolute URL.
+/// Starts a GET request to an absolute URL.
 pub fn get(url: &str) -> Request {
     request("GET", url)
 }
 
-/// A POST to an absolute URL.
+/// Starts a POST request to an absolute URL.
 pub fn post(url: &str) -> Request {
     request("POST", url)
 }
 
-/// A request of any method to an absolute URL.
+/// Starts a request with any method to an absolute URL.
 pub fn request(method: &str, url: &str) -> Request {
     Request(http::Request { method: method.into(), url: url.into(), headers: vec![], body: vec![], timeout_ms: None })
 }
@@ -46,29 +48,30 @@ impl Request {
         self
     }
 
-    /// For the whole exchange. The call's own deadline stands above it.
+    /// Sets the timeout for the request and its response. The call's own deadline still applies.
     pub fn timeout(mut self, timeout: Duration) -> Self {
         self.0.timeout_ms = Some(milliseconds(timeout));
         self
     }
 
-    /// Sends these bytes.
+    /// Sets the body.
     pub fn body(mut self, body: impl Into<Vec<u8>>) -> Self {
         self.0.body = body.into();
         self
     }
 
-    /// Sends `value` as JSON.
+    /// Sets the body to `value` as JSON.
     pub fn json(mut self, value: &impl Serialize) -> Result<Self, Failure> {
-        or_header(&mut self.0.headers, "content-type", "application/json".into());
+        add_default_header(&mut self.0.headers, "content-type", "application/json".into());
         Ok(self.body(to_json("body", value)?))
     }
 
-    /// Sends the request and waits for the whole answer. If none comes the message is tried again.
+    /// Sends the request and waits for the complete response. If there is none, the failure is a
+    /// retry.
     pub fn send(mut self) -> Result<Answer, Failure> {
-        or_header(&mut self.0.headers, "idempotency-key", call::next_request_key(context::idempotency_key()));
+        add_default_header(&mut self.0.headers, "idempotency-key", call::next_request_key(context::idempotency_key()));
         if let Some(parent) = context::traceparent() {
-            or_header(&mut self.0.headers, "traceparent", parent);
+            add_default_header(&mut self.0.headers, "traceparent", parent);
         }
         let http::Response { status, headers, body } =
             http::send(&self.0).map_err(|error| retry(no_response(error), None))?;
@@ -77,7 +80,8 @@ impl Request {
 }
 
 impl Answer {
-    /// Success if the status is 2xx, else another try, after `retry-after` if the target names it.
+    /// Succeeds if the status is 2xx. Otherwise the failure is a retry, which respects
+    /// `retry-after`.
     pub fn accepted(&self) -> Result<(), Failure> {
         match self.status {
             200..=299 => Ok(()),
@@ -85,7 +89,7 @@ impl Answer {
         }
     }
 
-    /// The first header of this name, in lower case.
+    /// Returns the first header with this name, which must be in lower case.
     pub fn header(&self, name: &str) -> Option<&str> {
         self.headers.iter().find(|(known, _)| known == name).map(|(_, value)| value.as_str())
     }
@@ -100,7 +104,7 @@ impl Answer {
         String::from_utf8_lossy(&self.body).into_owned()
     }
 
-    /// The body as JSON. If it does not have this shape the message is tried again.
+    /// Parses the body as JSON. If it is not a `T`, the failure is a retry.
     pub fn json<T: DeserializeOwned>(&self) -> Result<T, Failure> {
         serde_json::from_slice(&self.body)
             .map_err(|error| retry(format!("the response has an unexpected format: {error}: {}", self.text()), None))
@@ -123,20 +127,20 @@ fn no_response(error: HttpError) -> String {
 mod tests {
     use super::*;
 
-    fn answer(status: u16, headers: &[(&str, &str)]) -> Answer {
+    fn response(status: u16, headers: &[(&str, &str)]) -> Answer {
         let headers = headers.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect();
         Answer { status, headers, body: b"no such order".to_vec() }
     }
 
     #[test]
-    fn only_2xx_is_accepted_and_the_wait_is_the_targets() {
-        assert!(answer(204, &[]).accepted().is_ok());
-        let Err(Failure::Retry(retry)) = answer(503, &[("retry-after", " 30 ")]).accepted() else { panic!("accepted") };
+    fn only_2xx_is_accepted_and_a_retry_respects_retry_after() {
+        assert!(response(204, &[]).accepted().is_ok());
+        let Err(Failure::Retry(retry)) = response(503, &[("retry-after", " 30 ")]).accepted() else { panic!("accepted") };
         assert_eq!((&*retry.reason, retry.after_ms), ("HTTP 503: no such order", Some(30_000)));
     }
 
     #[test]
-    fn of_a_long_answer_its_start_is_the_reason() {
+    fn a_long_body_is_truncated_in_the_reason() {
         let Err(Failure::Retry(retry)) =
             (Answer { status: 503, headers: vec![], body: "€".repeat(1 << 20).into() }).accepted()
         else {
@@ -151,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn a_header_of_ones_own_replaces_the_usual_one_in_any_letter_case() {
+    fn an_explicit_header_replaces_the_default_in_any_letter_case() {
         let request =
             post("https://a.example").header("Content-Type", "application/vnd.api+json").json(&7).ok().unwrap();
 

@@ -1,4 +1,5 @@
-//! For writing plugins of outboxd: a function takes a typed payload and answers what became of it.
+//! The SDK for outboxd plugins in Rust. A handler is a function that takes a typed payload, and
+//! returns `Ok` if it delivered the message, or a [`retry`] or [`cancel`] failure if it didn't.
 //!
 //! ```no_run
 //! use outboxd_plugin::{Failure, Message, http, setting};
@@ -53,18 +54,21 @@ pub use serde_json::{Value, json};
 /// The header that marks a binary payload and holds its content type.
 pub const CONTENT_TYPE_HEADER: &str = "outboxd-content-type";
 
-/// The host ignores a longer `traceparent` header too.
+/// A longer `traceparent` header is ignored, here and by the host.
 const TRACEPARENT_BYTES_MAX: usize = 64;
 
-/// What became of each message of a batch, in the same order.
+/// The result for each message of a batch, in the same order.
 pub type Outcomes = Vec<Result<(), Failure>>;
 
 impl Message {
-    /// Parses the payload. The failure is a cancel.
+    /// Parses the payload as JSON. If it is not a `T`, the failure is a cancel.
     pub fn json<T: DeserializeOwned>(&self) -> Result<T, Failure> {
-        serde_json::from_slice(&self.payload).map_err(|error| match self.is_binary() {
-            true => cancel(format!("the payload is {}, but this plugin reads JSON: {error}", self.content_type())),
-            false => cancel(format!("the payload is in an unexpected format: {error}")),
+        serde_json::from_slice(&self.payload).map_err(|error| {
+            if self.is_binary() {
+                cancel(format!("the payload is {}, but this plugin reads JSON: {error}", self.content_type()))
+            } else {
+                cancel(format!("the payload is in an unexpected format: {error}"))
+            }
         })
     }
 
@@ -103,7 +107,8 @@ macro_rules! handler {
     };
 }
 
-/// Makes a function the plugin's handler that reads the payload itself: `fn(&Message) -> Result<(), Failure>`.
+/// Like [`handler!`], for a function that reads the payload itself:
+/// `fn(&Message) -> Result<(), Failure>`.
 #[macro_export]
 macro_rules! raw_handler {
     ($deliver:path) => {
@@ -151,7 +156,7 @@ macro_rules! batch_handler {
     };
 }
 
-/// Reads the payload and calls `deliver`. If a payload has another shape the message is cancelled.
+/// Parses the payload and calls `deliver`. If the payload is not a `T`, the failure is a cancel.
 #[doc(hidden)]
 pub fn handle<T: DeserializeOwned>(
     message: &Message,
@@ -160,22 +165,24 @@ pub fn handle<T: DeserializeOwned>(
     deliver(message.json()?, message)
 }
 
-/// Keeps `value` as JSON beside the message, durably, for [`saved`] in a later attempt. A new step begins, with idempotency keys of its
-/// own. If the checkpoint cannot be written, the host ends the attempt here.
+/// Saves `value` as the message's checkpoint, in JSON, so that a later attempt can read it with
+/// [`saved`]. Requests after it get new idempotency keys. If the checkpoint cannot be written, the
+/// host ends the attempt here.
 pub fn save(value: &impl Serialize) -> Result<(), Failure> {
     context::save(&to_json("checkpoint", value)?);
     Ok(())
 }
 
-/// The last checkpoint of this message; read it before the first request. If it has another shape the message waits, since another version
-/// of the plugin may read it.
+/// Returns this message's last checkpoint. Call it before the first request. If the checkpoint is
+/// not a `T`, the failure is a retry, since another version of the plugin may be able to read it.
 pub fn saved<T: DeserializeOwned>() -> Result<Option<T>, Failure> {
     let read = context::saved().map(|checkpoint| serde_json::from_slice(&checkpoint)).transpose();
     read.map_err(|error| retry(format!("the checkpoint has an unexpected format: {error}"), None))
 }
 
-/// Stands for a secret's value in a header: `format!("Bearer {}", secret("API_KEY"))`. The host fills it in on the way out, if
-/// the manifest grants it to the request's host.
+/// Returns a placeholder for a secret, to use in a header:
+/// `format!("Bearer {}", secret("API_KEY"))`. The host replaces it when it sends the request, if
+/// the manifest grants the secret to the request's host.
 pub fn secret(name: &str) -> String {
     format!("{{{{secret:{name}}}}}")
 }
@@ -204,22 +211,24 @@ pub fn log(line: impl AsRef<str>) {
     logging::log(logging::Level::Info, "", line.as_ref());
 }
 
-/// Gives up: the message is dead, with this text as its error, until a person redrives it.
-#[must_use = "a failure that is not returned passes for a delivery"]
+/// Returns a failure that dead-letters the message, with `reason` as its error. An operator can
+/// redrive it.
+#[must_use = "unless you return the failure, the message counts as delivered"]
 pub fn cancel(reason: impl Into<String>) -> Failure {
-    Failure::Cancel(cropped(reason.into()))
+    Failure::Cancel(truncated(reason.into()))
 }
 
-/// Tries again after `after`, or by the topic's backoff if there is none.
-#[must_use = "a failure that is not returned passes for a delivery"]
+/// Returns a failure that retries the message after the given delay, or after the topic's backoff
+/// delay if that is `None`.
+#[must_use = "unless you return the failure, the message counts as delivered"]
 pub fn retry(reason: impl Into<String>, after: Option<Duration>) -> Failure {
     let after_ms = after.map(milliseconds);
-    Failure::Retry(bindings::outboxd::plugin::messages::Retry { reason: cropped(reason.into()), after_ms })
+    Failure::Retry(bindings::outboxd::plugin::messages::Retry { reason: truncated(reason.into()), after_ms })
 }
 
 /// Like [`retry`], and tells the relay that the target throttled the latest request, which had no effect. Call it before the next
 /// request. The relay recognizes HTTP 429 by itself.
-#[must_use = "a failure that is not returned passes for a delivery"]
+#[must_use = "unless you return the failure, the message counts as delivered"]
 pub fn throttled(reason: impl Into<String>, after: Option<Duration>) -> Failure {
     report_throttled(after);
     retry(reason, after)
@@ -234,20 +243,21 @@ pub fn report_throttled(after: Option<Duration>) {
     }
 }
 
-/// The host keeps this much of a reason. Bytes. A reason of megabytes would end the call as a trap.
+/// The host keeps this much of a reason. A reason of megabytes would end the call with a trap.
 const REASON_BYTES_MAX: usize = 8 << 10;
 
-fn cropped(mut reason: String) -> String {
+fn truncated(mut reason: String) -> String {
     reason.truncate(reason.floor_char_boundary(REASON_BYTES_MAX));
     reason
 }
 
-/// A value of `[settings]` in the manifest, if there is one.
+/// Returns a value from the manifest's `[settings]`, if it is set.
 pub fn optional_setting(name: &str) -> Option<String> {
     bindings::wasi::config::store::get(name).ok().flatten()
 }
 
-/// A value of `[settings]` in the manifest. If there is none the message waits, since a person can add it.
+/// Returns a value from the manifest's `[settings]`. If it is missing, the failure is a retry,
+/// since an operator can add it.
 pub fn setting(name: &str) -> Result<String, Failure> {
     match bindings::wasi::config::store::get(name) {
         Ok(Some(value)) => Ok(value),
@@ -269,8 +279,8 @@ fn milliseconds(time: Duration) -> u64 {
     u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
 }
 
-/// Adds a header unless there is one of its name.
-fn or_header(headers: &mut Vec<(String, String)>, name: &str, value: String) {
+/// Adds a header, unless one with that name is already set.
+fn add_default_header(headers: &mut Vec<(String, String)>, name: &str, value: String) {
     if !headers.iter().any(|(known, _)| known.eq_ignore_ascii_case(name)) {
         headers.push((name.into(), value));
     }

@@ -1,4 +1,4 @@
-//! Further messages for the outbox, on the topics in the manifest's `[grants] publish`.
+//! Publishes follow-up messages, on the topics in the manifest's `[grants] publish`.
 
 use std::time::Duration;
 
@@ -11,18 +11,18 @@ use crate::{CONTENT_TYPE_HEADER, Failure, milliseconds, to_json};
 #[must_use = "a message is lost unless it is published"]
 pub struct NewMessage(outbox::NewMessage);
 
-/// Begins a message with `payload` as JSON.
+/// Starts a message with `payload` as JSON.
 pub fn message(topic: &str, payload: &impl Serialize) -> Result<NewMessage, Failure> {
     Ok(raw_message(topic, to_json("payload", payload)?))
 }
 
-/// Begins a message with these very bytes, which must be JSON.
+/// Starts a message whose payload is already encoded as JSON.
 pub fn raw_message(topic: &str, payload: impl Into<Vec<u8>>) -> NewMessage {
     let payload = payload.into();
     NewMessage(outbox::NewMessage { topic: topic.into(), key: None, payload, headers: vec![], delay_ms: 0 })
 }
 
-/// Begins a message with a binary payload, such as Protobuf with the content type `application/x-protobuf`.
+/// Starts a message with a binary payload, such as Protobuf with the content type `application/x-protobuf`.
 pub fn binary_message(topic: &str, payload: impl Into<Vec<u8>>, content_type: &str) -> NewMessage {
     let mut message = raw_message(topic, payload);
     message.0.headers.push((CONTENT_TYPE_HEADER.into(), content_type.into()));
@@ -50,8 +50,8 @@ impl NewMessage {
         self
     }
 
-    /// Publishes the message in the transaction that marks the one in hand delivered. If it is wrong or not granted, the host ends the
-    /// attempt here.
+    /// Publishes the message, in the same transaction that marks the current message as delivered.
+    /// If it is invalid or its topic is not granted, the host ends the attempt here.
     pub fn publish(self) {
         outbox::publish(&self.0);
     }

@@ -1,9 +1,12 @@
+//! Parses the `retry-after` header.
+
 use std::time::{Duration, SystemTime};
 
 use httpdate::parse_http_date;
 
-/// The wait that a `retry-after` header asks for, in seconds or until a date. A date counts from the answer's own `date`, so that a
-/// clock that is off does no harm, and from `now` if there is none. A date that has passed is no wait.
+/// Returns the wait that a `retry-after` header asks for, in seconds or until a date. A date is
+/// compared with the response's own `date` header, so that clock skew does no harm, or with `now`
+/// if there is none. A past date gives a wait of zero.
 pub(crate) fn wait(retry_after: &str, date: Option<&str>, now: SystemTime) -> Option<Duration> {
     if let Ok(seconds) = retry_after.trim().parse() {
         return Some(Duration::from_secs(seconds));

@@ -9,14 +9,14 @@ bool deliver(const outboxd_message *message, outboxd_failure *failure)
         return cancel(failure, "an order cannot cost less than nothing");
 
     outboxd_header headers[] = {{"content-type", "application/json"}, {"idempotency-key", idempotency_key("order")}, {0}};
-    const outboxd_answer *answer = request("POST", setting("url"), headers, message->payload, failure);
-    if (answer == NULL)
+    const outboxd_answer *response = request("POST", setting("url"), headers, message->payload, failure);
+    if (response == NULL)
         return false;
-    if (answer->status < 300)
+    if (response->status < 300)
         return true;
     // Cancel only if the target rejects this order. Other errors, such as a 401, can clear.
-    if (answer->status == 400 || answer->status == 422)
-        return cancel(failure, "HTTP %d: %s", answer->status, answer->text);
+    if (response->status == 400 || response->status == 422)
+        return cancel(failure, "HTTP %d: %s", response->status, response->text);
     // Retry after the target's Retry-After delay, or with the default backoff.
-    return retry(failure, answer->retry_after_ms, "HTTP %d", answer->status);
+    return retry(failure, response->retry_after_ms, "HTTP %d", response->status);
 }

@@ -17,18 +17,18 @@ func deliver(order Order, _ outboxd.Message) error {
 		return outboxd.Cancel("an order cannot cost less than nothing")
 	}
 	key := outboxd.Header{Name: "idempotency-key", Value: outboxd.IdempotencyKey("order")}
-	answer, err := outboxd.Post(outboxd.Setting("url"), order, key)
+	response, err := outboxd.Post(outboxd.Setting("url"), order, key)
 	switch {
 	case err != nil:
 		return err
-	case answer.Status < 300:
+	case response.Status < 300:
 		return nil
-	case answer.Status == 400 || answer.Status == 422:
+	case response.Status == 400 || response.Status == 422:
 		// Cancel only if the target rejects this order. Other errors, such as a 401, can clear.
-		return outboxd.Cancel("HTTP %d: %s", answer.Status, answer.Body)
+		return outboxd.Cancel("HTTP %d: %s", response.Status, response.Body)
 	}
 	// Retry after the target's Retry-After delay, or with the default backoff.
-	return outboxd.Retry(answer.RetryAfter(), "HTTP %d", answer.Status)
+	return outboxd.Retry(response.RetryAfter(), "HTTP %d", response.Status)
 }
 
 func main() {}

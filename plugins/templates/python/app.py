@@ -9,11 +9,11 @@ def handle(message: Message) -> None:
         raise cancel("an order cannot cost less than nothing")
 
     # The key is the same on every attempt, so the target can ignore a duplicate.
-    answer = post(setting("url"), order, {"idempotency-key": idempotency_key("order")})
-    if answer.status < 300:
+    response = post(setting("url"), order, {"idempotency-key": idempotency_key("order")})
+    if response.status < 300:
         return
     # Cancel only if the target rejects this order. Other errors, such as a 401, can clear.
-    if answer.status in (400, 422):
-        raise cancel(f"HTTP {answer.status}: {answer.text}")
+    if response.status in (400, 422):
+        raise cancel(f"HTTP {response.status}: {response.text}")
     # Retry after the target's Retry-After delay, or with the default backoff.
-    raise retry(f"HTTP {answer.status}", answer.retry_after_ms)
+    raise retry(f"HTTP {response.status}", response.retry_after_ms)

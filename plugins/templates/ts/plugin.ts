@@ -10,12 +10,12 @@ export function handle(message: Message): void {
   const order = orderOf(message);
   if (order.total < 0) throw cancel('an order cannot cost less than nothing');
 
-  const answer = post(setting('url'), order, { 'idempotency-key': idempotencyKey('order') });
-  if (answer.status < 300) return;
+  const response = post(setting('url'), order, { 'idempotency-key': idempotencyKey('order') });
+  if (response.status < 300) return;
   // Cancel only if the target rejects this order. Other errors, such as a 401, can clear.
-  if (answer.status === 400 || answer.status === 422) throw cancel(`HTTP ${answer.status}: ${answer.text}`);
+  if (response.status === 400 || response.status === 422) throw cancel(`HTTP ${response.status}: ${response.text}`);
   // Retry after the target's Retry-After delay, or with the default backoff.
-  throw retry(`HTTP ${answer.status}`, answer.retryAfterMs);
+  throw retry(`HTTP ${response.status}`, response.retryAfterMs);
 }
 
 function orderOf(message: Message): Order {

@@ -18,6 +18,7 @@ use crate::drain::ratio;
 use crate::report::{Report, percentile};
 use crate::stage::Stage;
 
+/// The setting `connections_per_server` of a relay with several outboxes.
 const BUDGET: usize = 20;
 
 /// Creating thousands of tables would take minutes if each waited for the disk.
@@ -55,7 +56,7 @@ async fn idle(
     tenants.fill(1).await;
     let relay = RelayProcess::start(&tenants.configuration("tenants"));
     let started = Instant::now();
-    tenants.delivered().await;
+    tenants.wait_until_delivered().await;
     report.add(format!("{name}: start until each has delivered"), started.elapsed().as_secs_f64(), "s");
     // The start's connections and maintenance end by then.
     sleep(Duration::from_secs(6 * seconds)).await;
@@ -91,7 +92,7 @@ pub async fn spread(stage: &Stage, report: &mut Report, messages: u64, rounds: u
             stage.postgres.execute("checkpoint");
             let before = cpu::with_children(stage.postgres.pid());
             let _relay = RelayProcess::start(&tenants.configuration("tenants"));
-            tenants.delivered().await;
+            tenants.wait_until_delivered().await;
             let cpu = cpu::with_children(stage.postgres.pid()).saturating_sub(before);
             server_cpu[index].push(cpu::micros(cpu) / messages as f64);
             rates[index].push(messages as f64 / tenants.delivery_seconds().await);
@@ -119,14 +120,14 @@ pub async fn frozen(stage: &Stage, report: &mut Report, seconds: u64) {
     let _relay = RelayProcess::start(&(healthy.configuration("healthy") + &frozen.configuration("frozen")));
     for tenants in [&healthy, &frozen] {
         tenants.fill(1).await;
-        tenants.delivered().await;
+        tenants.wait_until_delivered().await;
     }
     let before = percentile(&healthy.latencies(messages, pause).await, 0.99);
     frozen.fill(5 * messages as u64).await;
     other.freeze();
     let during = percentile(&healthy.latencies(messages, pause).await, 0.99);
     other.thaw();
-    frozen.delivered().await;
+    frozen.wait_until_delivered().await;
 
     report.add("2 servers: publish to settled, p99", before, "ms");
     report.add("1 of 2 servers frozen: the other's p99", during, "ms");

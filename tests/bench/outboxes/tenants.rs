@@ -74,7 +74,7 @@ impl Tenants {
     }
 
     /// Waits until no outbox has an undelivered message.
-    pub async fn delivered(&self) {
+    pub async fn wait_until_delivered(&self) {
         let deadline = Instant::now() + PATIENCE;
         for (url, tables) in &self.databases {
             let mut connection = connect(url).await;
@@ -94,7 +94,7 @@ impl Tenants {
 
     /// The time from the first delivery to the last.
     pub async fn delivery_seconds(&self) -> f64 {
-        let times = self.each("extract(epoch from unnest(array[min(delivered_at), max(delivered_at)]))", "true").await;
+        let times = self.select_from_all("extract(epoch from unnest(array[min(delivered_at), max(delivered_at)]))", "true").await;
         times.iter().copied().fold(f64::MIN, f64::max) - times.iter().copied().fold(f64::MAX, f64::min)
     }
 
@@ -111,15 +111,15 @@ impl Tenants {
             execute(&mut open.1, insert(&tables[fastrand::usize(..tables.len())], 1)).await;
             sleep(pause).await;
         }
-        self.delivered().await;
+        self.wait_until_delivered().await;
         let is_new = format!("created_at >= to_timestamp({since})");
-        let latencies = self.each("extract(epoch from delivered_at - created_at) * 1000", &is_new).await;
+        let latencies = self.select_from_all("extract(epoch from delivered_at - created_at) * 1000", &is_new).await;
         assert_eq!(latencies.len(), messages);
         latencies
     }
 
     /// Selects a number from the matching messages of all outboxes.
-    async fn each(&self, number: &str, condition: &str) -> Vec<f64> {
+    async fn select_from_all(&self, number: &str, condition: &str) -> Vec<f64> {
         let mut all = Vec::new();
         for (url, tables) in &self.databases {
             let mut connection = connect(url).await;

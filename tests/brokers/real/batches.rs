@@ -3,14 +3,14 @@
 use std::collections::BTreeSet;
 
 use outboxd::brokers::{Brokers, Outgoing, Protocol};
-use outboxd_test_support::proxy::Fashion;
+use outboxd_test_support::proxy::Behavior;
 use outboxd_test_support::wait_for;
 
-use crate::servers::{Peer, message, route};
-use crate::shop::{MANIFEST, Shop as _, numbered};
+use crate::servers::{TestBroker, message, route};
+use crate::broker_stage::{MANIFEST, BrokerStage as _, numbered};
 use outboxd_test_support::stage::{PATIENCE, Stage};
 
-pub fn each_message_of_a_batch_gets_its_own_result(peer: &Peer) {
+pub fn each_message_of_a_batch_gets_its_own_result(peer: &TestBroker) {
     let topic = peer.destination();
     let forbidden = if peer.protocol == Protocol::Amqp { "no-queue" } else { "forbidden" };
     // RabbitMQ and NATS enforce a limit of their own, below the relay's.
@@ -34,7 +34,7 @@ pub fn each_message_of_a_batch_gets_its_own_result(peer: &Peer) {
     assert_eq!(BTreeSet::from_iter(peer.ids(&topic)), confirmed.map(|(message, _)| message.id.clone()).collect());
 }
 
-pub fn a_batch_whose_confirmations_are_lost_is_sent_again(peer: &Peer) {
+pub fn a_batch_whose_confirmations_are_lost_is_sent_again(peer: &TestBroker) {
     let (topic, proxy) = (peer.destination(), peer.proxy());
     let stage = Stage::sending_to(&peer.url_at(proxy.port()), "timeout = \"2s\"");
     stage.manifest(&format!("{MANIFEST}[batch]\ncount = 40\n"));
@@ -42,11 +42,11 @@ pub fn a_batch_whose_confirmations_are_lost_is_sent_again(peer: &Peer) {
     let mut ids = vec![stage.deliver(&topic)];
 
     let opened = proxy.opened();
-    proxy.behave(Fashion::SwallowReplies { after_bytes: 0 });
+    proxy.behave(Behavior::SwallowReplies { after_bytes: 0 });
     ids.extend(stage.publish_lines(&topic, &numbered(0..100)));
     assert!(wait_for(PATIENCE, || proxy.opened() > opened), "the relay does not connect again");
     assert_ne!(stage.show(&ids[50])["state"], "delivered");
-    proxy.behave(Fashion::Forward);
+    proxy.behave(Behavior::Forward);
     stage.wait_until_delivered(ids.len());
 
     let stored = peer.ids(&topic);

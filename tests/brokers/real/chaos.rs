@@ -6,17 +6,17 @@ use std::time::Duration;
 
 use outboxd::brokers::Protocol;
 use outboxd_test_support::chaos_run::ChaosRun;
-use outboxd_test_support::proxy::{Fashion, Proxy};
+use outboxd_test_support::proxy::{Behavior, Proxy};
 use outboxd_test_support::wait_for;
 use serde_json::Value;
 
-use crate::servers::Peer;
-use crate::shop::{MANIFEST, Shop as _, numbered};
+use crate::servers::TestBroker;
+use crate::broker_stage::{MANIFEST, BrokerStage as _, numbered};
 use outboxd_test_support::stage::{PATIENCE, RelayProcess, Stage};
 
-/// The messages that each fault meets.
+/// How many messages are published before each fault.
 const MESSAGES: usize = 400;
-/// Confirmations are this late before a fault, so that it finds sends under way.
+/// Confirmations are delayed by this long before a fault, so that it hits sends in flight.
 const DELAY: Duration = Duration::from_millis(150);
 const NETWORK_AND_RELAY: [Fault; 4] = [Fault::Cut, Fault::SwallowedConfirmations, Fault::Silence, Fault::KilledRelay];
 
@@ -33,16 +33,16 @@ enum Fault {
 /// Kafka takes long to restart, so only `kafka_cluster.rs` kills it.
 pub fn on_one_broker(protocol: Protocol) {
     match protocol {
-        Protocol::Kafka => with_faults(&Peer::shared(protocol), &NETWORK_AND_RELAY),
+        Protocol::Kafka => with_faults(&TestBroker::shared(protocol), &NETWORK_AND_RELAY),
         _ => with_kills(protocol),
     }
 }
 
 pub fn with_kills(protocol: Protocol) {
-    with_faults(&Peer::start(protocol), &[&NETWORK_AND_RELAY[..], &[Fault::KilledBroker]].concat());
+    with_faults(&TestBroker::start(protocol), &[&NETWORK_AND_RELAY[..], &[Fault::KilledBroker]].concat());
 }
 
-fn with_faults(peer: &Peer, faults: &[Fault]) {
+fn with_faults(peer: &TestBroker, faults: &[Fault]) {
     let proxy = peer.proxy();
     let mut run = ChaosRun::begin(&format!("broker {}", peer.scheme()));
     let (stage, topic) = (Stage::postgres(), peer.destination());
@@ -58,12 +58,12 @@ fn with_faults(peer: &Peer, faults: &[Fault]) {
         }
         run.sums.kills += usize::from(matches!(fault, Fault::KilledRelay));
         let before = published.len();
-        proxy.behave(Fashion::Delay(DELAY));
+        proxy.behave(Behavior::Delay(DELAY));
         let payloads = numbered(before..before + MESSAGES);
         published.extend(stage.publish_lines(&topic, &payloads).into_iter().zip(payloads));
         assert!(wait_for(PATIENCE, || delivered(&stage) > before), "nothing is delivered before {fault:?}");
-        strike(*fault, peer, &proxy, &stage, &mut relays[0]);
-        proxy.behave(Fashion::Forward);
+        inject(*fault, peer, &proxy, &stage, &mut relays[0]);
+        proxy.behave(Behavior::Forward);
         stage.wait_until_delivered(published.len());
     }
 
@@ -82,13 +82,13 @@ fn with_faults(peer: &Peer, faults: &[Fault]) {
     assert!(repeated == 0 || matches!(protocol, Protocol::Kafka | Protocol::Amqp));
 }
 
-fn strike(fault: Fault, peer: &Peer, proxy: &Proxy, stage: &Stage, relay: &mut RelayProcess) {
+fn inject(fault: Fault, peer: &TestBroker, proxy: &Proxy, stage: &Stage, relay: &mut RelayProcess) {
     let opened = proxy.opened();
     let until_noticed = || assert!(wait_for(PATIENCE, || proxy.opened() > opened + 1), "no relay notices {fault:?}");
     match fault {
         Fault::Cut => proxy.cut(),
         Fault::SwallowedConfirmations => {
-            proxy.behave(Fashion::SwallowReplies { after_bytes: fastrand::u64(..20) });
+            proxy.behave(Behavior::SwallowReplies { after_bytes: fastrand::u64(..20) });
             until_noticed();
         }
         Fault::Silence => proxy.half_open(),
@@ -96,7 +96,7 @@ fn strike(fault: Fault, peer: &Peer, proxy: &Proxy, stage: &Stage, relay: &mut R
         Fault::KilledBroker => {
             peer.kill();
             until_noticed();
-            peer.revive();
+            peer.restart();
         }
     }
 }

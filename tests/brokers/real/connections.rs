@@ -7,7 +7,7 @@ use outboxd::brokers::{Brokers, Login, Protocol, Route};
 use outboxd_core::connection::BROKER_AGE_MAX;
 
 use crate::servers::programs::redis_cli;
-use crate::servers::{Peer, message, route};
+use crate::servers::{TestBroker, message, route};
 use outboxd_test_support::stage::PATIENCE;
 
 /// The longest time that the relay may take to notice a change.
@@ -45,7 +45,7 @@ pub fn set_password(route: &Route, password: &str) {
 }
 
 #[tokio::main(flavor = "current_thread")]
-pub async fn a_closed_or_silent_connection_fails_no_send(peer: &Peer) {
+pub async fn a_closed_or_silent_connection_fails_no_send(peer: &TestBroker) {
     let (topic, proxy) = (peer.destination(), peer.proxy());
     let mut route = route(&peer.url_at(proxy.port()));
     route.options.timeout = Duration::from_secs(5);
@@ -59,7 +59,7 @@ pub async fn a_closed_or_silent_connection_fails_no_send(peer: &Peer) {
 }
 
 #[tokio::main(flavor = "current_thread")]
-pub async fn an_old_connection_is_replaced_without_a_failed_send(peer: &Peer) {
+pub async fn an_old_connection_is_replaced_without_a_failed_send(peer: &TestBroker) {
     let (topic, proxy) = (peer.destination(), peer.proxy());
     let brokers = brokers(&route(&peer.url_at(proxy.port())));
     deliver(&brokers, &topic).await;
@@ -72,7 +72,7 @@ pub async fn an_old_connection_is_replaced_without_a_failed_send(peer: &Peer) {
 
 #[tokio::test]
 async fn a_new_password_replaces_the_connection_once_the_broker_accepts_it() {
-    let peer = Peer::start(Protocol::Redis);
+    let peer = TestBroker::start(Protocol::Redis);
     let route = route(&peer.url());
     let brokers = brokers(&route);
     let clients = || redis_cli(peer.port, "CLIENT LIST");

@@ -12,15 +12,15 @@ use outboxd_test_support::stage::{PATIENCE, Stage};
 use outboxd_test_support::wait_for;
 
 use crate::servers::kafka::PARTITIONS;
-use crate::servers::{Peer, Stored};
-use crate::shop::Shop as _;
+use crate::servers::{TestBroker, Stored};
+use crate::broker_stage::BrokerStage as _;
 
 const GUIDE: &str = include_str!("../../../docs/guides/debezium.md");
 const TRACEPARENT: &str = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01";
 
 struct Migration {
     stage: Stage,
-    peer: Peer,
+    peer: TestBroker,
     /// Replaces the guide's `outbox.event.`, because the tests share a broker.
     prefix: String,
     is_postgres: bool,
@@ -29,7 +29,7 @@ struct Migration {
 impl Migration {
     /// Follows the guide's first step.
     fn prepare(stage: Stage) -> Migration {
-        let (peer, prefix) = (Peer::shared(Kafka), format!("outbox{}.event.", fastrand::u32(..)));
+        let (peer, prefix) = (TestBroker::shared(Kafka), format!("outbox{}.event.", fastrand::u32(..)));
         stage.broker(&peer.url(), "");
         let migration = Migration { is_postgres: stage.database.starts_with("postgres"), stage, peer, prefix };
         migration.peer.create(&migration.topic());
@@ -79,7 +79,7 @@ impl Migration {
         }
     }
 
-    /// Runs the last command of the way back.
+    /// Runs the last command of the section "Go back", which purges the outbox.
     fn purge(&self) {
         let purge = blocks(GUIDE, "sh").pop().expect("the last command");
         self.stage.outboxd(&Vec::from_iter(purge.split_whitespace().skip(1))).ok();
@@ -168,7 +168,7 @@ fn binary_columns_arrive_unchanged(migration: Migration) {
     assert_eq!([record.key.as_deref(), record.body.as_deref()], [Some("\0\\xff"); 2]);
 }
 
-fn nothing_is_sent_before_the_cutover_or_after_the_way_back(migration: Migration) {
+fn nothing_is_sent_before_the_cutover_or_after_a_rollback(migration: Migration) {
     for (step, delivered) in [("2. Pause the topics", 0), ("5. Resume the topics", 2), ("Go back", 2)] {
         migration.run(step);
         migration.produce("(1, '7', '{}', null)");
@@ -256,7 +256,7 @@ macro_rules! on_both_databases {
 on_both_databases!(
     each_converter_writes_debeziums_bytes,
     binary_columns_arrive_unchanged,
-    nothing_is_sent_before_the_cutover_or_after_the_way_back,
+    nothing_is_sent_before_the_cutover_or_after_a_rollback,
     #[ignore = "tests/long debezium runs it"]
     kills_lose_and_reorder_nothing,
     #[ignore = "tests/long debezium runs it"]

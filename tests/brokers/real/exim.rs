@@ -9,7 +9,7 @@ use outboxd_test_support::tools::tool;
 use outboxd_test_support::wait_for;
 use serde_json::json;
 
-use crate::shop::Shop as _;
+use crate::broker_stage::BrokerStage as _;
 
 const MANIFEST: &str = "component = 'builtin:smtp'\ntopics = ['email']\ngrants.brokers.events = ['orders@shop.test']\n\
     retry.max_attempts = 10000\nsettings = { broker = 'events', from = 'orders@shop.test' }";

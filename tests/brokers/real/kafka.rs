@@ -1,24 +1,26 @@
+//! Kafka, on the broker that all tests share.
+
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use outboxd::brokers::Protocol::Kafka;
 use outboxd::brokers::connect;
-use outboxd_test_support::proxy::Fashion;
+use outboxd_test_support::proxy::Behavior;
 use outboxd_test_support::tools::tool;
 
-use super::{each, logins};
+use super::{common, auth};
 use crate::servers::kafka::PARTITIONS;
 use crate::servers::programs::PASSWORD;
-use crate::servers::{Peer, message, route};
-use crate::shop::{MANIFEST, Shop as _, numbered};
+use crate::servers::{TestBroker, message, route};
+use crate::broker_stage::{MANIFEST, BrokerStage as _, numbered};
 use outboxd_test_support::stage::Stage;
 
-super::as_every_broker!(Kafka);
+super::common_broker_tests!(Kafka);
 
 #[test]
-fn the_first_screen_of_the_manual_brings_a_message_to_kafka() {
+fn the_first_example_of_the_guide_delivers_a_message_to_kafka() {
     tool("kcat");
-    let peer = Peer::shared(Kafka);
+    let peer = TestBroker::shared(Kafka);
     peer.create("orders.created");
     let page =
         include_str!("../../../docs/guides/brokers.md").replace("127.0.0.1:9092", &format!("127.0.0.1:{}", peer.port));
@@ -34,7 +36,7 @@ fn the_first_screen_of_the_manual_brings_a_message_to_kafka() {
 
 #[test]
 fn keys_land_in_the_partitions_that_javas_client_chooses() {
-    let peer = Peer::shared(Kafka);
+    let peer = TestBroker::shared(Kafka);
     let (stage, topic) = (Stage::sending_to(&peer.url(), ""), peer.destination());
     stage.manifest(&format!("{MANIFEST}key = \"ü-{{id}}\"\n"));
     stage.publish_lines(&topic, &numbered(0..200));
@@ -51,7 +53,7 @@ fn keys_land_in_the_partitions_that_javas_client_chooses() {
 
 #[test]
 fn a_message_without_a_body_is_a_tombstone() {
-    let peer = Peer::shared(Kafka);
+    let peer = TestBroker::shared(Kafka);
     let (stage, topic) = (Stage::sending_to(&peer.url(), ""), peer.destination());
     stage.manifest(&format!("{MANIFEST}tombstones = \"true\"\n"));
     stage.publish_lines_of_key(&topic, "c-7", &["null".into()]);
@@ -64,13 +66,13 @@ fn a_message_without_a_body_is_a_tombstone() {
 
 #[test]
 fn a_message_waits_for_its_topic() {
-    let peer = Peer::shared(Kafka);
-    each::a_message_waits_for_its_destination(&peer, "create the topic", |topic| peer.create(topic));
+    let peer = TestBroker::shared(Kafka);
+    common::a_message_waits_for_its_destination(&peer, "create the topic", |topic| peer.create(topic));
 }
 
 #[test]
-fn a_message_dies_only_if_kafka_refuses_it_alone() {
-    let peer = Peer::shared(Kafka);
+fn only_the_record_that_kafka_refuses_is_dead_lettered() {
+    let peer = TestBroker::shared(Kafka);
     let large = format!("{:?}", "x".repeat(5000));
     // A compacted topic refuses a record without a key.
     for (setting, payload, words) in
@@ -93,8 +95,8 @@ fn a_message_dies_only_if_kafka_refuses_it_alone() {
 }
 
 #[test]
-fn a_message_waits_while_the_right_to_write_is_revoked() {
-    let peer = Peer::shared(Kafka);
+fn a_message_waits_while_the_write_permission_is_revoked() {
+    let peer = TestBroker::shared(Kafka);
     let (stage, topic) = (Stage::sending_to(&peer.url(), ""), peer.kafka().topic(&[&[1]], &[]));
     let (_relay, rule) = (stage.relay(), format!("WRITE:{topic}"));
     let first = stage.deliver(&topic);
@@ -110,7 +112,7 @@ fn a_message_waits_while_the_right_to_write_is_revoked() {
 
 #[test]
 fn a_topic_that_is_recreated_with_fewer_partitions_gets_all_keys() {
-    let peer = Peer::shared(Kafka);
+    let peer = TestBroker::shared(Kafka);
     let (stage, topic) = (Stage::sending_to(&peer.url(), ""), peer.destination());
     stage.manifest(&format!("{MANIFEST}key = '{{id}}'\n"));
     let _relay = stage.relay();
@@ -128,17 +130,17 @@ fn a_topic_that_is_recreated_with_fewer_partitions_gets_all_keys() {
 /// Kafka rejects a late write only if the newer records have its producer ID.
 #[test]
 fn the_producer_keeps_its_id_through_a_timeout_and_an_outage() {
-    let peer = Peer::shared(Kafka);
+    let peer = TestBroker::shared(Kafka);
     let (topic, proxy) = (peer.kafka().topic(&[&[1]], &[]), peer.proxy());
     let stage = Stage::sending_to(&peer.url_at(proxy.port()), "timeout = \"2s\"");
     let relay = stage.relay();
     stage.deliver(&topic);
 
-    proxy.behave(Fashion::Blackhole);
+    proxy.behave(Behavior::Blackhole);
     let id = stage.publish(&topic, "{}");
     stage.wait_for_retry(&id, &["does not respond"]);
     relay.wait_for_log("reaching broker");
-    proxy.behave(Fashion::Forward);
+    proxy.behave(Behavior::Forward);
 
     stage.wait_until(&id, "delivered");
     relay.wait_for_log("works again");
@@ -152,7 +154,7 @@ fn the_producer_keeps_its_id_through_a_timeout_and_an_outage() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn only_a_message_creates_a_topic() {
-    let peer = Peer::shared(Kafka);
+    let peer = TestBroker::shared(Kafka);
     let mut route = route(&peer.url());
     route.options.timeout = Duration::from_secs(120);
     let connection = connect(&route).await.unwrap();
@@ -167,7 +169,7 @@ async fn only_a_message_creates_a_topic() {
 
 #[test]
 fn no_message_goes_to_a_cluster_that_names_a_forbidden_address() {
-    let peer = Peer::shared(Kafka);
+    let peer = TestBroker::shared(Kafka);
     let stage = Stage::sending_to(&peer.url_at(peer.kafka().ports.redirecting), "private_networks = [\"127.0.0.1\"]");
     let topic = peer.destination();
     let _relay = stage.relay();
@@ -180,11 +182,11 @@ fn no_message_goes_to_a_cluster_that_names_a_forbidden_address() {
 
 #[test]
 fn scram_logs_in_with_the_right_password_only() {
-    let peer = Peer::shared(Kafka);
-    let (stage, url) = (Stage::sqlite(), logins::secured(&peer, "good.pem").url);
+    let peer = TestBroker::shared(Kafka);
+    let (stage, url) = (Stage::sqlite(), auth::secured(&peer, "good.pem").url);
 
     for mechanism in ["scram-sha-256", "scram-sha-512"] {
-        let keys = format!("{}mechanism = {mechanism:?}", logins::tls_keys());
+        let keys = format!("{}mechanism = {mechanism:?}", auth::tls_keys());
         stage.broker(&url, &keys);
         stage.wait_for_finding("ok", "accepts the connection");
         stage.broker(&url.replace(PASSWORD, "wrong"), &keys);
@@ -194,10 +196,10 @@ fn scram_logs_in_with_the_right_password_only() {
 
 /// Kafka responds to the first request, and closes the connection at the second.
 #[test]
-fn each_run_of_the_doctor_names_a_missing_login() {
-    let peer = Peer::shared(Kafka);
+fn each_run_of_the_doctor_reports_missing_credentials() {
+    let peer = TestBroker::shared(Kafka);
     let ports = &peer.kafka().ports;
-    for (port, keys) in [(ports.login, String::new()), (ports.secured, logins::tls_keys())] {
+    for (port, keys) in [(ports.login, String::new()), (ports.secured, auth::tls_keys())] {
         let stage = Stage::sending_to(&peer.url_at(port), &keys);
 
         for _ in 0..3 {

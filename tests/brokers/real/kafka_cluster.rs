@@ -1,4 +1,5 @@
-//! Kafka brokers that are killed or limited, which the shared one must not be. Most tests have a cluster of three.
+//! Tests that kill or limit Kafka brokers, and so can't use the shared one. Most of them use a
+//! cluster of three.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, LazyLock};
@@ -11,17 +12,17 @@ use outboxd_test_support::stage::{PATIENCE, Stage};
 use outboxd_test_support::wait_for;
 use parking_lot::{Mutex, MutexGuard};
 
-use super::{chaos, logins};
+use super::{chaos, auth};
 use crate::servers::kafka::{Kafka, remove_at_exit, start_together};
 use crate::servers::programs::PASSWORD;
-use crate::servers::{Peer, Server, message, route};
-use crate::shop::{MANIFEST, Shop as _, numbered};
+use crate::servers::{TestBroker, Server, message, route};
+use crate::broker_stage::{MANIFEST, BrokerStage as _, numbered};
 
-/// The tests take turns on one cluster, since it is slow to start.
+/// A lock on the cluster. It is slow to start, so the tests use the same one, one at a time.
 struct Cluster {
     brokers: MutexGuard<'static, Vec<Arc<Kafka>>>,
     /// The first broker.
-    peer: Peer,
+    peer: TestBroker,
 }
 
 impl Cluster {
@@ -30,7 +31,7 @@ impl Cluster {
             LazyLock::new(|| Mutex::new(Kafka::cluster(3).into_iter().inspect(remove_at_exit).collect()));
         let brokers = BROKERS.lock();
         start_together(&brokers);
-        Cluster { peer: Peer::of(Protocol::Kafka, Server::Kafka(brokers[0].clone())), brokers }
+        Cluster { peer: TestBroker::of(Protocol::Kafka, Server::Kafka(brokers[0].clone())), brokers }
     }
 
     fn broker(&self, id: usize) -> &Kafka {
@@ -51,7 +52,7 @@ fn failovers_lose_and_reorder_nothing_with_tls_and_a_login() {
     let topic = cluster.broker(1).topic(&[&[1, 2, 3], &[2, 3, 1], &[3, 1, 2]], &[("min.insync.replicas", "2")]);
     let servers = Vec::from_iter(cluster.brokers.iter().map(|broker| format!("127.0.0.1:{}", broker.ports.secured)));
     let stage = Stage::postgres();
-    let keys = format!("{}mechanism = 'scram-sha-512'", logins::tls_keys());
+    let keys = format!("{}mechanism = 'scram-sha-512'", auth::tls_keys());
     stage.broker(&format!("kafka://shop:{PASSWORD}@{}", servers.join(",")), &keys);
     stage.manifest(&format!("ordered = true\n{MANIFEST}"));
     let _relay = stage.relay();
@@ -221,17 +222,17 @@ fn chaos_with_kills_of_the_only_broker_loses_nothing() {
 #[test]
 #[ignore = "tests/long kafka runs it"]
 fn delivery_continues_after_the_only_broker_has_lost_its_disk() {
-    let peer = Peer::start(Protocol::Kafka);
+    let peer = TestBroker::start(Protocol::Kafka);
     let (stage, topic) = (Stage::sending_to(&peer.url(), ""), peer.kafka().topic(&[&[1]], &[]));
     // Raises the leader's epoch, which starts over on the new disk.
     peer.kill();
-    peer.revive();
+    peer.restart();
     let _relay = stage.relay();
     stage.deliver(&topic);
 
     peer.kill();
     std::fs::remove_dir_all(peer.kafka().server.folder().join("data")).unwrap();
-    peer.revive();
+    peer.restart();
 
     let id = stage.deliver(&topic);
     assert_eq!(peer.ids(&topic), [id]);
@@ -241,7 +242,7 @@ fn delivery_continues_after_the_only_broker_has_lost_its_disk() {
 #[test]
 #[ignore = "tests/long kafka runs it"]
 fn a_message_waits_until_its_user_may_write_anything() {
-    let peer = Peer::start(Protocol::Kafka);
+    let peer = TestBroker::start(Protocol::Kafka);
     let (stage, topic) = (Stage::sending_to(&peer.url(), ""), peer.destination());
     peer.kafka().admin(&["deny", "IDEMPOTENT_WRITE:", "WRITE:*"]);
     let (_relay, id) = (stage.relay(), stage.publish(&topic, "{}"));

@@ -11,7 +11,7 @@ use rdkafka::types::RDKafkaApiKey::Produce;
 use rdkafka::types::RDKafkaRespErr::*;
 
 use crate::servers::{self, message, route};
-use crate::shop::Shop as _;
+use crate::broker_stage::BrokerStage as _;
 
 const TOPIC: &str = "orders";
 
@@ -48,7 +48,7 @@ fn an_error_that_does_not_blame_the_record_is_not_final() {
 }
 
 #[test]
-fn a_producer_that_is_fenced_or_out_of_step_is_replaced() {
+fn a_producer_that_is_fenced_or_out_of_sequence_is_replaced() {
     for error in [RD_KAFKA_RESP_ERR_PRODUCER_FENCED, RD_KAFKA_RESP_ERR_OUT_OF_ORDER_SEQUENCE_NUMBER] {
         let mock = Mock::start();
         let stage = Stage::sending_to(&mock.url(), "");

@@ -7,20 +7,20 @@ use std::time::Duration;
 
 use outboxd::brokers::Protocol::Kafka;
 use outboxd::brokers::{Login, Route, connect};
-use outboxd_test_support::proxy::Fashion;
+use outboxd_test_support::proxy::Behavior;
 
 use super::connections::{NOTICED_WITHIN, advance, brokers, deliver, deliver_until};
-use crate::servers::{Peer, message, route};
-use crate::shop::Shop as _;
+use crate::servers::{TestBroker, message, route};
+use crate::broker_stage::BrokerStage as _;
 use outboxd_test_support::stage::{PATIENCE, Stage};
 
 #[test]
 fn each_codec_compresses_a_record() {
-    let peer = Peer::shared(Kafka);
+    let peer = TestBroker::shared(Kafka);
     let (topic, proxy) = (peer.destination(), peer.proxy());
     let unread = peer.destination();
     let payload = format!("{:?}", "x".repeat(200_000));
-    proxy.behave(Fashion::SwallowRequests { after_bytes: 50_000 });
+    proxy.behave(Behavior::SwallowRequests { after_bytes: 50_000 });
 
     for codec in ["snappy", "lz4", "gzip"] {
         let keys = format!("compression = {codec:?}\nproperties = {{ \"linger.ms\" = 5 }}");
@@ -47,24 +47,24 @@ fn requests_carry_the_client_id() {
 
 #[tokio::test]
 async fn a_slow_cluster_has_the_configured_time_to_connect() {
-    let peer = Peer::shared(Kafka);
+    let peer = TestBroker::shared(Kafka);
     let proxy = peer.proxy();
     let mut route = route(&peer.url_at(proxy.port()));
     route.options.timeout = Duration::from_secs(120);
     // Connecting takes at least two round trips.
-    proxy.behave(Fashion::Delay(Duration::from_millis(2600)));
+    proxy.behave(Behavior::Delay(Duration::from_millis(2600)));
 
     assert_eq!(connect(&route).await.err(), None);
 }
 
 #[tokio::test]
 async fn a_producer_is_replaced_after_five_minutes_without_an_acknowledgement() {
-    let peer = Peer::shared(Kafka);
+    let peer = TestBroker::shared(Kafka);
     let (topic, proxy) = (peer.destination(), peer.proxy());
     let mut route = route(&peer.url_at(proxy.port()));
     route.options.timeout = Duration::from_secs(1);
     let connection = connect(&route).await.unwrap();
-    proxy.behave(Fashion::Blackhole);
+    proxy.behave(Behavior::Blackhole);
     assert_eq!(connection.send(&message(&topic, 1)).await.unwrap_err().kind(), "unknown");
 
     advance(Duration::from_secs(240)).await;
@@ -76,7 +76,7 @@ async fn a_producer_is_replaced_after_five_minutes_without_an_acknowledgement() 
 
 #[tokio::test]
 async fn a_new_password_replaces_the_producer() {
-    let peer = Peer::shared(Kafka);
+    let peer = TestBroker::shared(Kafka);
     let kafka = peer.kafka();
     let (topic, mut route) = (kafka.topic(&[&[1]], &[]), route(&peer.url_at(kafka.ports.login)));
     route.options.mechanism = "scram-sha-256";
@@ -91,7 +91,7 @@ async fn a_new_password_replaces_the_producer() {
 }
 
 /// Changes a password in Kafka and in the route, and waits until Kafka accepts it.
-async fn rotate_password(peer: &Peer, route: &Route, password: &str) {
+async fn rotate_password(peer: &TestBroker, route: &Route, password: &str) {
     peer.kafka().admin(&["set_password", "rotating", password]);
     let login = Login { user: Some("rotating".into()), password: Some(password.into()), ..Login::default() };
     route.options.login.store(Arc::new(login));

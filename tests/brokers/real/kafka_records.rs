@@ -3,12 +3,12 @@
 use outboxd::brokers::Protocol::Kafka;
 use outboxd_test_support::stage::Stage;
 
-use crate::servers::Peer;
-use crate::shop::{MANIFEST, Shop as _, numbered};
+use crate::servers::TestBroker;
+use crate::broker_stage::{MANIFEST, BrokerStage as _, numbered};
 
 #[test]
 fn headers_choose_the_partition_and_the_timestamp() {
-    let peer = Peer::shared(Kafka);
+    let peer = TestBroker::shared(Kafka);
     let topic = peer.destination();
     let stage = Stage::sending_to(&peer.url(), "");
     stage.manifest(&format!("{MANIFEST}partition = '{{header.p}}'\ntimestamp_ms = '{{header.t}}'"));
@@ -37,7 +37,7 @@ fn headers_choose_the_partition_and_the_timestamp() {
 
 #[test]
 fn a_handler_sets_the_options_too() {
-    let peer = Peer::shared(Kafka);
+    let peer = TestBroker::shared(Kafka);
     let topic = peer.destination();
     let stage = Stage::sending_to(&peer.url(), "");
     stage.manifest(&MANIFEST.replace("component = \"builtin:broker\"", ""));
@@ -58,7 +58,7 @@ fn a_handler_sets_the_options_too() {
 
 #[test]
 fn a_relay_warns_once_about_an_order_that_it_does_not_keep() {
-    let peer = Peer::shared(Kafka);
+    let peer = TestBroker::shared(Kafka);
     for topic in ["created", "paid"] {
         peer.create(topic);
     }
@@ -85,7 +85,7 @@ fn a_relay_warns_once_about_an_order_that_it_does_not_keep() {
 
 #[test]
 fn each_copy_of_a_batch_records_its_own_send_and_counts_for_the_order() {
-    let peer = Peer::shared(Kafka);
+    let peer = TestBroker::shared(Kafka);
     peer.create("all");
     let stage = Stage::sending_to(&peer.url(), "");
     let subscriber = MANIFEST.replace("topics =", "subscribe =");

@@ -1,17 +1,19 @@
+//! NATS JetStream.
+
 use outboxd::brokers::Protocol::Nats;
 use outboxd::brokers::{Outgoing, connect};
 
-use super::{each, logins};
-use crate::servers::{Peer, Server, message, programs, route};
-use crate::shop::Shop as _;
+use super::{common, auth};
+use crate::servers::{TestBroker, Server, message, programs, route};
+use crate::broker_stage::BrokerStage as _;
 use outboxd_test_support::process::{SIGHUP, send_signal};
 use outboxd_test_support::stage::{PATIENCE, Stage};
 use outboxd_test_support::wait_for;
 
-super::as_every_broker!(Nats);
+super::common_broker_tests!(Nats);
 
 /// Replaces a part of the server's settings, which keeps its connections open.
-fn reload(peer: &Peer, old: &str, new: &str) {
+fn reload(peer: &TestBroker, old: &str, new: &str) {
     let Server::Other(server) = &peer.server else { panic!("it is not NATS") };
     let reloads = || server.output().matches("Reloaded server configuration").count();
     assert!(wait_for(PATIENCE, || server.output().contains("Server is ready")));
@@ -23,16 +25,16 @@ fn reload(peer: &Peer, old: &str, new: &str) {
 }
 
 #[test]
-fn a_missing_login_or_tls_is_named() {
-    let peer = Peer::start(Nats);
-    let secured = logins::secured(&peer, "good.pem");
-    logins::a_missing_login_or_tls_is_named(&peer, secured.port);
+fn missing_credentials_or_tls_are_reported() {
+    let peer = TestBroker::start(Nats);
+    let secured = auth::secured(&peer, "good.pem");
+    auth::missing_credentials_or_tls_are_reported(&peer, secured.port);
 }
 
 #[test]
-fn a_redriven_message_passes_once_the_server_has_raised_its_limit() {
+fn a_redriven_message_is_delivered_once_the_server_has_raised_its_limit() {
     let server = programs::nats(&format!("max_payload: 2000\n{}", programs::nats_users()));
-    let peer = Peer::of(Nats, Server::Other(server));
+    let peer = TestBroker::of(Nats, Server::Other(server));
     let (stage, stream) = (Stage::sending_to(&peer.url(), ""), peer.destination());
     let (_relay, id) = (stage.relay(), stage.publish(&stream, &format!("{:?}", "x".repeat(5000))));
     stage.wait_until(&id, "dead");
@@ -45,7 +47,7 @@ fn a_redriven_message_passes_once_the_server_has_raised_its_limit() {
 
 #[test]
 fn a_message_waits_while_a_permission_is_revoked() {
-    let peer = Peer::start(Nats);
+    let peer = TestBroker::start(Nats);
     let (stage, stream) = (Stage::sending_to(&peer.url(), ""), peer.destination());
     let _relay = stage.relay();
     stage.deliver(&stream);
@@ -62,19 +64,19 @@ fn a_message_waits_while_a_permission_is_revoked() {
 
 #[test]
 fn a_message_waits_for_its_stream() {
-    let peer = Peer::start(Nats);
-    each::a_message_waits_for_its_destination(&peer, "no stream accepts", |stream| peer.create(stream));
+    let peer = TestBroker::start(Nats);
+    common::a_message_waits_for_its_destination(&peer, "no stream accepts", |stream| peer.create(stream));
 }
 
 #[test]
-fn a_message_that_is_too_large_dies_alone() {
-    let peer = Peer::start(Nats);
-    each::a_message_that_is_too_large_dies_alone(&peer, "", "exceeds maximum");
+fn only_the_message_that_is_too_large_is_dead_lettered() {
+    let peer = TestBroker::start(Nats);
+    common::only_the_message_that_is_too_large_is_dead_lettered(&peer, "", "exceeds maximum");
 }
 
 #[tokio::test]
 async fn a_duplicate_is_dropped_although_other_headers_mention_the_ids_name() {
-    let peer = Peer::start(Nats);
+    let peer = TestBroker::start(Nats);
     let (stream, connection) = (peer.destination(), connect(&route(&peer.url())).await.unwrap());
     let headers = [("Nats-Msg-Id", "own"), ("X-Nats-Msg-Id", "1"), ("note", "see Nats-Msg-Id")];
     let headers = Vec::from(headers.map(|(name, value)| (name.to_owned(), value.to_owned())));
@@ -92,7 +94,7 @@ async fn a_duplicate_is_dropped_although_other_headers_mention_the_ids_name() {
 #[tokio::test]
 async fn a_missing_permission_for_replies_is_named_at_each_send() {
     let server = programs::nats(&programs::nats_users().replace("_INBOX.>", "elsewhere.>"));
-    let peer = Peer::of(Nats, Server::Other(server));
+    let peer = TestBroker::of(Nats, Server::Other(server));
     let (stream, connection) = (peer.destination(), connect(&route(&peer.url())).await.unwrap());
 
     for id in 0..2 {
@@ -106,7 +108,7 @@ async fn a_missing_permission_for_replies_is_named_at_each_send() {
 #[test]
 fn acknowledgements_arrive_under_the_inbox_prefix() {
     let server = programs::nats(&programs::nats_users().replace("_INBOX.>", "replies.shop.>"));
-    let peer = Peer::of(Nats, Server::Other(server));
+    let peer = TestBroker::of(Nats, Server::Other(server));
     let stage = Stage::sending_to(&peer.url(), "inbox_prefix = \"replies.shop\"");
 
     let _relay = stage.relay();
@@ -117,9 +119,9 @@ fn acknowledgements_arrive_under_the_inbox_prefix() {
 /// Like a server with `handshake_first`, the proxy says nothing before the handshake.
 #[test]
 fn tls_can_come_before_the_greeting() {
-    let peer = Peer::start(Nats);
-    let front = programs::front(peer.port, "good.pem");
-    let keys = format!("{}timeout = \"5s\"\n", logins::tls_keys());
+    let peer = TestBroker::start(Nats);
+    let front = programs::tls_proxy(peer.port, "good.pem");
+    let keys = format!("{}timeout = \"5s\"\n", auth::tls_keys());
     let stage = Stage::sending_to(&peer.url_at(front.port), &keys);
     stage.wait_for_finding("fail", "set tls_first = true");
 

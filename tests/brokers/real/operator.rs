@@ -1,17 +1,18 @@
-//! Grants, commands, metrics and the page. Redis stands for all brokers, since it starts quickest.
+//! What an operator sees and configures: grants, commands, metrics and the admin UI. Redis stands
+//! in for all brokers, since it starts fastest.
 
 use outboxd::brokers::Protocol::Redis;
 use serde_json::{Value, json};
 
-use crate::servers::Peer;
+use crate::servers::TestBroker;
 use crate::servers::programs::PASSWORD;
-use crate::shop::{MANIFEST, Shop as _, get};
+use crate::broker_stage::{MANIFEST, BrokerStage as _, get};
 use outboxd_test_support::process::SIGHUP;
 use outboxd_test_support::stage::Stage;
 
 #[test]
 fn an_outage_shows_everywhere_and_its_messages_arrive_afterwards() {
-    let peer = Peer::start(Redis);
+    let peer = TestBroker::start(Redis);
     let stage = Stage::sending_to(&peer.url(), "");
     peer.kill();
     let relay = stage.relay_with(&["--admin", "127.0.0.1:0"]);
@@ -25,7 +26,7 @@ fn an_outage_shows_everywhere_and_its_messages_arrive_afterwards() {
     assert!(get(&admin, "/").contains("Broker events is unavailable."));
     assert_eq!(relay.log().matches("reaching broker \"events\" fails").count(), 1);
 
-    peer.revive();
+    peer.restart();
     stage.wait_until(&id, "delivered");
     let [metrics, page, api] = ["/metrics", "/", "/api/brokers"].map(|path| get(&admin, path));
     assert!(metrics.contains("outboxd_broker_up{broker=\"events\"} 1"));
@@ -37,8 +38,8 @@ fn an_outage_shows_everywhere_and_its_messages_arrive_afterwards() {
 }
 
 #[test]
-fn a_destination_needs_the_manifests_grant_and_the_operators() {
-    let peer = Peer::start(Redis);
+fn a_destination_must_be_allowed_by_the_manifest_and_the_configuration() {
+    let peer = TestBroker::start(Redis);
     let stage = Stage::sending_to(&peer.url(), "destinations = [\"orders.a\", \"orders-b\"]");
     stage.manifest(&MANIFEST.replace("events = [\"*\"]", "events = [\"orders.*\"]"));
     let _relay = stage.relay();
@@ -51,8 +52,8 @@ fn a_destination_needs_the_manifests_grant_and_the_operators() {
 }
 
 #[test]
-fn sighup_brings_a_new_password() {
-    let peer = Peer::start(Redis);
+fn sighup_loads_a_new_password() {
+    let peer = TestBroker::start(Redis);
     let stage = Stage::sending_to(&peer.url(), "password = { file = \"password\" }");
     std::fs::write(stage.path().join("password"), "old").unwrap();
     let (relay, id) = (stage.relay(), stage.publish("orders", "{}"));
@@ -67,7 +68,7 @@ fn sighup_brings_a_new_password() {
 
 #[test]
 fn a_new_connection_reads_the_file_with_the_password_or_url_again() {
-    let peer = Peer::start(Redis);
+    let peer = TestBroker::start(Redis);
     let (url, file) = (peer.url(), "{ file = \"secret\" }");
     for (keys, secret) in
         [(format!("url = {url:?}\npassword = {file}"), PASSWORD), (format!("url = {file}"), url.as_str())]
@@ -86,7 +87,7 @@ fn a_new_connection_reads_the_file_with_the_password_or_url_again() {
 
 #[test]
 fn invoke_sends_and_prints_the_message() {
-    let peer = Peer::start(Redis);
+    let peer = TestBroker::start(Redis);
     let stage = Stage::sending_to(&peer.url(), "");
     let invoke = ["plugin", "invoke", "plugins/events.toml", "--topic", "orders", "--key", "k", "--payload", "[1]"];
 

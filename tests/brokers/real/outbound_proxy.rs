@@ -6,7 +6,7 @@ use outboxd_test_support::receiver::{Answer, Receiver};
 use outboxd_test_support::tools::tool;
 use outboxd_test_support::wait_for;
 
-use crate::shop::Shop as _;
+use crate::broker_stage::BrokerStage as _;
 use outboxd_test_support::daemon::{Daemon, certificate};
 use outboxd_test_support::stage::{PATIENCE, Stage};
 
@@ -92,7 +92,7 @@ fn a_delegated_name_goes_to_the_proxy_unresolved_and_a_refusal_is_retried() {
 }
 
 #[test]
-fn an_exception_is_reached_directly() {
+fn an_address_in_no_proxy_is_reached_directly() {
     let (proxy, target) = (tinyproxy(""), Receiver::start());
     let stage = posting_to(&target.url("/hook"), "", "[proxy]\nfrom_environment = true");
     let _relay = stage.relay_in(&[("http_proxy", &login(&proxy)), ("no_proxy", "127.0.0.0/8")]);

@@ -1,3 +1,5 @@
+//! RabbitMQ.
+
 use std::sync::Arc;
 
 use futures::future::join_all;
@@ -5,29 +7,29 @@ use outboxd::brokers::Protocol::Amqp;
 use outboxd::brokers::{Brokers, Outgoing, SendError, connect};
 use serde_json::json;
 
-use super::{each, logins};
-use crate::servers::{Peer, Server, client, message, programs, route};
-use crate::shop::{MANIFEST, Shop as _, get};
+use super::{common, auth};
+use crate::servers::{TestBroker, Server, client, message, programs, route};
+use crate::broker_stage::{MANIFEST, BrokerStage as _, get};
 use outboxd_test_support::stage::Stage;
 
-super::as_every_broker!(Amqp);
+super::common_broker_tests!(Amqp);
 
 #[test]
 fn a_message_waits_for_its_queue() {
-    let peer = Peer::shared(Amqp);
-    each::a_message_waits_for_its_destination(&peer, "no queue accepts", |queue| peer.create(queue));
+    let peer = TestBroker::shared(Amqp);
+    common::a_message_waits_for_its_destination(&peer, "no queue accepts", |queue| peer.create(queue));
 }
 
 #[test]
-fn a_missing_login_or_tls_is_named() {
-    let peer = Peer::shared(Amqp);
+fn missing_credentials_or_tls_are_reported() {
+    let peer = TestBroker::shared(Amqp);
     let Server::RabbitMq(rabbitmq) = &peer.server else { panic!("it is not RabbitMQ") };
-    logins::a_missing_login_or_tls_is_named(&peer, rabbitmq.tls_port);
+    auth::missing_credentials_or_tls_are_reported(&peer, rabbitmq.tls_port);
 }
 
 #[test]
 fn a_message_waits_while_its_exchange_is_deleted() {
-    let peer = Peer::shared(Amqp);
+    let peer = TestBroker::shared(Amqp);
     let queue = peer.destination();
     let (stage, topic) = (Stage::sending_to(&peer.url(), ""), format!("{queue}/paid"));
     let change_exchange = |verb| client(Amqp, peer.port, verb, &topic);
@@ -45,14 +47,14 @@ fn a_message_waits_while_its_exchange_is_deleted() {
 }
 
 #[test]
-fn a_message_that_is_too_large_dies_alone() {
-    let peer = Peer::shared(Amqp);
-    each::a_message_that_is_too_large_dies_alone(&peer, "", "message size");
+fn only_the_message_that_is_too_large_is_dead_lettered() {
+    let peer = TestBroker::shared(Amqp);
+    common::only_the_message_that_is_too_large_is_dead_lettered(&peer, "", "message size");
 }
 
 #[test]
 fn a_message_passes_an_exchange_as_persistent_and_no_header_routes_it() {
-    let peer = Peer::shared(Amqp);
+    let peer = TestBroker::shared(Amqp);
     let (stage, queue) = (Stage::sending_to(&peer.url(), ""), peer.destination());
     let topic = format!("amq.topic/{queue}.paid");
     stage.outboxd(&["publish", &topic, "--header", "content-type=a/b", "--header", "CC=x", "--payload", "1"]).ok();
@@ -66,8 +68,8 @@ fn a_message_passes_an_exchange_as_persistent_and_no_header_routes_it() {
 }
 
 #[test]
-fn properties_come_from_the_manifest_and_a_wrong_value_kills_only_its_message() {
-    let peer = Peer::shared(Amqp);
+fn properties_come_from_the_manifest_and_a_wrong_value_dead_letters_only_its_message() {
+    let peer = TestBroker::shared(Amqp);
     let (stage, queue) = (Stage::sending_to(&peer.url(), ""), peer.destination());
     let properties = r#"
         "property.content_type" = "application/json"
@@ -94,7 +96,7 @@ fn properties_come_from_the_manifest_and_a_wrong_value_kills_only_its_message() 
 
 #[test]
 fn without_mandatory_an_unroutable_message_is_delivered_but_a_missing_exchange_still_fails() {
-    let peer = Peer::shared(Amqp);
+    let peer = TestBroker::shared(Amqp);
     let stage = Stage::sending_to(&peer.url(), "mandatory = false");
     let _relay = stage.relay();
 
@@ -105,7 +107,7 @@ fn without_mandatory_an_unroutable_message_is_delivered_but_a_missing_exchange_s
 #[test]
 fn an_alarm_shows_in_the_doctor_the_status_and_the_error() {
     let server = programs::rabbitmq("1000000GB");
-    let peer = Peer::of(Amqp, Server::RabbitMq(Arc::new(server)));
+    let peer = TestBroker::of(Amqp, Server::RabbitMq(Arc::new(server)));
     let (stage, alarm) = (Stage::sending_to(&peer.url(), "timeout = \"2s\""), "blocks publishers (low on disk)");
     stage.wait_for_finding("fail", alarm);
     let relay = stage.relay_with(&["--admin", "127.0.0.1:0"]);
@@ -119,8 +121,8 @@ fn an_alarm_shows_in_the_doctor_the_status_and_the_error() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_message_gets_its_own_answer_among_unroutable_ones_and_missing_exchanges() {
-    let peer = Peer::shared(Amqp);
+async fn a_message_gets_its_own_result_among_unroutable_ones_and_missing_exchanges() {
+    let peer = TestBroker::shared(Amqp);
     let destinations = [peer.destination(), "no-queue".into(), "orders-no-exchange/key".into()];
     let messages = Vec::from_iter((0..600).map(|n| message(&destinations[n % 3], n)));
     let connection = connect(&route(&peer.url())).await.unwrap();
@@ -135,13 +137,13 @@ async fn a_message_gets_its_own_answer_among_unroutable_ones_and_missing_exchang
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_missing_exchange_does_not_use_up_the_channels() {
-    let peer = Peer::shared(Amqp);
+    let peer = TestBroker::shared(Amqp);
     let (queue, brokers) = (peer.destination(), Brokers::new([("events".into(), route(&peer.url()))]));
-    let (broker, astray) = (brokers.get("events").unwrap(), message("orders-no-exchange/key", 0));
+    let (broker, unroutable) = (brokers.get("events").unwrap(), message("orders-no-exchange/key", 0));
 
     // The server allows 600 channel numbers.
     for _ in 0..14 {
-        let results = join_all((0..50).map(|_| broker.send(&astray))).await;
+        let results = join_all((0..50).map(|_| broker.send(&unroutable))).await;
         assert!(results.iter().all(|result| matches!(result, Err(SendError::Denied(_)))), "{results:?}");
     }
 
@@ -150,7 +152,7 @@ async fn a_missing_exchange_does_not_use_up_the_channels() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn headers_of_one_name_all_arrive() {
-    let peer = Peer::shared(Amqp);
+    let peer = TestBroker::shared(Amqp);
     let (queue, connection) = (peer.destination(), connect(&route(&peer.url())).await.unwrap());
     let headers = [("CC", "1"), ("Content-Type", "a/2"), ("content-type", "a/3"), ("header-CC", "4")];
     let headers = headers.map(|(name, value)| (name.to_owned(), value.to_owned())).into();

@@ -1,22 +1,24 @@
+//! Redis streams: a single server, replicas, Sentinel and clusters.
+
 use outboxd::brokers::Protocol::Redis;
 use outboxd_test_support::wait_for;
 
-use super::{each, logins};
+use super::{common, auth};
 use crate::servers::programs::{self, PASSWORD, redis_cli};
-use crate::servers::{Peer, Server};
-use crate::shop::{Shop as _, numbered};
+use crate::servers::{TestBroker, Server};
+use crate::broker_stage::{BrokerStage as _, numbered};
 use outboxd_test_support::daemon::Daemon;
 use outboxd_test_support::port::reserve_port;
 use outboxd_test_support::stage::{PATIENCE, Stage};
 
-super::as_every_broker!(Redis);
+super::common_broker_tests!(Redis);
 
 fn url(servers: &[&Daemon]) -> String {
     let servers: Vec<String> = servers.iter().map(|server| format!("127.0.0.1:{}", server.port)).collect();
     format!("redis://shop:{PASSWORD}@{}", servers.join(","))
 }
 
-fn wait_for_answer(server: &Daemon, command: &str, words: &str) {
+fn wait_for_reply(server: &Daemon, command: &str, words: &str) {
     let answer = || redis_cli(server.port, command);
     assert!(wait_for(PATIENCE, || answer().contains(words)), "{command} never said {words:?}: {}", answer());
 }
@@ -24,7 +26,7 @@ fn wait_for_answer(server: &Daemon, command: &str, words: &str) {
 fn primary_and_replica() -> (Daemon, Daemon) {
     let primary = programs::redis("repl-diskless-sync-delay 0");
     let replica = programs::redis(&format!("replicaof 127.0.0.1 {}", primary.port));
-    wait_for_answer(&replica, "INFO replication", "master_link_status:up");
+    wait_for_reply(&replica, "INFO replication", "master_link_status:up");
     (primary, replica)
 }
 
@@ -43,30 +45,30 @@ fn cluster(second: &str) -> [Daemon; 3] {
     for (from, to) in [(1, 0), (2, 0), (1, 2)] {
         redis_cli(nodes[from].port, &format!("CLUSTER MEET 127.0.0.1 {} {}", nodes[to].port, buses[to]));
     }
-    nodes.iter().for_each(|node| wait_for_answer(node, "CLUSTER INFO", "cluster_state:ok"));
+    nodes.iter().for_each(|node| wait_for_reply(node, "CLUSTER INFO", "cluster_state:ok"));
     nodes
 }
 
 #[test]
 fn a_message_waits_while_its_key_holds_another_type() {
-    let peer = Peer::start(Redis);
+    let peer = TestBroker::start(Redis);
     redis_cli(peer.port, "SET orders-later text");
-    each::a_message_waits_for_its_destination(&peer, "WRONGTYPE", |key| {
+    common::a_message_waits_for_its_destination(&peer, "WRONGTYPE", |key| {
         drop(redis_cli(peer.port, &format!("DEL {key}")))
     });
 }
 
 #[test]
-fn a_missing_login_or_tls_is_named() {
+fn missing_credentials_or_tls_are_reported() {
     let tls_port = reserve_port();
     let files = "tls-cert-file good.pem\ntls-key-file loopback.key\ntls-ca-cert-file ca.pem";
     let server = programs::redis(&format!("user default off\ntls-port {tls_port}\n{files}"));
-    logins::a_missing_login_or_tls_is_named(&Peer::of(Redis, Server::Other(server)), tls_port);
+    auth::missing_credentials_or_tls_are_reported(&TestBroker::of(Redis, Server::Other(server)), tls_port);
 }
 
 #[test]
 fn a_message_waits_while_a_permission_is_revoked() {
-    let peer = Peer::start(Redis);
+    let peer = TestBroker::start(Redis);
     let stage = Stage::sending_to(&peer.url(), "");
     let _relay = stage.relay();
     let first = stage.deliver("orders");
@@ -81,15 +83,15 @@ fn a_message_waits_while_a_permission_is_revoked() {
 }
 
 #[test]
-fn a_message_that_is_too_large_dies_alone() {
-    let peer = Peer::start(Redis);
-    each::a_message_that_is_too_large_dies_alone(&peer, "message_max = \"100KiB\"", "brokers.events.message_max");
+fn only_the_message_that_is_too_large_is_dead_lettered() {
+    let peer = TestBroker::start(Redis);
+    common::only_the_message_that_is_too_large_is_dead_lettered(&peer, "message_max = \"100KiB\"", "brokers.events.message_max");
 }
 
 #[test]
 fn a_stream_is_trimmed_and_ids_are_remembered_only_if_asked() {
     for (remember, keys) in [("1h", "301"), ("0s", "1")] {
-        let peer = Peer::start(Redis);
+        let peer = TestBroker::start(Redis);
         let stage = Stage::sending_to(&peer.url(), &format!("length = 10\nremember = {remember:?}"));
         stage.publish_lines("orders", &numbered(0..300));
         let _relay = stage.relay();
@@ -109,7 +111,7 @@ fn messages_follow_the_primary_among_the_servers() {
     stage.deliver("orders");
 
     redis_cli(primary.port, "FAILOVER");
-    wait_for_answer(&replica, "INFO replication", "role:master");
+    wait_for_reply(&replica, "INFO replication", "role:master");
     stage.deliver("orders");
 
     assert_eq!(redis_cli(replica.port, "XLEN orders"), "2");
@@ -122,8 +124,8 @@ fn messages_follow_the_primary_that_the_sentinels_name() {
     let stage = Stage::sending_to(&url(&[&sentinel]), "sentinel = \"shop\"");
     let _relay = stage.relay();
     stage.deliver("orders");
-    wait_for_answer(&replica, "XLEN orders", "1");
-    wait_for_answer(&sentinel, "SENTINEL REPLICAS shop", "master-link-status\nok");
+    wait_for_reply(&replica, "XLEN orders", "1");
+    wait_for_reply(&sentinel, "SENTINEL REPLICAS shop", "master-link-status\nok");
 
     primary.kill();
     stage.deliver("orders");
@@ -150,13 +152,13 @@ fn sentinels_can_have_a_user_of_their_own() {
 #[test]
 fn a_cluster_takes_streams_of_all_nodes_also_after_a_failover() {
     let [first, second, spare] = cluster("");
-    wait_for_answer(&spare, &format!("CLUSTER REPLICATE {}", redis_cli(second.port, "CLUSTER MYID")), "OK");
+    wait_for_reply(&spare, &format!("CLUSTER REPLICATE {}", redis_cli(second.port, "CLUSTER MYID")), "OK");
     let streams = ["orders1", "orders2", "orders3", "orders4", "orders{eu}"];
     let stage = Stage::sending_to(&url(&[&first]), "");
     let _relay = stage.relay();
     streams.iter().for_each(|stream| drop(stage.deliver(stream)));
     assert!([&first, &second].iter().all(|node| redis_cli(node.port, "DBSIZE") != "0"));
-    wait_for_answer(&spare, "DBSIZE", &redis_cli(second.port, "DBSIZE"));
+    wait_for_reply(&spare, "DBSIZE", &redis_cli(second.port, "DBSIZE"));
 
     second.kill();
     redis_cli(spare.port, "CLUSTER FAILOVER TAKEOVER");
@@ -166,7 +168,7 @@ fn a_cluster_takes_streams_of_all_nodes_also_after_a_failover() {
 }
 
 #[test]
-fn the_nodes_that_a_cluster_names_pass_the_guard() {
+fn the_addresses_that_a_cluster_announces_are_checked_against_private_networks() {
     let nodes = cluster("bind 127.0.0.1 127.0.0.2\ncluster-announce-ip 127.0.0.2");
 
     let stage = Stage::sending_to(&url(&[&nodes[0]]), "private_networks = [\"127.0.0.1\"]");

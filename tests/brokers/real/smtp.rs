@@ -7,7 +7,7 @@ use outboxd_test_support::wait_for;
 use serde_json::{Value, json};
 
 use crate::servers::programs::PASSWORD;
-use crate::shop::Shop as _;
+use crate::broker_stage::BrokerStage as _;
 use outboxd_test_support::daemon::{Daemon, certificate};
 use outboxd_test_support::stage::{PATIENCE, Stage};
 
@@ -15,21 +15,22 @@ const MANIFEST: &str = "component = 'builtin:smtp'\ntopics = ['*']\n[grants.brok
     [limits]\nconcurrency = 16\ndeadline = '60s'\n[retry]\nmax_attempts = 10000\n[settings]\nbroker = 'events'\n";
 const FROM: &str = "from = 'Zoë’s Shop <orders@shop.test>'\n";
 
-pub struct Post {
+/// An SMTP server, and a stage whose relay sends to it.
+pub struct MailSetup {
     pub server: Daemon,
     pub stage: Stage,
 }
 
-impl Post {
+impl MailSetup {
     /// `options` are those of server.py.
-    pub fn start(options: &str) -> Post {
+    pub fn start(options: &str) -> MailSetup {
         let python = tool("aiosmtpd").join("bin/python");
         let server = Daemon::new(python, &format!("-W ignore server.py {{port}} {options}"));
         let server = server.file("server.py", include_str!("../mail/server.py")).started();
-        let post = Post { server, stage: Stage::sqlite() };
-        post.configure("smtp", PASSWORD, "");
-        post.settings(FROM);
-        post
+        let mail = MailSetup { server, stage: Stage::sqlite() };
+        mail.configure("smtp", PASSWORD, "");
+        mail.settings(FROM);
+        mail
     }
 
     fn configure(&self, scheme: &str, password: &str, keys: &str) {
@@ -69,13 +70,13 @@ impl Post {
 
 #[test]
 fn an_email_arrives_with_its_parts_and_without_its_bcc_header() {
-    let post = Post::start("pipelining=on");
-    post.settings(&format!("{FROM}'header.List-Unsubscribe' = '<https://shop.test/u/{{id}}>'"));
-    let _relay = post.stage.relay();
+    let mail = MailSetup::start("pipelining=on");
+    mail.settings(&format!("{FROM}'header.List-Unsubscribe' = '<https://shop.test/u/{{id}}>'"));
+    let _relay = mail.stage.relay();
     let subject = "Livraison retardée. Arrivée prévue : 5 août, 11h48 ".repeat(30) + "fin";
     let (text, name) = (format!(".\n..\nZoë\n{}", "x".repeat(2000)), "Prüfbericht \"Q1\" ".repeat(8) + ".pdf");
 
-    let (id, email) = post.deliver(json!({
+    let (id, email) = mail.deliver(json!({
         "to": ["Doe, Jörg <joerg@bücher.test>", {"name": "A \"B\" <c>", "address": "ada@a.test"}],
         "cc": "cc@a.test", "bcc": ["bcc@a.test", "cc@a.test"], "reply_to": "help@shop.test",
         "subject": subject, "text": text, "html": "<img src=\"cid:logo\">",
@@ -105,21 +106,21 @@ fn an_email_arrives_with_its_parts_and_without_its_bcc_header() {
     );
 
     let many: Vec<String> = (0..100).map(|n| format!("customer-{n}@a.test")).collect();
-    assert_eq!(post.deliver(json!({"to": many, "text": ""})).1["to"], json!(many));
-    post.stage.wait_for_finding("ok", "accepts the connection");
+    assert_eq!(mail.deliver(json!({"to": many, "text": ""})).1["to"], json!(many));
+    mail.stage.wait_for_finding("ok", "accepts the connection");
 }
 
 #[test]
 fn payload_text_adds_no_header_and_no_recipient() {
-    let post = Post::start("");
+    let mail = MailSetup::start("");
     let fields = "to = '{payload.name} <{payload.email}>'\nsubject = 'For {payload.name}'\ntext = '{payload.note}'";
-    post.settings(&format!(
+    mail.settings(&format!(
         "{FROM}{fields}\n'header.X-Name' = '{{payload.name}}'\n'header.Resent-To' = '{{payload.name}}'"
     ));
-    let _relay = post.stage.relay();
+    let _relay = mail.stage.relay();
     let (name, note) = ("Ada <eve@a.test>,\r\nBcc: eve@a.test", "a\r.\rb\n.\r\nRCPT TO:<eve@a.test>");
 
-    let (_, email) = post.deliver(json!({"name": name, "email": "ada@a.test", "note": note, "bcc": "eve@a.test"}));
+    let (_, email) = mail.deliver(json!({"name": name, "email": "ada@a.test", "note": note, "bcc": "eve@a.test"}));
 
     assert_eq!(email["to"], json!(["ada@a.test"]));
     let names: Vec<&str> = email["headers"].as_object().unwrap().keys().map(String::as_str).collect();
@@ -127,71 +128,71 @@ fn payload_text_adds_no_header_and_no_recipient() {
     assert_eq!(email["headers"]["subject"], "For Ada <eve@a.test>, Bcc: eve@a.test");
     assert_eq!(email["texts"], json!(["a\n.\nb\n.\nRCPT TO:<eve@a.test>"]));
     for address in ["ada@a.test, eve@a.test", "ada@a.test>\r\nRCPT TO:<eve@a.test", "\"eve@a.test\"@a.test"] {
-        let id = post.stage.publish("email", &json!({"name": "", "email": address, "note": ""}).to_string());
-        assert!(post.cancelled(&id).contains("is not a single email address"));
+        let id = mail.stage.publish("email", &json!({"name": "", "email": address, "note": ""}).to_string());
+        assert!(mail.cancelled(&id).contains("is not a single email address"));
     }
-    assert_eq!(post.emails().len(), 1);
+    assert_eq!(mail.emails().len(), 1);
 }
 
 #[test]
 fn only_a_rejected_recipient_or_content_cancels() {
-    let post = Post::start("");
-    let relay = post.stage.relay();
+    let mail = MailSetup::start("");
+    let relay = mail.stage.relay();
 
-    let unknown = post.cancelled(&post.publish(json!("unknown@a.test"), "Hi"));
-    let malformed = post.cancelled(&post.publish(json!("ada@a.test"), "malformed"));
-    let id = post.publish(json!("foreign@a.test"), "Hi");
+    let unknown = mail.cancelled(&mail.publish(json!("unknown@a.test"), "Hi"));
+    let malformed = mail.cancelled(&mail.publish(json!("ada@a.test"), "malformed"));
+    let id = mail.publish(json!("foreign@a.test"), "Hi");
 
     assert!(unknown.ends_with("rejected the recipient unknown@a.test: 550 5.1.1 No such user"), "{unknown}");
     assert!(malformed.ends_with("rejected the email: 554 5.6.0 Invalid header"), "{malformed}");
-    post.stage.wait_for_retry(&id, &["denied", "Relay access denied"]);
+    mail.stage.wait_for_retry(&id, &["denied", "Relay access denied"]);
     relay.terminate();
-    post.settings("from = 'stranger@shop.test'");
-    let relay = post.stage.relay();
-    post.stage.wait_for_retry(&id, &["rejected the sender", "stranger@shop.test"]);
-    post.settings("from = 'ceo@shop.test'");
+    mail.settings("from = 'stranger@shop.test'");
+    let relay = mail.stage.relay();
+    mail.stage.wait_for_retry(&id, &["rejected the sender", "stranger@shop.test"]);
+    mail.settings("from = 'ceo@shop.test'");
     relay.wait_for_log("destination \"ceo@shop.test\" is not granted");
-    assert_eq!(post.emails(), [] as [Value; 0]);
+    assert_eq!(mail.emails(), [] as [Value; 0]);
 }
 
 #[test]
 fn a_permanent_error_that_may_be_about_the_account_is_retried() {
-    let post = Post::start("");
-    let _relay = post.stage.relay();
+    let mail = MailSetup::start("");
+    let _relay = mail.stage.relay();
 
-    let shown = post.stage.wait_until(&post.publish(json!("ada@a.test"), "limit"), "delivered");
+    let shown = mail.stage.wait_until(&mail.publish(json!("ada@a.test"), "limit"), "delivered");
 
     assert!(shown.to_string().contains("Sending paused for this account"), "{shown:#}");
 }
 
 #[test]
 fn a_partly_rejected_email_goes_to_nobody_unless_that_is_allowed() {
-    let post = Post::start("pipelining=on");
-    let (relay, to) = (post.stage.relay(), json!(["ada@a.test", "unknown@a.test", "bob@a.test"]));
+    let mail = MailSetup::start("pipelining=on");
+    let (relay, to) = (mail.stage.relay(), json!(["ada@a.test", "unknown@a.test", "bob@a.test"]));
 
-    let error = post.cancelled(&post.publish(to.clone(), "Hi"));
+    let error = mail.cancelled(&mail.publish(to.clone(), "Hi"));
     assert!(
-        error.contains("no recipient got the email") && error.contains("unknown@a.test") && post.emails().is_empty(),
+        error.contains("no recipient got the email") && error.contains("unknown@a.test") && mail.emails().is_empty(),
         "{error}"
     );
 
     relay.terminate();
-    post.configure("smtp", PASSWORD, "partial_delivery = true");
-    let relay = post.stage.relay();
-    assert_eq!(post.deliver(json!({"to": to, "text": ""})).1["to"], json!(["ada@a.test", "bob@a.test"]));
+    mail.configure("smtp", PASSWORD, "partial_delivery = true");
+    let relay = mail.stage.relay();
+    assert_eq!(mail.deliver(json!({"to": to, "text": ""})).1["to"], json!(["ada@a.test", "bob@a.test"]));
     relay.wait_for_log("was sent without some recipients: the server rejected the recipient unknown@a.test");
 
     let deferred = json!(["ada@a.test", "greylisted@a.test"]);
-    assert_eq!(post.deliver(json!({"to": deferred, "text": ""})).1["to"], deferred);
-    assert_eq!(post.emails().len(), 2, "the first attempt must not have sent to ada");
+    assert_eq!(mail.deliver(json!({"to": deferred, "text": ""})).1["to"], deferred);
+    assert_eq!(mail.emails().len(), 2, "the first attempt must not have sent to ada");
 }
 
 #[test]
-fn a_connection_is_kept_after_a_deferral_unless_its_session_is_spent() {
-    let post = Post::start("pipelining=on");
-    let _relay = post.stage.relay();
+fn a_connection_is_kept_after_a_deferral_unless_it_has_reached_the_servers_limit() {
+    let mail = MailSetup::start("pipelining=on");
+    let _relay = mail.stage.relay();
     let peer = |to: Value| {
-        let (_, email) = post.deliver(json!({"to": to, "text": ""}));
+        let (_, email) = mail.deliver(json!({"to": to, "text": ""}));
         assert_eq!(email["to"], to);
         email["peer"].to_string()
     };
@@ -206,38 +207,38 @@ fn a_connection_is_kept_after_a_deferral_unless_its_session_is_spent() {
 
 #[test]
 fn an_unconfirmed_email_is_retried_with_the_same_message_id() {
-    let post = Post::start("");
-    post.stage.manifest(&format!("{MANIFEST}{FROM}").replace("'60s'", "'4s'"));
-    let _relay = post.stage.relay();
+    let mail = MailSetup::start("");
+    mail.stage.manifest(&format!("{MANIFEST}{FROM}").replace("'60s'", "'4s'"));
+    let _relay = mail.stage.relay();
 
-    let ids = ["cut", "slow"].map(|subject| post.publish(json!("ada@a.test"), subject));
+    let ids = ["cut", "slow"].map(|subject| mail.publish(json!("ada@a.test"), subject));
 
     for id in ids {
-        let shown = post.stage.wait_until(&id, "delivered");
+        let shown = mail.stage.wait_until(&id, "delivered");
         let copies =
-            post.emails().into_iter().filter(|email| email["headers"]["message-id"] == format!("<{id}@shop.test>"));
+            mail.emails().into_iter().filter(|email| email["headers"]["message-id"] == format!("<{id}@shop.test>"));
         assert!(copies.count() >= 2 && shown["attempts"].as_u64() >= Some(2), "{shown:#}");
     }
 }
 
 #[test]
 fn an_email_whose_confirmation_takes_longer_than_the_timeout_is_sent_once() {
-    let post = Post::start("");
-    post.configure("smtp", PASSWORD, "timeout = '3s'");
-    let _relay = post.stage.relay();
+    let mail = MailSetup::start("");
+    mail.configure("smtp", PASSWORD, "timeout = '3s'");
+    let _relay = mail.stage.relay();
 
-    post.deliver(json!({"to": "ada@a.test", "subject": "scanned", "text": "Hello"}));
+    mail.deliver(json!({"to": "ada@a.test", "subject": "scanned", "text": "Hello"}));
 
-    assert_eq!(post.emails().len(), 1);
+    assert_eq!(mail.emails().len(), 1);
 }
 
 #[test]
 fn empty_optional_fields_count_as_absent() {
-    let post = Post::start("");
-    let _relay = post.stage.relay();
+    let mail = MailSetup::start("");
+    let _relay = mail.stage.relay();
 
     let payload = json!({"to": ["ada@a.test", ""], "cc": "", "replyTo": "b@a.test", "text": "Hello", "html": "", "attachments": ""});
-    let (_, email) = post.deliver(payload);
+    let (_, email) = mail.deliver(payload);
 
     assert_eq!((&email["to"], &email["headers"]["reply-to"]), (&json!(["ada@a.test"]), &json!("b@a.test")));
     assert!(email["headers"]["content-type"].as_str().unwrap().starts_with("text/plain"), "{email}");
@@ -245,32 +246,32 @@ fn empty_optional_fields_count_as_absent() {
 
 #[test]
 fn connections_are_reused_within_the_servers_limit() {
-    let post = Post::start("connections=2");
+    let mail = MailSetup::start("connections=2");
     let payloads = vec![json!({"to": "ada@a.test", "text": ""}).to_string(); 24];
-    post.stage.publish_lines("email", &payloads);
+    mail.stage.publish_lines("email", &payloads);
 
-    let relay = post.stage.relay();
+    let relay = mail.stage.relay();
 
-    post.stage.wait_until_delivered(24);
-    let peers: BTreeSet<String> = post.emails().iter().map(|email| email["peer"].to_string()).collect();
-    assert!(post.emails().len() == 24 && peers.len() <= 2, "{peers:?}");
+    mail.stage.wait_until_delivered(24);
+    let peers: BTreeSet<String> = mail.emails().iter().map(|email| email["peer"].to_string()).collect();
+    assert!(mail.emails().len() == 24 && peers.len() <= 2, "{peers:?}");
     assert!(!relay.log().contains("Too many connections"), "{}", relay.log());
 }
 
 #[test]
 fn a_connection_that_the_server_closed_costs_no_attempt_and_an_outage_loses_nothing() {
-    let post = Post::start("idle=1");
-    let _relay = post.stage.relay();
-    assert!(wait_for(PATIENCE, || post.server.output().contains("closed")));
+    let mail = MailSetup::start("idle=1");
+    let _relay = mail.stage.relay();
+    assert!(wait_for(PATIENCE, || mail.server.output().contains("closed")));
 
-    let shown = post.stage.wait_until(&post.publish(json!("ada@a.test"), "Hi"), "delivered");
+    let shown = mail.stage.wait_until(&mail.publish(json!("ada@a.test"), "Hi"), "delivered");
     assert_eq!(shown["attempts"], 1);
 
-    post.server.kill();
-    let id = post.publish(json!("ada@a.test"), "Hi");
-    post.stage.wait_for_retry(&id, &["unavailable", "refused"]);
-    post.server.start();
-    post.stage.wait_until(&id, "delivered");
+    mail.server.kill();
+    let id = mail.publish(json!("ada@a.test"), "Hi");
+    mail.stage.wait_for_retry(&id, &["unavailable", "refused"]);
+    mail.server.start();
+    mail.stage.wait_until(&id, "delivered");
 }
 
 #[test]
@@ -281,37 +282,37 @@ fn credentials_are_not_sent_without_verified_tls() {
         ("certificate=elsewhere.pem", "smtp", "not valid for name"),
         ("", "smtps", "use smtp:// for port 587"),
     ] {
-        let post = Post::start(options);
-        post.configure(scheme, PASSWORD, "");
-        let _relay = post.stage.relay();
+        let mail = MailSetup::start(options);
+        mail.configure(scheme, PASSWORD, "");
+        let _relay = mail.stage.relay();
 
-        post.stage.wait_for_retry(&post.publish(json!("ada@a.test"), "Hi"), &[words]);
+        mail.stage.wait_for_retry(&mail.publish(json!("ada@a.test"), "Hi"), &[words]);
 
-        assert!(!post.server.output().lines().any(|line| line == "login"), "{options}");
+        assert!(!mail.server.output().lines().any(|line| line == "login"), "{options}");
     }
 }
 
 #[test]
 fn a_wrong_password_is_retried_until_its_file_changes() {
-    let post = Post::start("tls=implicit auth=LOGIN");
-    let file = post.stage.path().join("password");
+    let mail = MailSetup::start("tls=implicit auth=LOGIN");
+    let file = mail.stage.path().join("password");
     std::fs::write(&file, "wrong-canary").unwrap();
-    post.configure("smtps", "", &format!("password = {{ file = {file:?} }}"));
-    let (relay, id) = (post.stage.relay(), post.publish(json!("ada@a.test"), "Hi"));
+    mail.configure("smtps", "", &format!("password = {{ file = {file:?} }}"));
+    let (relay, id) = (mail.stage.relay(), mail.publish(json!("ada@a.test"), "Hi"));
 
-    post.stage.wait_for_retry(&id, &["the server rejected the login: 535"]);
-    post.stage.wait_for_finding("fail", "the server rejected the login: 535");
+    mail.stage.wait_for_retry(&id, &["the server rejected the login: 535"]);
+    mail.stage.wait_for_finding("fail", "the server rejected the login: 535");
     std::fs::write(&file, PASSWORD).unwrap();
 
-    let shown = post.stage.wait_until(&id, "delivered");
+    let shown = mail.stage.wait_until(&id, "delivered");
     assert!(!format!("{shown}{}", relay.log()).contains("canary"));
 }
 
 #[test]
-fn a_local_server_needs_neither_tls_nor_a_login() {
-    let post = Post::start("tls=none auth=none");
-    post.stage.broker(&format!("smtp://127.0.0.1:{}", post.server.port), "tls = false");
-    let _relay = post.stage.relay();
+fn a_local_server_needs_neither_tls_nor_credentials() {
+    let mail = MailSetup::start("tls=none auth=none");
+    mail.stage.broker(&format!("smtp://127.0.0.1:{}", mail.server.port), "tls = false");
+    let _relay = mail.stage.relay();
 
-    assert_eq!(post.deliver(json!({"to": "jörg@a.test", "html": "<p>"})).1["structure"], json!(["text/html"]));
+    assert_eq!(mail.deliver(json!({"to": "jörg@a.test", "html": "<p>"})).1["structure"], json!(["text/html"]));
 }

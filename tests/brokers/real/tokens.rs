@@ -12,10 +12,10 @@ use outboxd_test_support::tools::tool;
 use outboxd_test_support::{repository, wait_for};
 use serde_json::json;
 
-use super::logins::tls_keys;
-use super::smtp::Post;
-use crate::servers::Peer;
-use crate::shop::Shop as _;
+use super::auth::tls_keys;
+use super::smtp::MailSetup;
+use crate::servers::TestBroker;
+use crate::broker_stage::BrokerStage as _;
 use outboxd_test_support::daemon::{Daemon, certificate};
 use outboxd_test_support::stage::{PATIENCE, Stage};
 
@@ -62,7 +62,7 @@ fn verify(arguments: &[&str]) {
 
 #[test]
 fn kafka_gets_a_fresh_token_for_each_new_connection() {
-    let (peer, issuer) = (Peer::shared(Kafka), Receiver::start());
+    let (peer, issuer) = (TestBroker::shared(Kafka), Receiver::start());
     let (topic, kafka) = (peer.destination(), peer.kafka());
     issuer.answer(|_| Answer::status(503));
     let stage = Stage::sending_to(&peer.url_at(kafka.secured_proxy.port()), &(tls_keys() + &oauth2(&issuer)));
@@ -82,7 +82,7 @@ fn kafka_gets_a_fresh_token_for_each_new_connection() {
 
 #[test]
 fn delivery_continues_while_kafka_ends_sessions_with_their_tokens() {
-    let (peer, issuer) = (Peer::shared(Kafka), Receiver::start());
+    let (peer, issuer) = (TestBroker::shared(Kafka), Receiver::start());
     let (topic, kafka) = (peer.destination(), peer.kafka());
     issuer.answer(|_| short_lived("valid-brief"));
     let stage = Stage::sending_to(&peer.url_at(kafka.ports.secured), &(tls_keys() + &oauth2(&issuer)));
@@ -101,7 +101,7 @@ fn delivery_continues_while_kafka_ends_sessions_with_their_tokens() {
 
 #[test]
 fn a_token_that_kafka_rejects_is_replaced() {
-    let (peer, issuer) = (Peer::shared(Kafka), Receiver::start());
+    let (peer, issuer) = (TestBroker::shared(Kafka), Receiver::start());
     let (topic, kafka) = (peer.destination(), peer.kafka());
     issuer.answer(|_| issued("revoked-canary", 3600));
     let stage = Stage::sending_to(&peer.url_at(kafka.ports.secured), &(tls_keys() + &oauth2(&issuer)));
@@ -115,22 +115,22 @@ fn a_token_that_kafka_rejects_is_replaced() {
 
 #[test]
 fn smtp_logs_in_with_xoauth2_and_replaces_a_rejected_token() {
-    let (post, issuer) = (Post::start("auth=XOAUTH2"), Receiver::start());
+    let (mail, issuer) = (MailSetup::start("auth=XOAUTH2"), Receiver::start());
     issuer.answer(|_| issued("revoked-canary", 3600));
     let keys = format!("user = 'shop'\nca = {:?}\n{}", certificate("ca.pem"), oauth2(&issuer));
-    post.stage.broker(&format!("smtp://127.0.0.1:{}", post.server.port), &keys);
-    let (relay, id) = (post.stage.relay(), post.publish(json!("ada@a.test"), "Hi"));
+    mail.stage.broker(&format!("smtp://127.0.0.1:{}", mail.server.port), &keys);
+    let (relay, id) = (mail.stage.relay(), mail.publish(json!("ada@a.test"), "Hi"));
 
-    post.stage.wait_for_retry(&id, &["the server rejected the login: 535"]);
+    mail.stage.wait_for_retry(&id, &["the server rejected the login: 535"]);
     issuer.answer(|_| issued("token-canary", 3600));
 
-    let shown = post.stage.wait_until(&id, "delivered");
+    let shown = mail.stage.wait_until(&id, "delivered");
     assert!(!format!("{shown}{}", relay.log()).contains("canary"));
 }
 
 #[test]
 fn an_msk_token_equals_that_of_the_aws_signer() {
-    let peer = Peer::shared(Kafka);
+    let peer = TestBroker::shared(Kafka);
     let (topic, kafka) = (peer.destination(), peer.kafka());
     let keys = format!("{}credential = 'role'\nregion = 'eu-west-1'\n{AWS}", tls_keys());
     let stage = Stage::sending_to(&peer.url_at(kafka.ports.secured), &keys);

@@ -18,8 +18,8 @@ use programs::{PASSWORD, RabbitMq};
 use serde::Deserialize;
 use serde_json::Value;
 
-/// A broker of any protocol.
-pub struct Peer {
+/// A running broker of any protocol.
+pub struct TestBroker {
     pub protocol: Protocol,
     pub port: u16,
     pub server: Server,
@@ -38,11 +38,11 @@ pub struct Stored {
     pub key: Option<String>,
     pub headers: BTreeMap<String, String>,
     pub body: Option<String>,
-    /// The facts that only this protocol has.
+    /// Properties that only this protocol has.
     pub more: Value,
 }
 
-/// The way to a broker for tests without a relay.
+/// Returns a route that allows every address, for tests that use a client without a relay.
 pub fn route(url: &str) -> Route {
     Route { options: BrokerOptions::from_url(url).expect("a URL"), guard: Arc::new(|_| Ok(())) }
 }
@@ -51,7 +51,7 @@ pub fn message(destination: &str, id: impl ToString) -> Outgoing {
     Outgoing { destination: destination.into(), id: id.to_string(), ..Outgoing::default() }
 }
 
-/// Runs `client.py`.
+/// Runs `client.py`, which creates, deletes or reads a destination with a client that isn't ours.
 pub fn client(protocol: Protocol, port: u16, verb: &str, destination: &str) -> Vec<Stored> {
     let mut client = Command::new(tool("broker-readers").join("bin/python"));
     client.arg(repository().join("tests/brokers/servers/client.py")).arg(format!("{protocol:?}").to_lowercase());
@@ -60,9 +60,9 @@ pub fn client(protocol: Protocol, port: u16, verb: &str, destination: &str) -> V
     serde_json::from_slice(&output.stdout).expect("messages")
 }
 
-impl Peer {
+impl TestBroker {
     /// Starts a broker for one test alone.
-    pub fn start(protocol: Protocol) -> Peer {
+    pub fn start(protocol: Protocol) -> TestBroker {
         let server = match protocol {
             Protocol::Kafka => Server::Kafka(Kafka::cluster(1).remove(0)),
             Protocol::Amqp => Server::RabbitMq(Arc::new(programs::rabbitmq("1MB"))),
@@ -70,31 +70,31 @@ impl Peer {
             Protocol::Redis => Server::Other(programs::redis("")),
             Protocol::Smtp => unreachable!("email has tests of its own"),
         };
-        Peer::of(protocol, server)
+        TestBroker::of(protocol, server)
     }
 
     /// A broker that the test does not kill. Kafka and RabbitMQ take seconds to start, so tests share them.
-    pub fn shared(protocol: Protocol) -> Peer {
+    pub fn shared(protocol: Protocol) -> TestBroker {
         static RUNNING: Mutex<Weak<RabbitMq>> = Mutex::new(Weak::new());
         if protocol == Protocol::Kafka {
-            return Peer::of(protocol, Server::Kafka(Kafka::shared()));
+            return TestBroker::of(protocol, Server::Kafka(Kafka::shared()));
         }
         if protocol != Protocol::Amqp {
-            return Peer::start(protocol);
+            return TestBroker::start(protocol);
         }
         let mut running = RUNNING.lock();
         let server = running.upgrade().unwrap_or_else(|| Arc::new(programs::rabbitmq("1MB")));
         *running = Arc::downgrade(&server);
-        Peer::of(protocol, Server::RabbitMq(server))
+        TestBroker::of(protocol, Server::RabbitMq(server))
     }
 
-    pub fn of(protocol: Protocol, server: Server) -> Peer {
+    pub fn of(protocol: Protocol, server: Server) -> TestBroker {
         let port = match &server {
             Server::Kafka(kafka) => kafka.server.port,
             Server::RabbitMq(rabbitmq) => rabbitmq.server.port,
             Server::Other(daemon) => daemon.port,
         };
-        Peer { protocol, port, server }
+        TestBroker { protocol, port, server }
     }
 
     pub fn scheme(&self) -> String {
@@ -105,17 +105,17 @@ impl Peer {
         self.url_at(self.port)
     }
 
-    /// The URL with its login, for a port that leads to the broker.
+    /// Returns the URL, with credentials, for a port that leads to the broker.
     pub fn url_at(&self, port: u16) -> String {
         let login = if self.protocol == Protocol::Kafka { String::new() } else { format!("shop:{PASSWORD}@") };
         format!("{}://{login}127.0.0.1:{port}", self.scheme())
     }
 
-    /// Puts a proxy before the broker.
+    /// Puts a proxy in front of the broker.
     pub fn proxy(&self) -> Arc<Proxy> {
         match &self.server {
             Server::Kafka(kafka) => kafka.proxy(),
-            _ => Arc::new(Proxy::before_port(self.port)),
+            _ => Arc::new(Proxy::for_port(self.port)),
         }
     }
 
@@ -163,7 +163,7 @@ impl Peer {
         }
     }
 
-    pub fn revive(&self) {
+    pub fn restart(&self) {
         match &self.server {
             Server::Kafka(kafka) => kafka.start(),
             Server::RabbitMq(rabbitmq) => rabbitmq.server.start(),

@@ -65,15 +65,15 @@ pub fn nats(settings: &str) -> Daemon {
 }
 
 pub fn nats_users() -> String {
-    let rights = json!({"publish": {"deny": ["forbidden"]}, "subscribe": ["_INBOX.>"]});
-    let shop = json!({"user": "shop", "password": PASSWORD, "permissions": rights});
+    let privileges = json!({"publish": {"deny": ["forbidden"]}, "subscribe": ["_INBOX.>"]});
+    let shop = json!({"user": "shop", "password": PASSWORD, "permissions": privileges});
     format!("authorization: {:#}\n", json!({"users": [{"user": "admin", "password": "admin-password"}, shop]}))
 }
 
-/// Starts Redis with the rights that docs/reference/brokers.md asks for.
+/// Starts Redis with the privileges that docs/reference/brokers.md lists.
 pub fn redis(settings: &str) -> Daemon {
-    let rights = "~orders* ~{*}*:outboxd:* +eval +set +xadd +cluster|slots +asking +ping +readonly";
-    let settings = format!("save \"\"\nappendonly yes\nuser shop on >{PASSWORD} {rights}\n{settings}\n");
+    let privileges = "~orders* ~{*}*:outboxd:* +eval +set +xadd +cluster|slots +asking +ping +readonly";
+    let settings = format!("save \"\"\nappendonly yes\nuser shop on >{PASSWORD} {privileges}\n{settings}\n");
     redis_server("", &settings)
 }
 
@@ -89,8 +89,8 @@ pub fn redis_cli(port: u16, command: &str) -> String {
     String::from_utf8_lossy(&cli.output().expect("redis-cli runs").stdout).trim().into()
 }
 
-/// Starts a port with mutual TLS before `port`.
-pub fn front(port: u16, certificate: &str) -> Daemon {
+/// Starts a proxy that requires mutual TLS, and forwards to `port`.
+pub fn tls_proxy(port: u16, certificate: &str) -> Daemon {
     let front = Daemon::new("/usr/bin/python3", &format!("front.py {{port}} {port} {certificate}"));
     front.file("front.py", include_str!("front.py")).started()
 }

@@ -1,8 +1,9 @@
-//! Two relays with the settings of `outboxd init` and a remote database deliver a steady load through ordinary trouble: bad
-//! payloads, slow calls, an open snapshot, a target's outage, a quota, deploys and a killed relay. `OUTBOXD_SOAK_MINUTES` sets
-//! the duration, 30 by default.
+//! The soak test. Two relays with the settings of `outboxd init` and a remote database deliver a
+//! steady load through everyday problems: bad payloads, slow calls, an open snapshot, an outage of
+//! a target, a quota, deploys and a killed relay. `OUTBOXD_SOAK_MINUTES` sets the duration, 30 by
+//! default.
 
-mod judge;
+mod checker;
 mod project;
 mod quota;
 mod resources;
@@ -15,22 +16,22 @@ use outboxd_test_support::sql::{Session, number};
 use outboxd_test_support::stage::{PATIENCE, RelayProcess};
 use outboxd_test_support::wait_for;
 
-use self::judge::{Faults, Stream};
+use self::checker::{Faults, Stream};
 use self::project::{BROKEN_HANDLER, HANDLER, Project, TICK};
 use self::resources::Samples;
-use crate::round::alone;
+use crate::round::run_exclusively;
 
 /// Each stream gets one message in this time, which makes 75 per second in all.
 const PUBLISH_EVERY: Duration = Duration::from_millis(80);
 /// How long the topic with the quota is paused. The quota takes about half as long for its backlog.
 const PAUSE: Duration = Duration::from_secs(20);
-/// For each stream. One stall delays hundreds of messages.
+/// The most problems that are shown for each stream. One stall delays hundreds of messages.
 const PROBLEMS_SHOWN: usize = 10;
 
 #[test]
 #[ignore = "30 minutes: tests/long soak"]
 fn healthy_messages_arrive_once_and_on_time_and_resources_stay_flat() {
-    let _alone = alone();
+    let _exclusive = run_exclusively();
     let minutes = std::env::var("OUTBOXD_SOAK_MINUTES").map_or(30, |text| text.parse().expect("whole minutes"));
     let mut project = Project::new();
     let (survivor, victim) = (project.start_relay(), project.start_relay());
@@ -40,20 +41,20 @@ fn healthy_messages_arrive_once_and_on_time_and_resources_stay_flat() {
     let (published, samples, (faults, _replacement)) = scope(|scope| {
         let published = scope.spawn(|| publish(&database, &run));
         let samples = scope.spawn(|| Samples::take(survivor.pid(), &database, run.end));
-        let faults = cause_trouble(&mut project, victim, &run);
+        let faults = inject_faults(&mut project, victim, &run);
         (published.join().expect("the producer ends"), samples.join().expect("the sampler ends"), faults)
     });
     let waiting = "select count(*) from outbox where state <> 'delivered' and payload::jsonb ->> 'bad' = 'false'";
-    wait_for(PATIENCE + judge::SLOW_CALL, || number(&database, waiting) == 0);
+    wait_for(PATIENCE + checker::SLOW_CALL, || number(&database, waiting) == 0);
 
     let received = [project.steady.received(), project.unsteady.received(), project.metered.accepted()].concat();
     let mut problems = samples.problems();
     for stream in Stream::ALL {
-        let verdict = judge::judge(stream, &published, &received, &faults);
+        let verdict = checker::check(stream, &published, &received, &faults);
         println!("{stream:?}: {verdict}");
         problems.extend(verdict.problems.into_iter().take(PROBLEMS_SHOWN));
     }
-    problems.extend(judge::judge_ticks(&received, (run.end - run.start).as_secs() / TICK.as_secs()));
+    problems.extend(checker::check_ticks(&received, (run.end - run.start).as_secs() / TICK.as_secs()));
     let (throttled, backlog) = (project.metered.throttled(), PAUSE.div_duration_f64(PUBLISH_EVERY) as usize);
     let summary = format!("{throttled} requests were throttled, with a backlog of {backlog}");
     println!("{samples}{summary}");
@@ -61,7 +62,7 @@ fn healthy_messages_arrive_once_and_on_time_and_resources_stay_flat() {
     assert!(problems.is_empty(), "{problems:#?}");
 
     let kept = "select count(*) from outbox where state <> 'delivered' and payload::jsonb ->> 'bad' = 'true'";
-    let bad = (0..published.len()).filter(|number| judge::is_bad(*number)).count() * Stream::ALL.len();
+    let bad = (0..published.len()).filter(|number| checker::is_bad(*number)).count() * Stream::ALL.len();
     assert_eq!(number(&database, kept), bad as i64, "every bad message waits or is a dead letter");
 }
 
@@ -71,7 +72,7 @@ fn publish(database: &str, run: &Range<Instant>) -> Vec<Instant> {
     let mut published = Vec::new();
     while Instant::now() < run.end {
         let number = published.len();
-        let payload = format!(r#"{{"number": {number}, "bad": {}}}"#, judge::is_bad(number));
+        let payload = format!(r#"{{"number": {number}, "bad": {}}}"#, checker::is_bad(number));
         let headers = format!(r#"{{"tenant": "tenant-{}"}}"#, number % project::TENANTS);
         let calls = Stream::ALL
             .map(|stream| format!("outbox_publish('{}', '{payload}', headers => '{headers}')", stream.topic()));
@@ -85,7 +86,7 @@ fn publish(database: &str, run: &Range<Instant>) -> Vec<Instant> {
 }
 
 /// Returns when the faults happened, and the relay that replaces `victim`.
-fn cause_trouble(project: &mut Project, victim: RelayProcess, run: &Range<Instant>) -> (Faults, RelayProcess) {
+fn inject_faults(project: &mut Project, victim: RelayProcess, run: &Range<Instant>) -> (Faults, RelayProcess) {
     let at_percent = |percent: u32| {
         sleep_until(run.start + (run.end - run.start) * percent / 100);
         Instant::now()
@@ -119,7 +120,7 @@ fn cause_trouble(project: &mut Project, victim: RelayProcess, run: &Range<Instan
     at_percent(75);
     report.execute("commit").expect("the snapshot ends");
 
-    // A good deploy is no fault, so it excuses no delay.
+    // A good deploy is not a fault, so it must not delay any message.
     for percent in 76..90 {
         at_percent(percent);
         project.deploy(&format!("{HANDLER}// Version {percent}.\n"));

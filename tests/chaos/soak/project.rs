@@ -4,12 +4,12 @@ use std::fs;
 use std::time::Duration;
 
 use outboxd_test_support::postgres::TestPostgres;
-use outboxd_test_support::proxy::{Fashion, Proxy};
+use outboxd_test_support::proxy::{Behavior, Proxy};
 use outboxd_test_support::receiver::{Answer, Receiver};
 use outboxd_test_support::sql::execute;
 use outboxd_test_support::stage::{RelayProcess, Stage};
 
-use super::judge::{SLOW_CALL, is_slow};
+use super::checker::{SLOW_CALL, is_slow};
 use super::quota::MeteredTarget;
 
 pub const TENANTS: usize = 9;
@@ -42,8 +42,8 @@ pub struct Project {
 impl Project {
     pub fn new() -> Project {
         let stage = Stage::postgres();
-        let network = Proxy::before_postgres(TestPostgres::shared().socket_folder());
-        network.behave(Fashion::Delay(Duration::from_millis(2)));
+        let network = Proxy::for_postgres(TestPostgres::shared().socket_folder());
+        network.behave(Behavior::Delay(Duration::from_millis(2)));
         let database = network.postgres_url(stage.database.split(['/', '?']).nth(3).expect("the database's name"));
         let project = Project {
             stage,

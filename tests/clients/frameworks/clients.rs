@@ -62,7 +62,7 @@ fn rust<DB: OutboxDatabase>(project: &Project) {
     project.assert_gives_up(|| place_order().is_ok());
 
     place_order().unwrap();
-    project.assert_announced(&[7]);
+    project.assert_published_once(&[7]);
 }
 
 #[test]

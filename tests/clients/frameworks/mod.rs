@@ -55,7 +55,7 @@ struct Project {
 impl Project {
     fn postgres() -> Project {
         let server = TestPostgres::shared();
-        Project::new(server.database(), "public.outbox", Proxy::before(server.socket()), Server::Shared)
+        Project::new(server.database(), "public.outbox", Proxy::for_socket(server.socket()), Server::Shared)
     }
 
     /// The application reaches its database through PgBouncer, and has its tables and the outbox in the schema `app`.
@@ -64,18 +64,18 @@ impl Project {
         let database = server.database();
         let name = database_name(&database);
         execute(&database, &format!("create schema app; alter database {name} set search_path = app"));
-        let project = Project::new(database, "app.outbox", Proxy::before(server.socket()), Server::Shared);
-        Project { pooler: Some(Proxy::before(TestPgBouncer::shared().socket())), ..project }
+        let project = Project::new(database, "app.outbox", Proxy::for_socket(server.socket()), Server::Shared);
+        Project { pooler: Some(Proxy::for_socket(TestPgBouncer::shared().socket())), ..project }
     }
 
     fn freezable_postgres(table: &'static str) -> Project {
         let server = TestPostgres::start();
-        Project::new(server.database(), table, Proxy::before(server.socket()), Server::Postgres(server))
+        Project::new(server.database(), table, Proxy::for_socket(server.socket()), Server::Postgres(server))
     }
 
     fn freezable_mysql() -> Project {
         let server = TestMySql::start();
-        Project::new(server.database(), "outbox", Proxy::before(server.socket()), Server::MySql(server))
+        Project::new(server.database(), "outbox", Proxy::for_socket(server.socket()), Server::MySql(server))
     }
 
     fn new(database: String, table: &'static str, direct: Proxy, server: Server) -> Project {
@@ -144,7 +144,7 @@ impl Project {
     }
 
     /// Checks that the outbox has exactly one `orders.created` for each of these orders.
-    fn assert_announced(&self, orders: &[i64]) {
+    fn assert_published_once(&self, orders: &[i64]) {
         let created = format!("{} where topic = 'orders.created'", self.table);
         let announced = if self.is_mysql() { "json_extract(payload, '$.order')" } else { "(payload ->> 'order')::int" };
         for order in orders {
@@ -212,6 +212,6 @@ impl Project {
             let error = String::from_utf8_lossy(&again.stderr).to_lowercase();
             assert!(!again.status.success() && error.contains("duplicate"), "{error}");
         }
-        self.assert_announced(&orders);
+        self.assert_published_once(&orders);
     }
 }

@@ -177,7 +177,7 @@ impl<'a> Application<'a> {
         project.stage.outboxd(&["replay", "--all", "--yes"]).ok();
         assert!(wait_for(PATIENCE, is_delivered), "{}", relay.log());
 
-        project.assert_announced(&[7]);
+        project.assert_published_once(&[7]);
         let forged = crate::idempotency_page::signed(&uuid::Uuid::now_v7().to_string(), r#"{"order": 8}"#);
         assert_eq!(post(self.port, "/internal/invoices", &forged, r#"{"order": 8}"#).as_deref(), Some("401"));
         assert_eq!(self.post("/internal/invoices"), "401");
@@ -205,7 +205,7 @@ impl<'a> Application<'a> {
         self.project.assert_gives_up(|| self.post("/orders/9") == "200");
 
         assert_eq!(self.post("/orders/9"), "200");
-        self.project.assert_announced(&[7, 9]);
+        self.project.assert_published_once(&[7, 9]);
     }
 }
 
@@ -249,7 +249,7 @@ fn flyway_continues_after_a_relay_has_migrated_first() {
 
     assert!(application.start());
     assert_eq!(application.post("/orders/7"), "200");
-    project.assert_announced(&[7]);
+    project.assert_published_once(&[7]);
     project.assert_doctor_accepts_the_schema();
 }
 

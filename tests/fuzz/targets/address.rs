@@ -1,14 +1,17 @@
+//! The SSRF check of IP addresses, including IPv4 addresses that are embedded in IPv6 ones.
+
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 use outboxd::plugin::egress::{AddressGuard, is_public};
 
-/// Reads the sixteen bytes as an address, the first four as another, and tries the translated forms of that one too.
+/// Reads sixteen bytes as an IPv6 address, and the first four as an IPv4 address. Also tries the
+/// IPv6 addresses that embed the latter.
 pub fn try_one(bytes: &[u8]) {
     let Some(&bytes) = bytes.first_chunk::<16>() else { return };
     let [a, b, c, d, ..] = bytes;
     let (v4, v6) = (Ipv4Addr::new(a, b, c, d), Ipv6Addr::from(bytes));
     let [high, low] = [u16::from_be_bytes([a, b]), u16::from_be_bytes([c, d])];
-    let clothed = [
+    let embedded = [
         Ipv6Addr::new(0, 0, 0, 0, 0, 0xffff, high, low),
         Ipv6Addr::new(0, 0, 0, 0, 0xffff, 0, high, low),
         Ipv6Addr::new(0x64, 0xff9b, 0, 0, 0, 0, high, low),
@@ -23,10 +26,10 @@ pub fn try_one(bytes: &[u8]) {
     assert!(!admits(&nothing_granted, v6.into()) || is_public(v6.to_canonical()), "{v6}");
     let own = AddressGuard { refused: vec![SocketAddr::new(v4.into(), 443)], ..AddressGuard::default() };
     assert!(!admits(&own, v4.into()));
-    for clothed in clothed {
-        let admitted = admits(&nothing_granted, clothed.into());
-        assert!(!admitted || is_public(v4.into()), "{clothed} leads to {v4}");
-        assert!(!admits(&own, clothed.into()), "{clothed} leads to {v4}, which is the relay's own");
+    for embedded in embedded {
+        let admitted = admits(&nothing_granted, embedded.into());
+        assert!(!admitted || is_public(v4.into()), "{embedded} leads to {v4}");
+        assert!(!admits(&own, embedded.into()), "{embedded} leads to {v4}, which is the relay's own");
     }
 
     let granted = AddressGuard { private_networks: vec![IpAddr::from(v4).into()], ..AddressGuard::default() };

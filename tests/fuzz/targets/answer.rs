@@ -1,3 +1,5 @@
+//! Targets' responses, as the host and the built-in plugins parse them.
+
 use http::header::RETRY_AFTER;
 use http::{HeaderMap, HeaderValue, StatusCode};
 use outboxd::plugin::fuzzing::{raw_status, retry_after};
@@ -12,7 +14,8 @@ mod cluster;
 #[path = "../../../plugins/builtin/aws/src/refusal.rs"]
 mod refusal;
 
-/// The bytes are read as the start of an answer, as `Retry-After`, as an error of AWS and as an error of Redis.
+/// The bytes are read as the start of a response, as `Retry-After`, as an error of AWS and as an
+/// error of Redis.
 pub fn try_one(bytes: &[u8]) {
     if let Some(status) = raw_status(bytes) {
         assert!(bytes.windows(12).any(|line| line.starts_with(b"HTTP/1.") && &line[9..] == status.as_str().as_bytes()));

@@ -1,3 +1,5 @@
+//! The signing of requests for AWS.
+
 use http::Request;
 use outboxd::plugin::fuzzing::aws_authorization;
 

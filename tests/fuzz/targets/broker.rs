@@ -1,3 +1,5 @@
+//! The URLs of brokers, and the checks of messages to them.
+
 use outboxd::brokers::{BrokerOptions, Outgoing, Protocol};
 
 use crate::assert_readable;

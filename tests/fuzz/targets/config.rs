@@ -1,3 +1,5 @@
+//! The parser of `outboxd.toml`.
+
 use std::path::Path;
 use std::time::Duration;
 
@@ -7,7 +9,8 @@ use outboxd_core::{check_mysql_url, postgres_url};
 use crate::assert_readable;
 
 pub fn try_one(text: &str) {
-    // A secret may be read from any file of this machine, also from a terminal that never answers.
+    // Skip inputs that may name a file for a secret. That could be any file of this machine, even a
+    // terminal that blocks forever.
     if text.contains("file") {
         return;
     }

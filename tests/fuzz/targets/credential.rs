@@ -1,3 +1,5 @@
+//! Token responses, key files, origins, and the signatures and uploads of AWS SDKs.
+
 use http::{HeaderMap, HeaderValue};
 use outboxd::plugin::egress::Origin;
 use outboxd::plugin::egress::credentials::Endpoint;

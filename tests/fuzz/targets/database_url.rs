@@ -1,3 +1,5 @@
+//! Database URLs, and the names of discovered outboxes.
+
 use std::path::Path;
 use std::sync::LazyLock;
 

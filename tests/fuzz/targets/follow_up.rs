@@ -1,3 +1,5 @@
+//! The messages that handlers publish, subscriptions and checkpoints.
+
 use outboxd_core::{
     Checkpoint, Draft, FollowUp, Message, MessageId, Order, Payload, Spreading, Subscription, TopicPattern,
 };

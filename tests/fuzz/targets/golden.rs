@@ -1,3 +1,5 @@
+//! The parser of a plugin's test cases.
+
 use outboxd::plugin::Golden;
 
 use crate::assert_readable;

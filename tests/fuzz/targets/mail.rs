@@ -1,3 +1,5 @@
+//! Emails, and the replies of SMTP servers.
+
 use outboxd::brokers::fuzzing::{email, smtp_reply};
 use outboxd::brokers::{Outgoing, SendError};
 

@@ -1,3 +1,5 @@
+//! The parser of manifests. One that it accepts must stay within the global allowlist and limits.
+
 use std::time::Duration;
 
 use outboxd::plugin::egress::{HostPattern, is_public};

@@ -1,3 +1,5 @@
+//! Host patterns and topic patterns.
+
 use outboxd::plugin::egress::{Destination, HostPattern};
 use outboxd_core::TopicPattern;
 

@@ -1,3 +1,5 @@
+//! The checks of a `.wasm` file in the plugins folder.
+
 use outboxd::plugin::fuzzing::component_kind;
 
 use crate::assert_readable;

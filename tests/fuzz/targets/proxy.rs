@@ -1,3 +1,5 @@
+//! An outbound proxy's URL, exceptions and responses.
+
 use outboxd::plugin::egress::{Proxy, ProxyException};
 use outboxd::plugin::fuzzing::tunnel_status;
 

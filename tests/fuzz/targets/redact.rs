@@ -1,3 +1,5 @@
+//! The redaction of secrets.
+
 use outboxd_base::redact::{self, Redactor};
 use outboxd_core::{request_line, url_credentials};
 

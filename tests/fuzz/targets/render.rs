@@ -1,9 +1,12 @@
+//! Untrusted text in the admin UI and in the CLI's output. It must not change a page's structure,
+//! or control a terminal.
+
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use axum::body::{Body, to_bytes};
 use axum::http::Request;
-use outboxd::cli::{story, without_password};
+use outboxd::cli::{format_message, without_password};
 use outboxd_core::{AttemptRecord, LeaseStatus, MessageId, Reason, Settlement, Transition, one_line, safe_text};
 use outboxd_core::{Lane, OnDead, Order};
 use outboxd_store::{MemoryMessage, MemoryStore, OutboxAdmin as _, OutboxStore as _};
@@ -16,28 +19,28 @@ use crate::wait;
 /// Puts the text into every place that an outsider can write to.
 pub fn try_one(text: &str) {
     let (safe, line) = (safe_text(text, 40), one_line(text, 20));
-    assert!(safe.len() <= 40 && !drives_a_terminal(&safe), "{safe:?}");
-    assert!(line.chars().count() <= 20 && !drives_a_terminal(&line) && !line.contains(['\n', '\t']), "{line:?}");
+    assert!(safe.len() <= 40 && !has_control_characters(&safe), "{safe:?}");
+    assert!(line.chars().count() <= 20 && !has_control_characters(&line) && !line.contains(['\n', '\t']), "{line:?}");
     let shown = without_password(&format!("postgres://user:canary{}@host/{text}", text.replace(['@', '/'], "")));
     assert!(!shown.contains("canary") || text.contains("canary"), "{shown:?}");
 
-    static HARMLESS: LazyLock<Vec<String>> = LazyLock::new(|| wait(shown_of("harmless")).shapes);
-    let hostile = wait(shown_of(text));
+    static HARMLESS: LazyLock<Vec<String>> = LazyLock::new(|| wait(render("harmless")).shapes);
+    let hostile = wait(render(text));
     assert_eq!(hostile.shapes, *HARMLESS, "{text:?} breaks out of its place");
-    assert!(!drives_a_terminal(&hostile.story), "{:?}", hostile.story);
+    assert!(!has_control_characters(&hostile.cli_output), "{:?}", hostile.cli_output);
 }
 
-fn drives_a_terminal(text: &str) -> bool {
+fn has_control_characters(text: &str) -> bool {
     text.chars().any(|char| char.is_control() && char != '\n' && char != '\t')
 }
 
-struct Shown {
+struct Rendered {
     shapes: Vec<String>,
-    story: String,
+    cli_output: String,
 }
 
 /// The pages and the command line's output for a message that has `text` in every field.
-async fn shown_of(text: &str) -> Shown {
+async fn render(text: &str) -> Rendered {
     let store = Arc::new(MemoryStore::default());
     let id = store.put(MemoryMessage {
         topic: text.into(),
@@ -57,10 +60,10 @@ async fn shown_of(text: &str) -> Shown {
         let body = to_bytes(response.into_body(), 16 << 20).await.expect("a body");
         shapes.push(shape(&String::from_utf8_lossy(&body)));
     }
-    Shown { shapes, story: story(&message, &[]) }
+    Rendered { shapes, cli_output: format_message(&message, &[]) }
 }
 
-/// Makes the message die of an error that says `text`, so that it blocks its key.
+/// Dead-letters the message with `text` as its error, so that it blocks its key.
 async fn fail(store: &MemoryStore, id: MessageId, text: &str) {
     let order = Order::ByKey { on_dead: OnDead::Block };
     let lanes = [Lane::new(text, 1, order)];

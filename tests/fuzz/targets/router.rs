@@ -1,3 +1,6 @@
+//! Requests to the admin address. None may cause a server error, and neither a GET nor a cross-site
+//! request may change the outbox.
+
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
@@ -21,10 +24,10 @@ pub fn try_one(text: &str) {
     let request =
         headers.fold(Request::builder().method(method).uri(path), |request, (name, value)| request.header(name, value));
     let Ok(request) = request.body(Body::from(body.to_owned())) else { return };
-    wait(answer(request));
+    wait(check_response(request));
 }
 
-async fn answer(request: Request<Body>) {
+async fn check_response(request: Request<Body>) {
     let store = Arc::new(MemoryStore::default());
     for topic in ["a", "b"] {
         store.put(MemoryMessage { topic: topic.into(), payload: b"[1]".to_vec(), ..MemoryMessage::default() });

@@ -1,3 +1,5 @@
+//! Cron expressions and time zones.
+
 use outboxd_base::schedule::Timetable;
 
 use crate::assert_readable;

@@ -1,3 +1,5 @@
+//! Search terms, and the causes by which failures are grouped.
+
 use outboxd::operator::terms::Terms;
 use outboxd_core::{Clues, cause, request_line};
 use outboxd_store::Search;

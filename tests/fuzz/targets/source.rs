@@ -1,3 +1,5 @@
+//! Source files and code sections.
+
 use outboxd_files::fuzzing::{exports_handle, split_code};
 use outboxd_files::with_code;
 

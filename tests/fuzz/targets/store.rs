@@ -1,3 +1,5 @@
+//! Sequences of operations on the memory store, which are compared with a simple model.
+
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -20,7 +22,7 @@ enum Operation {
     Renew(u8),
     Settle(u8, Settled),
     Release(u8),
-    Pass { seconds: u8 },
+    AdvanceTime { seconds: u8 },
     Redrive(u8),
     Discard(u8),
     Pause { second_topic: bool },
@@ -35,7 +37,7 @@ enum Settled {
 }
 
 impl Operation {
-    fn drawn(bytes: &mut Unstructured<'_>) -> arbitrary::Result<Operation> {
+    fn from_bytes(bytes: &mut Unstructured<'_>) -> arbitrary::Result<Operation> {
         Ok(match bytes.int_in_range(0..=9)? {
             0 => Operation::Publish { second_topic: bytes.arbitrary()?, dedup: bytes.arbitrary()? },
             1 => Operation::Claim {
@@ -48,7 +50,7 @@ impl Operation {
                 *bytes.choose(&[Settled::Delivered, Settled::Retry, Settled::Dead])?,
             ),
             4 => Operation::Release(bytes.arbitrary()?),
-            5 => Operation::Pass { seconds: bytes.arbitrary()? },
+            5 => Operation::AdvanceTime { seconds: bytes.arbitrary()? },
             6 => Operation::Redrive(bytes.arbitrary()?),
             7 => Operation::Discard(bytes.arbitrary()?),
             8 => Operation::Pause { second_topic: bytes.arbitrary()? },
@@ -57,31 +59,31 @@ impl Operation {
     }
 }
 
-/// The true state of a message, by the test's own account.
+/// A message's state according to the model.
 #[derive(Debug, Default)]
 struct Expected {
     lease: Option<LeaseId>,
     attempts: u32,
     state: Option<State>,
-    /// A person discarded it, and nobody has redriven it since.
+    /// An operator discarded it, and nobody has redriven it since.
     is_discarded: bool,
 }
 
-/// Runs any sequence of operations: a lease holds until it is spent or another one is given, and nobody else changes
-/// the message.
+/// Runs a sequence of operations. A lease must hold until it is settled or replaced, and no other
+/// lease may change the message.
 pub fn try_one(bytes: &[u8]) {
     let mut bytes = Unstructured::new(bytes);
     wait(async {
         let mut run =
             Run { store: MemoryStore::default(), messages: Vec::new(), leases: Vec::new(), expected: BTreeMap::new() };
         for _ in 0..OPERATIONS_MAX {
-            let Ok(operation) = Operation::drawn(&mut bytes) else { break };
+            let Ok(operation) = Operation::from_bytes(&mut bytes) else { break };
             if bytes.is_empty() {
                 break;
             }
-            let said = format!("{operation:?}");
+            let description = format!("{operation:?}");
             run.perform(operation).await;
-            run.check(&said).await;
+            run.check(&description).await;
         }
     });
 }
@@ -125,7 +127,7 @@ impl Run {
                     Transition::Released { after: Duration::ZERO, reason: Reason::Interrupted, error: String::new() };
                 self.settle(lease, transition, State::Pending, 1).await;
             }
-            Operation::Pass { seconds } => self.store.advance(Duration::from_secs(seconds.into())),
+            Operation::AdvanceTime { seconds } => self.store.advance(Duration::from_secs(seconds.into())),
             Operation::Redrive(message) => {
                 let Some(id) = chosen(&self.messages, message) else { return };
                 let selection = Selection::Ids(vec![id]);
@@ -186,10 +188,10 @@ impl Run {
         }
     }
 
-    async fn settle(&mut self, lease: u8, transition: Transition, state: State, given_back: u32) {
+    async fn settle(&mut self, lease: u8, transition: Transition, state: State, attempts_refunded: u32) {
         let Some(held) = chosen(&self.leases, lease) else { return };
         let record = AttemptRecord::of(Attempt(1));
-        let is_release = given_back > 0;
+        let is_release = attempts_refunded > 0;
         let settlement = [Settlement {
             id: held.id,
             lease_id: held.lease_id,
@@ -211,7 +213,7 @@ impl Run {
         assert_eq!(settled.expect("the memory store answers"), [status]);
         if status == LeaseStatus::Held {
             let expected = self.expected.get_mut(&held.id).expect("a message of ours");
-            let attempts = expected.attempts - given_back;
+            let attempts = expected.attempts - attempts_refunded;
             *expected = Expected { lease: None, attempts, state: Some(state), is_discarded: false };
         }
     }

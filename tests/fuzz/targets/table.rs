@@ -1,3 +1,5 @@
+//! Table names, and how they are quoted in SQL.
+
 use outboxd_core::{TableName, quoted};
 
 use crate::assert_readable;

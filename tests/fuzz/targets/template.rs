@@ -1,3 +1,5 @@
+//! Settings that have placeholders for a message's values and for secrets.
+
 use outboxd::plugin::egress::{Destination, HostPattern};
 use outboxd::plugin::fuzzing::filled_url;
 

@@ -1,3 +1,5 @@
+//! The URLs that plugins request.
+
 use http::{Method, Uri};
 use outboxd::plugin::egress::{Destination, Host, HostPattern};
 use outboxd::plugin::fuzzing::admitted;

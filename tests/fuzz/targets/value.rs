@@ -1,3 +1,5 @@
+//! Binary payloads, exact JSON, selections and the fields of endpoints.
+
 use outboxd::exact_json::ExactJson;
 use outboxd::operator::selected::Selected;
 use outboxd_core::{TenantSource, binary, endpoint_rules};

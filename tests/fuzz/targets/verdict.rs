@@ -1,12 +1,14 @@
+//! How the end of a call becomes an outcome, and then the message's next state.
+
 use std::time::Duration;
 
 use arbitrary::Unstructured;
-use outboxd::plugin::fuzzing::{Answer, judged};
+use outboxd::plugin::fuzzing::{GuestEnding, outcome_of};
 use outboxd_core::{
     Attempt, Backoff, Blame, ERROR_BYTES_MAX, Jitter, Outcome, Reason, RetryPolicy, Transition, decide,
 };
 
-/// Tries the way from the end of a call, with the host's observations, to the fate of the message.
+/// The bytes choose how a call ended, what the host observed, and a retry policy.
 pub fn try_one(bytes: &[u8]) {
     // Missing bytes at the end count as zeros, so every input is a case.
     let _ = judge_and_decide(&mut Unstructured::new(bytes));
@@ -14,13 +16,13 @@ pub fn try_one(bytes: &[u8]) {
 
 fn judge_and_decide(bytes: &mut Unstructured<'_>) -> arbitrary::Result<()> {
     let answer = match bytes.int_in_range(0..=3)? {
-        0 => Answer::Success,
-        1 => Answer::Cancel(bytes.arbitrary()?),
-        2 => Answer::Retry(bytes.arbitrary()?, bytes.arbitrary()?),
-        _ => Answer::Trap(bytes.arbitrary()?),
+        0 => GuestEnding::Success,
+        1 => GuestEnding::Cancel(bytes.arbitrary()?),
+        2 => GuestEnding::Retry(bytes.arbitrary()?, bytes.arbitrary()?),
+        _ => GuestEnding::Trap(bytes.arbitrary()?),
     };
-    let is_success = matches!(answer, Answer::Success);
-    let outcome = judged(answer, bytes.arbitrary()?, bytes.arbitrary()?, bytes.arbitrary()?);
+    let is_success = matches!(answer, GuestEnding::Success);
+    let outcome = outcome_of(answer, bytes.arbitrary()?, bytes.arbitrary()?, bytes.arbitrary()?);
     match &outcome {
         Outcome::Success => assert!(is_success, "only a success is one"),
         Outcome::Retry { error, .. } | Outcome::Cancel { error } | Outcome::Fault { error, .. } => {

@@ -39,12 +39,12 @@ async def handle(message: Message) -> object:
 
 async def two(_: object = None) -> None:
     data = json.dumps({"random": numbers()}).encode()
-    with urllib.request.urlopen(urllib.request.Request(setting("url"), data, method="POST")) as answer:
-        assert answer.status == 200
+    with urllib.request.urlopen(urllib.request.Request(setting("url"), data, method="POST")) as response:
+        assert response.status == 200
     await asyncio.sleep(0.001)
-    answer = outboxd.post(setting("url"), {"random": numbers()})
-    if answer.status != 200:
-        raise retry(f"HTTP {answer.status}")
+    response = outboxd.post(setting("url"), {"random": numbers()})
+    if response.status != 200:
+        raise retry(f"HTTP {response.status}")
 
 
 async def pay(message: Message) -> None:

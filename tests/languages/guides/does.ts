@@ -66,8 +66,8 @@ const works: Record<string, (message: Message) => unknown> = {
 
 async function two(): Promise<void> {
   const random = [Math.random(), crypto.randomUUID(), uuid()];
-  const answer = await fetch(setting('url'), { method: 'POST', body: JSON.stringify({ random }) });
-  if (!answer.ok) throw new Error(`HTTP ${answer.status}`);
+  const response = await fetch(setting('url'), { method: 'POST', body: JSON.stringify({ random }) });
+  if (!response.ok) throw new Error(`HTTP ${response.status}`);
   await new Promise((resolve) => setTimeout(resolve, 1));
   const key = post(setting('url'), { random: [Math.random(), crypto.randomUUID(), uuid()] });
   if (key.status !== 200) throw retry(`HTTP ${key.status}`);

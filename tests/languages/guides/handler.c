@@ -21,11 +21,11 @@ static bool two(const char *url, outboxd_failure *failure)
     for (int part = 0; part < 2; part++) {
         plugin_list_u8_t body = bodyf("{\"random\": [\"%s\", \"%x %x\", \"%llx\"]}", random_uuid(), rand(), rand(),
                                       (unsigned long long)random_number());
-        const outboxd_answer *answer = post_json(url, body, failure);
-        if (answer == NULL)
+        const outboxd_answer *response = post_json(url, body, failure);
+        if (response == NULL)
             return false;
-        if (answer->status != 200)
-            return retry(failure, -1, "HTTP %d", answer->status);
+        if (response->status != 200)
+            return retry(failure, -1, "HTTP %d", response->status);
     }
     return true;
 }

@@ -5,17 +5,17 @@ static bool create(const char *path, outboxd_header key, plugin_list_u8_t body, 
     // A header without a name ends the list.
     outboxd_header headers[] = {
         {"authorization", "Bearer " SECRET("BILLING_KEY")}, {"content-type", "application/json"}, key, {0}};
-    const outboxd_answer *answer = request("POST", textf("%s%s", setting("api"), path), headers, body, failure);
-    if (answer == NULL)
+    const outboxd_answer *response = request("POST", textf("%s%s", setting("api"), path), headers, body, failure);
+    if (response == NULL)
         return false;
     // Some APIs report errors with a 200, so require an ID in the response.
-    if (answer->status < 300 && (*id = json_text(answer->body, "id")) != NULL)
+    if (response->status < 300 && (*id = json_text(response->body, "id")) != NULL)
         return true;
     // The order is invalid, so retrying would not help.
-    if (answer->status == 422)
-        return cancel(failure, "HTTP 422: %s", answer->text);
+    if (response->status == 422)
+        return cancel(failure, "HTTP 422: %s", response->text);
     // Retry everything else, including 429 and a 401 that clears once the token is fixed.
-    return retry(failure, answer->retry_after_ms, "HTTP %d: %s", answer->status, answer->text);
+    return retry(failure, response->retry_after_ms, "HTTP %d: %s", response->status, response->text);
 }
 
 bool deliver(const outboxd_message *message, outboxd_failure *failure)

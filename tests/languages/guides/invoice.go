@@ -32,21 +32,21 @@ func invoice(order Order, _ outboxd.Message) error {
 
 func create(path string, value any, headers ...outboxd.Header) (string, error) {
 	token := outboxd.Header{Name: "authorization", Value: "Bearer " + outboxd.Secret("BILLING_KEY")}
-	answer, err := outboxd.Post(outboxd.Setting("api")+path, value, append(headers, token)...)
+	response, err := outboxd.Post(outboxd.Setting("api")+path, value, append(headers, token)...)
 	if err != nil {
 		return "", err
 	}
 	// Some APIs report errors with a 200, so require an ID in the response.
 	var created struct{ ID string }
-	if answer.Status < 300 && json.Unmarshal(answer.Body, &created) == nil && created.ID != "" {
+	if response.Status < 300 && json.Unmarshal(response.Body, &created) == nil && created.ID != "" {
 		return created.ID, nil
 	}
 	// The order is invalid, so retrying would not help.
-	if answer.Status == 422 {
-		return "", outboxd.Cancel("HTTP 422: %s", answer.Body)
+	if response.Status == 422 {
+		return "", outboxd.Cancel("HTTP 422: %s", response.Body)
 	}
 	// Retry everything else, including 429 and a 401 that clears once the token is fixed.
-	return "", outboxd.Retry(answer.RetryAfter(), "HTTP %d: %s", answer.Status, answer.Body)
+	return "", outboxd.Retry(response.RetryAfter(), "HTTP %d: %s", response.Status, response.Body)
 }
 
 func main() {}

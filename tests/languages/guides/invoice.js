@@ -16,13 +16,13 @@ async function create(path, value, key) {
     'content-type': 'application/json',
     'idempotency-key': key,
   };
-  const answer = await fetch(setting('api') + path, { method: 'POST', headers, body: JSON.stringify(value) });
-  const text = await answer.text();
+  const response = await fetch(setting('api') + path, { method: 'POST', headers, body: JSON.stringify(value) });
+  const text = await response.text();
   // Some APIs report errors with a 200, so require an ID in the response.
-  const id = answer.ok && JSON.parse(text).id;
+  const id = response.ok && JSON.parse(text).id;
   if (id) return id;
   // The order is invalid, so retrying would not help.
-  if (answer.status === 422) throw cancel(`HTTP 422: ${text}`);
+  if (response.status === 422) throw cancel(`HTTP 422: ${text}`);
   // Retry everything else, including 429 and a 401 that clears once the token is fixed.
-  throw retry(`HTTP ${answer.status}: ${text}`);
+  throw retry(`HTTP ${response.status}: ${text}`);
 }

@@ -14,12 +14,12 @@ def handle(message: Message) -> None:
 
 def create(path: str, value: object, headers: dict[str, str]) -> str:
     token = {"authorization": f"Bearer {secret('BILLING_KEY')}"}
-    answer = post(setting("api") + path, value, token | headers)
+    response = post(setting("api") + path, value, token | headers)
     # Some APIs report errors with a 200, so require an ID in the response.
-    if answer.status < 300 and "id" in answer.json():
-        return answer.json()["id"]
+    if response.status < 300 and "id" in response.json():
+        return response.json()["id"]
     # The order is invalid, so retrying would not help.
-    if answer.status == 422:
-        raise cancel(f"HTTP 422: {answer.text}")
+    if response.status == 422:
+        raise cancel(f"HTTP 422: {response.text}")
     # Retry everything else, including 429 and a 401 that clears once the token is fixed.
-    raise retry(f"HTTP {answer.status}: {answer.text}", answer.retry_after_ms)
+    raise retry(f"HTTP {response.status}: {response.text}", response.retry_after_ms)

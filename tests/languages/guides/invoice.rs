@@ -25,13 +25,13 @@ pub fn deliver(order: Order, _message: &Message) -> Result<(), Failure> {
 }
 
 fn create(request: http::Request) -> Result<Created, Failure> {
-    let answer = request.header("authorization", format!("Bearer {}", secret("BILLING_KEY"))).send()?;
-    match answer.status {
+    let response = request.header("authorization", format!("Bearer {}", secret("BILLING_KEY"))).send()?;
+    match response.status {
         // Some APIs report errors with a 200, so require an ID in the response.
-        200..=299 => answer.json(),
+        200..=299 => response.json(),
         // The order is invalid, so retrying would not help.
-        422 => Err(cancel(format!("HTTP 422: {}", answer.text()))),
+        422 => Err(cancel(format!("HTTP 422: {}", response.text()))),
         // Retry everything else, including 429 and a 401 that clears once the token is fixed.
-        status => Err(retry(format!("HTTP {status}: {}", answer.text()), answer.retry_after())),
+        status => Err(retry(format!("HTTP {status}: {}", response.text()), response.retry_after())),
     }
 }

@@ -65,9 +65,9 @@ fn pass_on(payload: &[u8]) -> Result<(), Failure> {
 fn two(url: &str) -> Result<(), Failure> {
     for _ in 0..2 {
         let random = [RandomState::new().hash_one(0), RandomState::new().hash_one(0)];
-        let answer = http::post(url).json(&json!({ "random": random }))?.send()?;
-        if answer.status != 200 {
-            return Err(cancel(format!("HTTP {}", answer.status)));
+        let response = http::post(url).json(&json!({ "random": random }))?.send()?;
+        if response.status != 200 {
+            return Err(cancel(format!("HTTP {}", response.status)));
         }
     }
     Ok(())

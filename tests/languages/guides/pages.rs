@@ -22,7 +22,7 @@ pub fn commands(page: &str) -> Vec<String> {
 }
 
 #[test]
-fn the_shared_page_begins_as_a_languages_own_does() {
+fn the_tutorial_starts_with_the_commands_of_the_javascript_guide() {
     let first = blocks(SHARED).next();
 
     assert!(first.is_some() && first == blocks(JS).next(), "{first:?}");

@@ -5,12 +5,13 @@ bool deliver(const outboxd_message *message, outboxd_failure *failure)
     plugin_list_u8_t payment;
     if (!saved(&payment)) {
         outboxd_header headers[] = {{"content-type", "application/json"}, {"idempotency-key", idempotency_key("payment")}, {0}};
-        const outboxd_answer *answer = request("POST", textf("%s/payments", setting("api")), headers, message->payload, failure);
-        if (answer == NULL)
+        const outboxd_answer *response =
+            request("POST", textf("%s/payments", setting("api")), headers, message->payload, failure);
+        if (response == NULL)
             return false;
-        if (answer->status != 201)
-            return retry(failure, -1, "HTTP %d: %s", answer->status, answer->text);
-        payment = answer->body;
+        if (response->status != 201)
+            return retry(failure, -1, "HTTP %d: %s", response->status, response->text);
+        payment = response->body;
         save(payment);
     }
     const char *id = json_text(payment, "id");

@@ -19,12 +19,12 @@ func pay(order json.RawMessage, _ outboxd.Message) error {
 	}
 	if !found {
 		key := outboxd.Header{Name: "idempotency-key", Value: outboxd.IdempotencyKey("payment")}
-		answer, err := outboxd.Post(outboxd.Setting("api")+"/payments", order, key)
+		response, err := outboxd.Post(outboxd.Setting("api")+"/payments", order, key)
 		if err != nil {
 			return err
 		}
-		if answer.Status != 201 || json.Unmarshal(answer.Body, &payment) != nil {
-			return outboxd.Retry(0, "HTTP %d: %s", answer.Status, answer.Body)
+		if response.Status != 201 || json.Unmarshal(response.Body, &payment) != nil {
+			return outboxd.Retry(0, "HTTP %d: %s", response.Status, response.Body)
 		}
 		if err := outboxd.Save(payment); err != nil {
 			return err

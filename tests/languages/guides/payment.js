@@ -4,9 +4,9 @@ import { idempotencyKey, jsonOf, post, publish, retry, save, saved, sendToBroker
 export function handle(message) {
   let payment = saved();
   if (!payment) {
-    const answer = post(`${setting('api')}/payments`, jsonOf(message), { 'idempotency-key': idempotencyKey('payment') });
-    if (answer.status !== 201) throw retry(`HTTP ${answer.status}: ${answer.text}`);
-    payment = JSON.parse(answer.text);
+    const response = post(`${setting('api')}/payments`, jsonOf(message), { 'idempotency-key': idempotencyKey('payment') });
+    if (response.status !== 201) throw retry(`HTTP ${response.status}: ${response.text}`);
+    payment = JSON.parse(response.text);
     save(payment);
   }
   sendToBroker('events', 'payments', payment, { key: payment.id, headers: { shop: 'eu' } });

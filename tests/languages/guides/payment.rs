@@ -13,9 +13,9 @@ pub fn deliver(message: &Message) -> Result<(), Failure> {
         None => {
             let request = http::post(&format!("{}/payments", setting("api")?));
             let request = request.header("idempotency-key", idempotency_key("payment"));
-            let answer = request.header("content-type", "application/json").body(&*message.payload).send()?;
-            answer.accepted()?;
-            let payment = answer.json()?;
+            let response = request.header("content-type", "application/json").body(&*message.payload).send()?;
+            response.accepted()?;
+            let payment = response.json()?;
             save(&payment)?;
             payment
         }

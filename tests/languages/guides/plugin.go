@@ -113,12 +113,12 @@ func deliver(payload json.RawMessage, message outboxd.Message) error {
 func two(url string) error {
 	for range 2 {
 		random := []string{outboxd.UUID(), fmt.Sprint(rand.Int63()), cryptorand.Text()}
-		answer, err := outboxd.Post(url, map[string]any{"random": random})
+		response, err := outboxd.Post(url, map[string]any{"random": random})
 		if err != nil {
 			return err
 		}
-		if answer.Status != 200 {
-			return outboxd.Retry(0, "HTTP %d", answer.Status)
+		if response.Status != 200 {
+			return outboxd.Retry(0, "HTTP %d", response.Status)
 		}
 	}
 	return nil

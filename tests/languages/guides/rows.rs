@@ -13,8 +13,8 @@ pub fn deliver_all(messages: &[Message]) -> Result<Outcomes, Failure> {
     for message in messages {
         rows.push(json!({ "id": message.id, "data": message.json::<Value>()? }));
     }
-    let answer = http::post(&format!("{}/rows", setting("api")?)).json(&rows)?.send()?;
-    answer.accepted()?;
-    let Rejected { errors } = answer.json()?;
+    let response = http::post(&format!("{}/rows", setting("api")?)).json(&rows)?.send()?;
+    response.accepted()?;
+    let Rejected { errors } = response.json()?;
     Ok(messages.iter().map(|message| errors.get(&message.id).map_or(Ok(()), |why| Err(cancel(why)))).collect())
 }

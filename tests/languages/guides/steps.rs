@@ -1,5 +1,8 @@
-//! Checks checkpoints, brokers and follow-ups in each language's plugin. For `pay` it runs the example of its page, then sends two
-//! requests. For `pass-on` it sends a tombstone and its payload's very bytes, and publishes those.
+//! Checks checkpoints, brokers and follow-ups in each language's plugin.
+//!
+//! For the action `pay`, the handler runs its guide's payment example, and then sends two requests.
+//! For `pass-on`, it sends a tombstone and its unchanged payload to a broker, and publishes that
+//! payload.
 
 use outboxd_test_support::receiver::{Answer, Receiver};
 use serde_json::{Value, json};
@@ -33,13 +36,13 @@ fn receipts(stage: &Stage) -> Vec<Value> {
     serde_json::from_str(&stage.outboxd(&["messages", "list", "--topic", "mail.receipt", "--json"]).ok()).expect("JSON")
 }
 
-/// Plays golden messages for each option of a message and for each way in which a broker fails.
+/// Runs test cases for each option of a message, and for each way in which a broker fails.
 pub fn options_arrive_and_only_a_refusal_cancels(stage: &Stage, receiver: &Receiver) {
     let (pay, payment) = (json!({ "payload": { "do": "pay" } }), json!({ "id": "p-7" }));
     let passed = json!({ "do": "pass-on" });
     let order = json!({ "do": "invoice", "id": "7", "email": "me@shop.example", "total": 12.5 });
     let create = |path: &str, key: &str| json!({ "method": "POST", "url": receiver.url(path), "headers": { "idempotency-key": key } });
-    let mut goldens = vec![
+    let mut test_cases = vec![
         // Every language derives the same key from the message's ID and the name "customer".
         json!({
             "message": { "id": "01890a5d-ac96-774b-bcce-b302099a8057", "payload": order },
@@ -71,16 +74,16 @@ pub fn options_arrive_and_only_a_refusal_cancels(stage: &Stage, receiver: &Recei
     for (error, outcome) in [("refused", "cancel"), ("denied", "retry"), ("unavailable", "retry"), ("unknown", "retry")]
     {
         let expect = json!({ "outcome": outcome, "error": format!("{error}: "), "requests": [] });
-        goldens.push(json!({ "message": pay, "saved": payment, "confirms": [{ "error": error }], "expect": expect }));
+        test_cases.push(json!({ "message": pay, "saved": payment, "confirms": [{ "error": error }], "expect": expect }));
     }
-    for (number, golden) in goldens.iter().enumerate() {
+    for (number, test_case) in test_cases.iter().enumerate() {
         let file = stage.plugins().join(format!("orders.tests/steps-{number}.json"));
-        std::fs::write(file, golden.to_string()).expect("written");
+        std::fs::write(file, test_case.to_string()).expect("written");
     }
 
     let said = stage.outboxd(&["plugin", "test", "plugins/orders.wasm"]).ok();
 
-    assert_eq!(said.matches("ok      steps-").count(), goldens.len(), "{said}");
+    assert_eq!(said.matches("ok      steps-").count(), test_cases.len(), "{said}");
     // That handler also posts a random ID.
     assert!(said.contains("WARNING steps-2.json: the body of POST") && said.matches("WARNING").count() == 1, "{said}");
 }

@@ -39,7 +39,7 @@ enum Fault {
 #[ignore = "tests/long at-most-once runs it"]
 fn nothing_arrives_twice_on_postgres() {
     let server = TestPostgres::start();
-    let proxy = Proxy::before_postgres(server.socket_folder());
+    let proxy = Proxy::for_postgres(server.socket_folder());
     run("postgres", Stage::on(sql::tcp_url(&proxy, &server.database())), &proxy, || {
         server.stop_with(SIGQUIT);
         server.restart();
@@ -50,7 +50,7 @@ fn nothing_arrives_twice_on_postgres() {
 #[ignore = "tests/long at-most-once runs it"]
 fn nothing_arrives_twice_on_mysql() {
     let server = TestMySql::start();
-    let proxy = Proxy::before(server.socket());
+    let proxy = Proxy::for_socket(server.socket());
     run("mysql", Stage::on(TestMySql::url_through(&proxy, &server.database())), &proxy, || {
         server.kill();
         server.restart();

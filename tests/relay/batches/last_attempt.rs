@@ -45,7 +45,7 @@ fn a_batch_that_may_have_had_an_effect_is_not_sent_again_within_its_attempt() {
 }
 
 #[test]
-fn such_batches_shrink_until_a_final_attempt_runs_alone() {
+fn batches_that_may_have_had_an_effect_shrink_until_the_final_attempt_runs_alone() {
     let fails_on_one =
         |request: &Received| Answer::status(if rows(request).iter().any(|row| row["n"] == 42) { 500 } else { 200 });
 

@@ -1,4 +1,4 @@
-//! What ends a batch's wait for more messages.
+//! When a batch stops waiting for more messages.
 
 use std::fs;
 

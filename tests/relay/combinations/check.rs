@@ -1,9 +1,9 @@
-//! Compares what the targets got with the numbered guarantees of docs/concepts/guarantees.md.
+//! Compares what the targets received with the numbered guarantees of docs/concepts/guarantees.md.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use super::draw::{Handler, Order, Plugin};
+use super::scenario::{Handler, Order, Plugin};
 use super::world::{Arrival, Event, World};
 
 /// The time from the start of a claim to its request.
@@ -22,7 +22,7 @@ pub fn findings(world: &World) -> Vec<String> {
             }
             let receipts = at("receipts").into_iter().filter(|one| one.event == Some(number));
             let receipts = (plugin.handler == Handler::FollowUps).then(|| ids(receipts).len());
-            let problems = delivery(world, event, &own, receipts).into_iter().chain(withdrawal(world, event, &own));
+            let problems = delivery(world, event, &own, receipts).into_iter().chain(attempt_after_cancellation(world, event, &own));
             let problems = problems.chain(repeat_without_operator(world, &own).filter(|_| plugin.at_most_once));
             findings.extend(problems.map(|problem| format!("{problem}: event {number} at {recipient}")));
         }
@@ -58,15 +58,15 @@ fn copies(world: &World) -> Vec<String> {
 fn delivery(world: &World, event: &Event, got: &[&Arrival], receipts: Option<usize>) -> Vec<&'static str> {
     let accepted = got.iter().filter(|one| one.is_accepted).count();
     let deliveries_max = 1 + world.resends.iter().filter(|(_, repeats)| *repeats).count();
-    let is_owed = event.id.is_some() && !event.is_poison && !event.expires && event.withdrawals.is_empty();
-    let is_calm = !world.setup.is_disturbed;
+    let is_owed = event.id.is_some() && !event.is_poison && !event.expires && event.cancellations.is_empty();
+    let is_undisturbed = !world.setup.is_disturbed;
     // After a crash, a request may be all that is left of a message that is cancelled or expires before its next attempt.
-    let receipts_min = usize::from(accepted > 0 && (is_calm || is_owed));
+    let receipts_min = usize::from(accepted > 0 && (is_undisturbed || is_owed));
     [
         ("guarantees 1 and 6: it is lost", is_owed && accepted == 0),
         ("guarantee 2: it was rolled back", event.id.is_none() && !got.is_empty()),
         ("guarantee 3: it has two IDs", ids(got.iter().copied()).len() > 1),
-        ("a duplicate without a cause", is_calm && accepted > deliveries_max),
+        ("a duplicate without a cause", is_undisturbed && accepted > deliveries_max),
         (
             "guarantees 4 and 7: its follow-up is not published once",
             receipts.is_some_and(|count| count < receipts_min || count > accepted.min(deliveries_max)),
@@ -87,17 +87,17 @@ fn repeat_without_operator(world: &World, got: &[&Arrival]) -> Option<&'static s
 }
 
 /// Only the attempt in flight may follow a cancel or a replace, or the one that a maximum wait has earned.
-fn withdrawal(world: &World, event: &Event, got: &[&Arrival]) -> Option<&'static str> {
-    let is_violated = event.withdrawals.iter().any(|withdrawal| {
+fn attempt_after_cancellation(world: &World, event: &Event, got: &[&Arrival]) -> Option<&'static str> {
+    let is_violated = event.cancellations.iter().any(|cancellation| {
         // A cancel leaves finished messages, which an operator may send again. A replace leaves nothing to send, except for a
         // delivered copy whose original was purged.
-        let may_resend = !withdrawal.is_replace || world.has_purged;
-        let next_resend = world.resends.iter().map(|(at, _)| *at).find(|at| *at > withdrawal.at && may_resend);
-        let later = got.iter().filter(|one| one.at > withdrawal.at && next_resend.is_none_or(|resend| one.at < resend));
+        let may_resend = !cancellation.is_replace || world.has_purged;
+        let next_resend = world.resends.iter().map(|(at, _)| *at).find(|at| *at > cancellation.at && may_resend);
+        let later = got.iter().filter(|one| one.at > cancellation.at && next_resend.is_none_or(|resend| one.at < resend));
         // A replace locks no copy, so nothing shows a claim that was running at its commit.
-        let was_being_claimed = withdrawal.is_replace && later.clone().any(|one| one.at < withdrawal.at + CLAIM_MAX);
+        let was_being_claimed = cancellation.is_replace && later.clone().any(|one| one.at < cancellation.at + CLAIM_MAX);
         let (is_in_flight, is_spared) =
-            (withdrawal.had_call_in_flight || was_being_claimed, withdrawal.is_replace && event.has_max_wait);
+            (cancellation.had_call_in_flight || was_being_claimed, cancellation.is_replace && event.has_max_wait);
         let has_batches = world.setup.plugins.iter().any(|plugin| plugin.handler == Handler::Batches);
         // A canary's fault uses no attempt, and neither does a split batch whose search gives up.
         let refunds = usize::from(is_spared && world.has_had_canary) + usize::from(is_spared && has_batches);
@@ -125,8 +125,8 @@ fn order(world: &World, plugin: &Plugin, got: &[&Arrival]) -> Vec<String> {
         if plugin.order == Order::Block && !first_times.is_sorted() {
             problems.push(format!("key {key} arrived as {numbers:?}"));
         }
-        let is_calm = !world.has_purged && !world.setup.is_disturbed;
-        if key.starts_with('r') && is_calm && numbers.last() != numbers.iter().max() {
+        let is_undisturbed = !world.has_purged && !world.setup.is_disturbed;
+        if key.starts_with('r') && is_undisturbed && numbers.last() != numbers.iter().max() {
             problems.push(format!("guarantee 8: key {key} ends on a replaced version in {numbers:?}"));
         }
     }

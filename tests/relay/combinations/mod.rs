@@ -1,11 +1,12 @@
-//! Features used together. A seed draws a configuration and a run of operations, with lagging and failing targets, for real
-//! relays. Afterwards everything must have ended, and each numbered guarantee must hold.
+//! Features used together. Each seed generates a configuration and a sequence of operations, which
+//! run against real relays with slow and failing targets. Afterwards everything must have ended,
+//! and each numbered guarantee must hold.
 //!
 //! `OUTBOXD_COMBINATIONS_MINUTES` runs further seeds for that long, from `OUTBOXD_COMBINATIONS_SEED` on. Those also kill and
 //! freeze relays.
 
 mod check;
-mod draw;
+mod scenario;
 mod world;
 
 use std::time::{Duration, Instant};
@@ -13,7 +14,7 @@ use std::time::{Duration, Instant};
 use outboxd_test_support::setting;
 use outboxd_test_support::stage::Stage;
 
-use self::draw::Scenario;
+use self::scenario::Scenario;
 use self::world::World;
 
 fn run_scenario(stage: Stage, seed: u64, scenario: &Scenario) {

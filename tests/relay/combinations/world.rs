@@ -1,4 +1,5 @@
-//! Performs the operations on an outbox with running relays, and remembers what producers and operators were told.
+//! Performs a scenario's steps on an outbox with running relays, and records what was published,
+//! cancelled, resent and received. `check.rs` examines that record afterwards.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -16,7 +17,7 @@ use sqlx::Connection;
 use tokio::runtime::Runtime;
 use uuid::Uuid;
 
-use super::draw::{Handler, Order, Plugin, Setup, Step, type_of, types_of_endpoint};
+use super::scenario::{Handler, Order, Plugin, Setup, Step, type_of, types_of_endpoint};
 
 const BATCHES: &str = "import { jsonOf, post, setting } from 'outboxd';
 export function handleBatch(messages) {
@@ -31,7 +32,7 @@ export function handle(message) {
 }";
 const LEASE: Duration = Duration::from_secs(2);
 
-/// What a producer published. Its position is the number in its payload.
+/// A message that a producer published. Its payload contains its index in `World::events`.
 #[derive(Debug)]
 pub struct Event {
     pub key: String,
@@ -40,12 +41,12 @@ pub struct Event {
     pub is_poison: bool,
     pub expires: bool,
     pub has_max_wait: bool,
-    pub withdrawals: Vec<Withdrawal>,
+    pub cancellations: Vec<Cancellation>,
 }
 
 /// A cancel or a replace that covered an event.
 #[derive(Debug)]
-pub struct Withdrawal {
+pub struct Cancellation {
     pub at: Instant,
     pub is_replace: bool,
     pub had_call_in_flight: bool,
@@ -233,16 +234,16 @@ impl World {
                 self.publish(Write::Replace(replace_key, message.delay(Duration::from_millis(*delay_ms))));
                 let in_flight =
                     sql::number(&self.stage.database, "select count(*) from outbox where state = 'processing'");
-                self.withdraw(true, in_flight > 0, |number, event| number < earlier && event.key == *key);
+                self.record_cancellation(true, in_flight > 0, |number, event| number < earlier && event.key == *key);
             }
             Step::Cancel { key } => {
                 let (_, in_flight) = self.transact(&Write::Cancel(topic, key));
-                self.withdraw(false, in_flight > 0, |_, event| event.key == *key);
+                self.record_cancellation(false, in_flight > 0, |_, event| event.key == *key);
             }
             Step::CancelId { back } => {
                 let Some(id) = self.events.iter().rev().nth(*back).and_then(|event| event.id) else { return };
                 let (_, in_flight) = self.transact(&Write::CancelId(id));
-                self.withdraw(false, in_flight > 0, |_, event| event.id == Some(id));
+                self.record_cancellation(false, in_flight > 0, |_, event| event.id == Some(id));
             }
             Step::Redrive => {
                 let started = Instant::now();
@@ -299,7 +300,7 @@ impl World {
             is_poison: false,
             expires: false,
             has_max_wait: false,
-            withdrawals: vec![],
+            cancellations: vec![],
         };
         adjust(&mut event);
         let payload = json!({ "event": self.events.len(), "poison": event.is_poison });
@@ -313,9 +314,9 @@ impl World {
         self.events.last_mut().unwrap().id = id;
     }
 
-    fn withdraw(&mut self, is_replace: bool, had_call_in_flight: bool, covers: impl Fn(usize, &Event) -> bool) {
+    fn record_cancellation(&mut self, is_replace: bool, had_call_in_flight: bool, covers: impl Fn(usize, &Event) -> bool) {
         for (_, event) in self.events.iter_mut().enumerate().filter(|(number, event)| covers(*number, event)) {
-            event.withdrawals.push(Withdrawal { at: Instant::now(), is_replace, had_call_in_flight });
+            event.cancellations.push(Cancellation { at: Instant::now(), is_replace, had_call_in_flight });
         }
     }
 
@@ -379,7 +380,8 @@ impl World {
                     and (state <> 'dead' or (reason <> 'expired' and cast(payload as char(100)) not like '%true%'))",
                 self.setup.topic
             );
-            // The broken plugin's copies never get the attempt that they were spared for.
+            // Copies for the broken plugin never get the attempt that a maximum wait grants them,
+            // so their `spared` records stay.
             let key = if self.stage.database.starts_with("mysql") { "`key`" } else { "key" };
             let records =
                 format!("select count(*) from outbox_control where topic <> '' and {key} not like '% spared'");

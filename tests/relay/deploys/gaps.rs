@@ -1,4 +1,5 @@
-//! A subscriber whose files are missing returns under another name, or not at all.
+//! A subscriber's files go missing, and it then returns under another name, or not at all. The time
+//! while they are missing is called the gap.
 
 use std::fs;
 use std::ops::RangeInclusive;
@@ -11,7 +12,7 @@ use outboxd_test_support::stage::{RelayProcess, Stage};
 use super::{numbers, use_defaults, wait_for_rows, webhook, write};
 
 crate::on_every_database! {
-    the_untried_copies_of_a_gap_are_discarded_and_can_be_redriven,
+    copies_made_while_a_subscriber_was_missing_are_discarded_and_can_be_redriven,
     a_relay_that_starts_during_a_deploy_copies_for_the_missing_subscriber_until_it_is_disabled,
 }
 
@@ -30,11 +31,11 @@ fn start<const N: usize>(stage: &Stage, receiver: &Receiver) -> [RelayProcess; N
     subscribe(stage, "crm", &receiver.url("/crm"));
     subscribe(stage, "lake", &receiver.url("/lake"));
     let relays = [(); N].map(|()| stage.relay());
-    all_log(&relays, "serves crm/orders");
+    wait_for_all_logs(&relays, "serves crm/orders");
     relays
 }
 
-fn all_log(relays: &[RelayProcess], text: &str) {
+fn wait_for_all_logs(relays: &[RelayProcess], text: &str) {
     relays.iter().for_each(|relay| relay.wait_for_log(text));
 }
 
@@ -45,14 +46,14 @@ fn a_renamed_subscriber_gets_each_event_once_and_in_order_and_a_dead_letter_bloc
     receiver.answer(|request| Answer::status(if request.path == "/crm" && request.json() == 101 { 410 } else { 200 }));
     let relays: [_; 3] = start(&stage, &receiver);
     fs::remove_file(stage.plugins().join("crm.toml")).unwrap();
-    all_log(&relays, "plugin crm was removed");
+    wait_for_all_logs(&relays, "plugin crm was removed");
     publish(&stage, "healthy", 1..=20);
     publish(&stage, "blocked", 101..=102);
     wait_for_rows(&stage, "topic = 'lake/orders' and state = 'delivered'", 22);
     stage.outboxd(&["pause", "crm/orders"]).ok();
 
     subscribe(&stage, "sales", &receiver.url("/crm"));
-    all_log(&relays, "serves sales/orders");
+    wait_for_all_logs(&relays, "serves sales/orders");
     publish(&stage, "healthy", 21..=25);
     publish(&stage, "blocked", 103..=103);
     wait_for_rows(&stage, "last_error like '%earlier copies in \"crm/orders\"%'", 2);
@@ -89,7 +90,7 @@ fn a_rename_that_is_rolled_back_keeps_the_order() {
     assert_eq!(numbers(&receiver, "/crm"), [1, 2, 3]);
 }
 
-fn the_untried_copies_of_a_gap_are_discarded_and_can_be_redriven(stage: Stage) {
+fn copies_made_while_a_subscriber_was_missing_are_discarded_and_can_be_redriven(stage: Stage) {
     let receiver = Receiver::start();
     let [relay] = start(&stage, &receiver);
     stage.outboxd(&["pause", "crm/orders"]).ok();

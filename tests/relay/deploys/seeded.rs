@@ -1,5 +1,6 @@
-//! Draws deploys from a seed: the order of files, pauses, deletions, restarts, slow compilations and cache faults, under
-//! traffic. `OUTBOXD_DEPLOYS_MINUTES` runs further seeds for that long, from `OUTBOXD_DEPLOYS_SEED` on.
+//! Generates random deploys from a seed: the order of files, pauses, deletions, restarts, slow
+//! compilations and cache faults, under traffic. `OUTBOXD_DEPLOYS_MINUTES` runs further seeds for
+//! that long, from `OUTBOXD_DEPLOYS_SEED` on.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -43,7 +44,7 @@ struct World<'a> {
 }
 
 #[test]
-fn a_folder_at_rest_runs_as_it_checks_and_no_subscriber_misses_an_event() {
+fn after_random_deploys_the_relay_matches_plugin_check_and_no_subscriber_misses_an_event() {
     let Some(minutes) = setting::<u64>("OUTBOXD_DEPLOYS_MINUTES") else { return run(1) };
     let end = Instant::now() + Duration::from_secs(60 * minutes);
     for seed in setting("OUTBOXD_DEPLOYS_SEED").unwrap_or_else(|| fastrand::u64(..1 << 40)).. {

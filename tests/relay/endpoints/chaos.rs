@@ -20,7 +20,7 @@ const KILLS_MIN: usize = 5;
 const ENDPOINTS_MAX: usize = 15;
 
 /// What the test knows about an endpoint. Its URL is `/NUMBER/…`, where the number is its index.
-struct Known {
+struct KnownEndpoint {
     customer: Customer,
     tenant: &'static str,
     secrets: Vec<String>,
@@ -49,7 +49,7 @@ fn changing_endpoints_and_killed_relays_lose_nothing_and_send_nothing_to_another
     std::fs::write(stage.config(), config.replace("[relay]", "[relay]\nmax_lapses = 100")).unwrap();
     stage.lease("2s");
     let shop = Shop::open(stage, "retry.max_attempts = 999\nlimits = { concurrency = 8, deadline = \"2s\" }");
-    let accepted = answer(&shop);
+    let accepted = respond_by_url(&shop);
     let (mut known, mut tenants) = (Vec::new(), BTreeMap::new());
     TENANTS.iter().for_each(|tenant| add(&shop, &mut known, tenant));
     let mut relays = [shop.stage.relay(), shop.stage.relay()];
@@ -107,7 +107,7 @@ fn changing_endpoints_and_killed_relays_lose_nothing_and_send_nothing_to_another
 }
 
 /// Responds as the URL says, after a short time so that kills meet calls in flight.
-fn answer(shop: &Shop) -> Accepted {
+fn respond_by_url(shop: &Shop) -> Accepted {
     let accepted = Accepted::default();
     let seen = accepted.clone();
     shop.receiver.answer(move |request| match request.path.rsplit('/').next() {
@@ -121,13 +121,13 @@ fn answer(shop: &Shop) -> Accepted {
     accepted
 }
 
-fn add(shop: &Shop, known: &mut Vec<Known>, tenant: &'static str) {
+fn add(shop: &Shop, known: &mut Vec<KnownEndpoint>, tenant: &'static str) {
     let customer = shop.add(tenant, &format!("/{}/first", known.len()), "orders.*");
     let secrets = vec![customer.secret.clone()];
-    known.push(Known { customer, tenant, secrets, expected: BTreeSet::new(), forbidden: None });
+    known.push(KnownEndpoint { customer, tenant, secrets, expected: BTreeSet::new(), forbidden: None });
 }
 
-fn change(shop: &Shop, known: &mut Vec<Known>, dice: &mut fastrand::Rng) {
+fn change(shop: &Shop, known: &mut Vec<KnownEndpoint>, dice: &mut fastrand::Rng) {
     let live: Vec<usize> = (0..known.len()).filter(|number| known[*number].forbidden.is_none()).collect();
     let number = live[dice.usize(..live.len())];
     let customer = known[number].customer.clone();

@@ -95,7 +95,7 @@ fn a_header_filter_finds_numbers_and_booleans_as_a_handler_reads_them(stage: Sta
 }
 
 #[test]
-fn a_tenant_is_read_as_the_topics_plugin_does_and_only_from_valid_manifests() {
+fn purge_finds_a_tenant_as_each_topics_manifest_says_and_fails_for_an_invalid_manifest() {
     let shop = Shop::open(Stage::sqlite(), "");
     let other = "component = 'builtin:webhook'\ntopics = ['teams']\nendpoints.tenant = '{header.org}'";
     shop.write("other.toml", other);

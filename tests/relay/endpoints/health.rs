@@ -31,7 +31,7 @@ fn a_410_disables_an_endpoint_once_and_what_it_missed_can_be_resent() {
     let acme = shop.add("acme", "/gone", "*");
     let mut ids = shop.publish_many("acme", 3);
     let relay = shop.stage.relay();
-    shop.wait_for_ends(&["dead endpoint-disabled"; 3]);
+    shop.wait_for_copy_states(&["dead endpoint-disabled"; 3]);
     relay.terminate();
     let sent = shop.receiver.count();
     ids.push(shop.publish("users", "acme", &[]));
@@ -64,7 +64,7 @@ fn failures_disable_an_endpoint_unless_a_success_interrupts_them() {
     shop.publish("users", "acme", &[]);
 
     let relay = shop.stage.relay();
-    shop.wait_for_ends(&["dead endpoint-disabled", "dead retry", "delivered"]);
+    shop.wait_for_copy_states(&["dead endpoint-disabled", "dead retry", "delivered"]);
     relay.terminate();
 
     assert_eq!(notifications(&shop), [json!({ "endpoint_id": broken.id, "tenant": "acme", "reason": "failing" })]);
@@ -83,7 +83,7 @@ fn an_endpoint_that_never_responds_is_disabled_too() {
 
     let _relay = shop.stage.relay();
 
-    shop.wait_for_ends(&["dead endpoint-disabled"]);
+    shop.wait_for_copy_states(&["dead endpoint-disabled"]);
     assert_eq!(shop.endpoint(&acme)["disabled_reason"], "failing");
 }
 
@@ -95,7 +95,7 @@ fn an_ordered_endpoint_resumes_when_it_is_enabled_and_after_a_dead_letter() {
         shop.change(&acme, EndpointChange::Disable { reason: "manual".into() });
         shop.publish_many("acme", 3);
         shop.run_once();
-        assert_eq!(shop.ends(), ["dead endpoint-disabled"; 3]);
+        assert_eq!(shop.copy_states(), ["dead endpoint-disabled"; 3]);
 
         shop.change(&acme, EndpointChange::Enable);
         shop.receiver.script([Answer::status(404)]);
@@ -128,7 +128,7 @@ fn a_410_from_a_url_that_was_just_replaced_disables_nothing() {
     shop.move_to(&acme, "/new");
     moved.send(()).unwrap();
 
-    shop.wait_for_ends(&["delivered"]);
+    shop.wait_for_copy_states(&["delivered"]);
     assert_eq!(shop.endpoint(&acme)["state"], "enabled");
 }
 

@@ -22,7 +22,7 @@ fn a_forged_copy_reaches_no_other_tenant() {
     shop.run_once();
 
     assert_eq!(shop.receiver.count(), 0);
-    assert_eq!(shop.ends(), ["dead no-endpoint"; 5]);
+    assert_eq!(shop.copy_states(), ["dead no-endpoint"; 5]);
 }
 
 #[test]
@@ -51,7 +51,7 @@ fn a_message_without_a_tenant_or_without_endpoints_says_so_and_other_subscribers
         let [message] = &shop.messages(&format!("hooks/orders.{topic}"))[..] else { panic!("one of {topic}") };
         assert!(message["state"] == state && message.to_string().contains(words), "{message:#}");
     }
-    assert_eq!((shop.at("/lake").len(), shop.ends().len()), (3, 0));
+    assert_eq!((shop.at("/lake").len(), shop.copy_states().len()), (3, 0));
 }
 
 #[test]
@@ -149,7 +149,7 @@ fn messages_wait_while_the_endpoints_cannot_be_read() {
 
     execute(&shop.stage.database, "alter table elsewhere rename to outbox_endpoints");
 
-    shop.wait_for_ends(&["delivered"]);
+    shop.wait_for_copy_states(&["delivered"]);
 }
 
 #[test]
@@ -164,6 +164,6 @@ fn a_response_that_crashes_a_custom_plugin_does_not_park_it() {
 
     let relay = shop.stage.relay();
 
-    shop.wait_for_ends(&["dead trap"; 5]);
+    shop.wait_for_copy_states(&["dead trap"; 5]);
     assert!(!relay.log().contains("parked"), "{}", relay.log());
 }

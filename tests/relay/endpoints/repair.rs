@@ -1,4 +1,5 @@
-//! The way back for a customer whose endpoint fails: what its page shows, and what each repair does to its waiting copies.
+//! How a customer recovers from a failing endpoint: what its page shows, and what each repair does
+//! to its waiting copies.
 
 use outboxd_store::EndpointChange;
 use outboxd_test_support::receiver::Answer;
@@ -46,7 +47,7 @@ fn a_new_url_or_enabling_ends_the_pause_of_the_old_server_whoever_makes_the_chan
     shop.stage.outboxd(&["endpoints", "enable", &customers[3].id]).ok();
     shop.stage.outboxd(&["endpoints", "update", &customers[4].id, "--url", &shop.receiver.url("/unchanged")]).ok();
 
-    shop.wait_for_ends(&["delivered", "delivered", "delivered", "delivered", "pending"]);
+    shop.wait_for_copy_states(&["delivered", "delivered", "delivered", "delivered", "pending"]);
     assert_eq!(shop.at("/unchanged").len(), 1);
 }
 
@@ -62,7 +63,7 @@ fn what_an_endpoint_missed_includes_its_waiting_retries(stage: Stage) {
     let resent = shop.stage.outboxd(&["endpoints", "enable", &enabled.id, "--resend"]).ok();
     shop.stage.outboxd(&["replay", "--endpoint", &replayed.id, "--missed", "--yes"]).ok();
 
-    shop.wait_for_ends(&["delivered"; 6]);
+    shop.wait_for_copy_states(&["delivered"; 6]);
     assert!(resent.contains("resending 3 messages"), "{resent}");
     assert_eq!(shop.receiver.count(), 12);
 }

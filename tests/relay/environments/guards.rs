@@ -8,10 +8,10 @@ use outboxd_test_support::sql::{execute, number};
 use outboxd_test_support::stage::{Finished, PATIENCE, Stage};
 use outboxd_test_support::wait_for;
 
-use super::{built_in, with, write};
+use super::{built_in, run_with, write};
 
-fn of(stage: &Stage, environment: &str, line: &str) -> Finished {
-    with(stage, &[("OUTBOXD_ENVIRONMENT", environment)], line)
+fn run_in(stage: &Stage, environment: &str, line: &str) -> Finished {
+    run_with(stage, &[("OUTBOXD_ENVIRONMENT", environment)], line)
 }
 
 /// Returns the status of a request to the admin address.
@@ -26,7 +26,7 @@ fn status(admin: &str, line: &str, token: &str) -> u16 {
 #[test]
 fn no_command_of_one_environment_changes_anothers_outbox() {
     let stage = Stage::any();
-    of(&stage, "production", "environment stamp").ok();
+    run_in(&stage, "production", "environment stamp").ok();
     let id = stage.publish("orders", "1");
 
     for line in [
@@ -42,7 +42,7 @@ fn no_command_of_one_environment_changes_anothers_outbox() {
         "keys skip orders k",
         "endpoints add acme https://acme.example",
     ] {
-        let error = of(&stage, "staging", line).fails(1);
+        let error = run_in(&stage, "staging", line).fails(1);
         assert!(
             error.contains("belongs to the environment \"production\"") && error.contains("outboxd.toml:1"),
             "{line}: {error}"
@@ -50,10 +50,10 @@ fn no_command_of_one_environment_changes_anothers_outbox() {
     }
 
     for line in ["ls", "endpoints list", "environment show", "messages discard --topic orders --dry-run"] {
-        of(&stage, "staging", line).ok();
+        run_in(&stage, "staging", line).ok();
     }
     assert_eq!(number(&stage.database, "select count(*) from outbox where state = 'pending'"), 1);
-    let script = with(&stage, &[("DATABASE_URL", &stage.database)], "messages discard --topic orders");
+    let script = run_with(&stage, &[("DATABASE_URL", &stage.database)], "messages discard --topic orders");
     assert!(script.stderr.contains("from DATABASE_URL"), "{}", script.stderr);
     assert_eq!(stage.show(&id)["reason"], "discarded");
 }
@@ -63,29 +63,29 @@ fn no_command_of_one_environment_changes_anothers_outbox() {
 fn adopt_refuses_a_database_that_its_file_does_not_name_or_that_a_relay_delivers_from() {
     let production = Stage::postgres();
     write(&production, "orders.toml", &built_in("print", ""));
-    of(&production, "production", "environment stamp").ok();
+    run_in(&production, "production", "environment stamp").ok();
     let adopt = "environment adopt --discard-waiting --yes";
     let variables = [("OUTBOXD_ENVIRONMENT", "staging"), ("DATABASE_URL", &production.database)];
-    assert!(with(&Stage::sqlite(), &variables, adopt).fails(1).contains("again without DATABASE_URL"));
+    assert!(run_with(&Stage::sqlite(), &variables, adopt).fails(1).contains("again without DATABASE_URL"));
 
     let relay = production.relay_in(&[("OUTBOXD_ENVIRONMENT", "production")]);
     production.wait_until(&production.publish("orders", "1"), "delivered");
-    assert!(of(&production, "staging", adopt).fails(1).contains("it may be the original"));
+    assert!(run_in(&production, "staging", adopt).fails(1).contains("it may be the original"));
     production.outboxd(&["migrate", "--table", "copy"]).ok();
-    of(&production, "staging", "environment adopt --yes --table copy").ok();
+    run_in(&production, "staging", "environment adopt --yes --table copy").ok();
 
     relay.terminate();
-    assert!(wait_for(PATIENCE, || of(&production, "staging", adopt).status.success()));
+    assert!(wait_for(PATIENCE, || run_in(&production, "staging", adopt).status.success()));
 }
 
 #[test]
-fn an_idle_relay_that_refuses_says_so_and_changes_nothing_until_the_outbox_is_adopted() {
+fn an_idle_relay_reports_another_environments_outbox_and_changes_nothing_until_it_is_adopted() {
     let stage = Stage::any();
     write(&stage, "orders.toml", &built_in("print", ""));
     let relay = stage.start(&["--admin", "127.0.0.1:0"], &[("OUTBOXD_ENVIRONMENT", "staging")]);
     let admin = relay.admin();
 
-    of(&stage, "production", "environment stamp").ok();
+    run_in(&stage, "production", "environment stamp").ok();
 
     wait_until(&admin, "/readyz", "not ready: the outbox belongs to the environment");
     assert!(get(&admin, "/").contains("This relay delivers nothing"));
@@ -95,14 +95,14 @@ fn an_idle_relay_that_refuses_says_so_and_changes_nothing_until_the_outbox_is_ad
     std::thread::sleep(std::time::Duration::from_secs(3));
     let ticks = || number(&stage.database, "select count(*) from outbox");
     assert_eq!(ticks(), 0);
-    of(&stage, "staging", "environment adopt --yes").ok();
+    run_in(&stage, "staging", "environment adopt --yes").ok();
     wait_until(&admin, "/readyz", "HTTP/1.1 200");
     assert!(wait_for(PATIENCE, || ticks() > 0));
 }
 
 #[test]
 #[ignore = "needs PostgreSQL"]
-fn a_tenant_without_a_stamp_follows_its_siblings() {
+fn a_tenant_without_an_environment_inherits_that_of_the_other_tenants() {
     let stage = Stage::postgres();
     let entry = "table = '{name}.outbox'\ndiscover.query = 'select name from tenants'";
     std::fs::write(stage.config(), format!("[outboxes.tenants]\ndatabase = {:?}\n{entry}", stage.database)).unwrap();
@@ -110,30 +110,30 @@ fn a_tenant_without_a_stamp_follows_its_siblings() {
     execute(&stage.database, "create table tenants (name text)");
     let sign_up = |name: &str| {
         execute(&stage.database, &format!("create schema {name}; insert into tenants values ('{name}')"));
-        of(&stage, "production", &format!("migrate --outbox tenants/{name}")).ok();
+        run_in(&stage, "production", &format!("migrate --outbox tenants/{name}")).ok();
     };
-    let late_belongs_to = |name| of(&stage, "", "environment show --outbox tenants/late").ok().contains(name);
+    let late_belongs_to = |name| run_in(&stage, "", "environment show --outbox tenants/late").ok().contains(name);
     let lose_stamp = || execute(&stage.database, "delete from late.outbox_control");
     sign_up("early");
-    of(&stage, "production", "environment stamp --outbox *").ok();
+    run_in(&stage, "production", "environment stamp --outbox *").ok();
 
     sign_up("late");
     assert!(late_belongs_to("production"));
     lose_stamp();
-    of(&stage, "production", "run --once").ok();
+    run_in(&stage, "production", "run --once").ok();
     assert!(late_belongs_to("production"));
 
     lose_stamp();
-    of(&stage, "production", "publish orders --payload 1 --outbox tenants/late").ok();
-    of(&stage, "staging", "run --once").fails(1);
-    of(&stage, "staging", "run --once --outbox tenants/late").fails(1);
-    of(&stage, "staging", "pause orders --outbox tenants/late").fails(1);
+    run_in(&stage, "production", "publish orders --payload 1 --outbox tenants/late").ok();
+    run_in(&stage, "staging", "run --once").fails(1);
+    run_in(&stage, "staging", "run --once --outbox tenants/late").fails(1);
+    run_in(&stage, "staging", "pause orders --outbox tenants/late").fails(1);
     for (environment, is_refused) in [("staging", true), ("production", false)] {
-        let report = of(&stage, environment, "doctor --outbox tenants/late").stdout;
+        let report = run_in(&stage, environment, "doctor --outbox tenants/late").stdout;
         assert_eq!(report.contains("tenants/late: the outbox belongs to the environment"), is_refused, "{report}");
     }
-    assert_eq!(of(&stage, "staging", "doctor").stdout.matches("belongs to the environment").count(), 2);
-    of(&stage, "staging", "environment adopt --outbox * --discard-waiting --yes").ok();
+    assert_eq!(run_in(&stage, "staging", "doctor").stdout.matches("belongs to the environment").count(), 2);
+    run_in(&stage, "staging", "environment adopt --outbox * --discard-waiting --yes").ok();
     assert!(late_belongs_to("staging"));
     assert_eq!(number(&stage.database, "select count(*) from late.outbox where reason = 'discarded'"), 1);
 }
@@ -146,7 +146,7 @@ fn an_unused_override_holds_back_only_a_plugin_that_is_new_to_its_environment() 
     stage.install_webhook(&receiver.url("/production"));
     let delivers = |environment| {
         let id = stage.publish("orders", "1");
-        let log = of(&stage, environment, "run --once").stderr;
+        let log = run_in(&stage, environment, "run --once").stderr;
         let is_delivered = stage.show(&id)["state"] == "delivered";
         assert_ne!(log.contains("renamed owner of [plugin.old-name]"), is_delivered, "{log}");
         execute(&stage.database, "delete from outbox");
@@ -165,7 +165,7 @@ fn an_unused_override_holds_back_only_a_plugin_that_is_new_to_its_environment() 
 }
 
 #[test]
-fn a_deleted_token_is_revoked_and_its_repeats_lock_nobody_out() {
+fn a_deleted_token_is_revoked_and_repeated_requests_with_it_lock_nobody_out() {
     let stage = Stage::sqlite();
     let [admin_token, viewer_token] = ["a", "v"].map(|letter| letter.repeat(32));
     for (file, text) in [("admin", &*admin_token), ("viewer", &viewer_token), ("key", "signing-key \n")] {

@@ -21,7 +21,7 @@ const HOPS: usize = 3;
 const KILLS_MIN: usize = 6;
 
 #[test]
-fn killed_relays_make_each_copy_and_each_follow_up_once() {
+fn killed_relays_create_each_copy_and_each_follow_up_exactly_once() {
     let stage = Stage::any();
     run_chaos(&stage, |relay, _| {
         relay.signal(SIGSTOP);
@@ -32,7 +32,7 @@ fn killed_relays_make_each_copy_and_each_follow_up_once() {
 
 #[test]
 #[ignore = "needs PostgreSQL"]
-fn a_postgres_that_crashes_keeps_each_copy_and_each_follow_up_once() {
+fn postgres_crashes_neither_lose_nor_repeat_a_copy_or_a_follow_up() {
     let server = TestPostgres::start();
     run_chaos(&Stage::on(server.database()), |_, sums| {
         sums.database_crashes += 1;
@@ -41,8 +41,8 @@ fn a_postgres_that_crashes_keeps_each_copy_and_each_follow_up_once() {
     });
 }
 
-/// Kills relays amid their work. `worse` happens after every tenth kill, and gets the other relay.
-fn run_chaos(stage: &Stage, worse: impl Fn(&RelayProcess, &mut Sums)) {
+/// Kills relays amid their work. `extra_fault` happens after every tenth kill, and gets the other relay.
+fn run_chaos(stage: &Stage, extra_fault: impl Fn(&RelayProcess, &mut Sums)) {
     let mut run = ChaosRun::begin(&format!("follow-ups on {}", stage.database.split(':').next().unwrap()));
     let receiver = Receiver::start();
     install(stage, &receiver);
@@ -62,7 +62,7 @@ fn run_chaos(stage: &Stage, worse: impl Fn(&RelayProcess, &mut Sums)) {
         relays.reverse();
         run.sums.kills += 1;
         if kill % 10 == 3 {
-            worse(&relays[0], &mut run.sums);
+            extra_fault(&relays[0], &mut run.sums);
         }
     }
 
@@ -106,7 +106,7 @@ fn assert_each_came_under_one_id(received: &[Received], orders: usize) {
     for sent in received {
         let (path, order) = (&*sent.path, sent.json()["order"].as_u64().unwrap() as usize);
         let before = match path {
-            "/lake" if order % ORDERS > 0 => Some(("/lake", order - 1)),
+            "/lake" if !order.is_multiple_of(ORDERS) => Some(("/lake", order - 1)),
             "/2" => Some(("/1", order)),
             "/next" => Some(("/2", order)),
             _ => None,

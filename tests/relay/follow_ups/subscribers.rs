@@ -108,7 +108,7 @@ fn a_subscriber_waits_until_the_owner_subscribes_too() {
 }
 
 #[test]
-fn earlier_versions_that_serve_for_bad_manifests_cost_no_subscriber_its_copy() {
+fn no_subscriber_misses_a_copy_while_last_good_versions_replace_invalid_manifests() {
     let (stage, receiver) = (Stage::sqlite(), Receiver::start());
     let run_with = |manifests: &[(&str, &str)]| {
         manifests.iter().for_each(|(name, head)| install_webhook(&stage, name, head, &receiver));

@@ -20,7 +20,7 @@ async fn execute(stage: &Stage, sql: &str) {
     .unwrap();
 }
 
-/// Makes a role with the rights of a relay that publishes nothing, and answers its URL.
+/// Creates a role with the privileges of a relay that publishes nothing, and returns its URL.
 fn role(stage: &Stage, name: &str) -> String {
     let grants = format!(
         "create role {name} login; grant select, update, delete on outbox to {name};
@@ -33,7 +33,7 @@ fn role(stage: &Stage, name: &str) -> String {
 
 #[test]
 #[ignore = "needs PostgreSQL"]
-fn a_role_on_postgres_is_told_the_grant_and_loses_nothing_if_it_is_revoked() {
+fn on_postgres_the_log_names_a_missing_grant_and_revoking_it_loses_nothing() {
     let stage = Stage::postgres();
     let url = role(&stage, "publisher");
     install_publisher(&stage, "");
@@ -71,7 +71,7 @@ fn doctor_names_the_grant_that_a_dead_letter_topic_needs() {
 
 #[test]
 #[ignore = "needs PostgreSQL"]
-fn a_follow_up_that_postgres_refuses_hurts_its_own_message_alone() {
+fn a_follow_up_that_postgres_rejects_fails_only_its_own_message() {
     let stage = Stage::postgres();
     execute(&stage, "alter table outbox add constraint lucky check (payload::text <> '13')");
     install_publisher(&stage, "");
@@ -104,7 +104,7 @@ fn a_role_that_may_not_migrate_postgres_delivers_on_version_4_and_checkpoints_wa
 
 #[test]
 #[ignore = "needs PostgreSQL"]
-fn messages_of_version_4_stay_whole_in_every_state_on_sqlite_and_postgres() {
+fn a_migration_from_version_4_keeps_messages_in_every_state_on_sqlite_and_postgres() {
     for stage in [Stage::sqlite(), Stage::postgres()] {
         execute(&stage, BACK_TO_VERSION_4);
         for state in ["pending", "processing", "held", "delivered", "dead"] {

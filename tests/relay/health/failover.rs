@@ -28,7 +28,8 @@ enum OldPrimary {
 
 /// A primary and its replica.
 struct Pair<'a> {
-    /// Stands for the host name: new connections go where it leads, and open ones stay where they are.
+    /// Simulates the host name: new connections go to its current target, and open ones stay where
+    /// they are.
     name: Proxy,
     url: String,
     replica_url: String,
@@ -71,7 +72,7 @@ fn fail_over(pair: Pair) {
     (pair.promote_replica)();
     on_replica(&["resume", "orders"]).ok();
     let new = on_replica(&["publish", "orders", "--payload", "3"]).ok().trim().to_owned();
-    pair.name.lead_to(pair.replica_socket.clone());
+    pair.name.redirect_to(pair.replica_socket.clone());
 
     for id in [&new, &waiting, &leased] {
         wait_on_replica(id, "delivered", RESUMES_WITHIN);
@@ -86,7 +87,7 @@ fn fail_over(pair: Pair) {
 fn fail_over_postgres(old: OldPrimary, scenario: fn(Pair)) {
     let primary = TestPostgres::start();
     let standby = primary.standby();
-    let name = Proxy::before_postgres(primary.socket_folder());
+    let name = Proxy::for_postgres(primary.socket_folder());
     scenario(Pair {
         url: name.postgres_url("postgres"),
         name,
@@ -114,7 +115,7 @@ fn fail_over_mariadb(old: OldPrimary, scenario: fn(Pair)) {
     }
     let primary = TestMySql::start_with(&["server-id=1", "log-bin=binlog"]);
     let replica = TestMySql::start_with(&["server-id=2", "read-only=1"]);
-    let (name, replication) = (Proxy::before(primary.socket()), Proxy::before(primary.socket()));
+    let (name, replication) = (Proxy::for_socket(primary.socket()), Proxy::for_socket(primary.socket()));
     let source = format!("master_host = '127.0.0.1', master_port = {}, master_user = 'root'", replication.port());
     replica.execute(&format!("change master to {source}; start slave")).unwrap();
     let url = primary.database();
@@ -165,7 +166,7 @@ fn mysql_password_in_a_url_file_is_rotated_without_a_restart() {
     server
         .execute("create user rotated@localhost identified by 'first-canary'; grant all on *.* to rotated@localhost")
         .unwrap();
-    let proxy = Proxy::before(server.socket());
+    let proxy = Proxy::for_socket(server.socket());
     let file = stage.path().join("url");
     let write_url = |password: &str| {
         // The proxy leads to a Unix socket, where the driver can send MySQL 8 a new password only through TLS.
@@ -213,7 +214,7 @@ fn postgres_relay_is_not_ready_while_its_claims_are_rejected() {
 #[ignore = "needs PostgreSQL"]
 fn a_plugin_cannot_reach_the_address_that_postgres_has_moved_to() {
     let stage = Stage::postgres();
-    let [old, new] = [(); 2].map(|()| Proxy::before_postgres(TestPostgres::shared().socket_folder()));
+    let [old, new] = [(); 2].map(|()| Proxy::for_postgres(TestPostgres::shared().socket_folder()));
     let name = stage.database.split(['/', '?']).nth(3).expect("the database's name");
     stage.install_webhook(&format!("http://127.0.0.1:{}/", new.port()));
     let file = stage.path().join("url");

@@ -7,7 +7,7 @@ use serde_json::json;
 use super::*;
 
 crate::on_every_database! {
-    no_response_keeps_a_result_from_being_written,
+    a_result_is_written_whatever_bytes_the_response_contains,
 }
 
 const TWO_REQUESTS: &str = "const customer = o.saved() ?? o.post(url + '/customers', data).json().id;
@@ -16,7 +16,7 @@ const TWO_REQUESTS: &str = "const customer = o.saved() ?? o.post(url + '/custome
     const response = await fetch(`${url}/${customer}/invoices`, { method: 'PUT', body: 'total=5' });
     if (!(await response.json()).id) throw o.retry('no invoice');";
 
-fn no_response_keeps_a_result_from_being_written(stage: Stage) {
+fn a_result_is_written_whatever_bytes_the_response_contains(stage: Stage) {
     let target = Receiver::start();
     let bodies = [
         b"a\0b".to_vec(),

@@ -14,11 +14,11 @@ const OLD: &str = "const noise = [Date.now(), Math.random(), o.uuid()];
 const MANIFEST: &str = "subscribe = ['orders']\ngrants.publish = ['billed']\n";
 
 /// Delivers three orders with the old version.
-fn past(response: Value) -> (Stage, Receiver) {
-    past_of(OLD, response)
+fn deliver_orders(response: Value) -> (Stage, Receiver) {
+    deliver_orders_with(OLD, response)
 }
 
-fn past_of(old: &str, response: Value) -> (Stage, Receiver) {
+fn deliver_orders_with(old: &str, response: Value) -> (Stage, Receiver) {
     let stage = Stage::any();
     let target = Receiver::start();
     target.answer(move |_| Answer::status(201).header("x-next", "page2").body(response.to_string()));
@@ -39,7 +39,7 @@ fn compare(stage: &Stage, new: &str, exit_code: i32) -> String {
 
 #[test]
 fn differences_are_grouped_and_an_idempotency_key_comes_first() {
-    let (stage, target) = past(json!({ "id": 7 }));
+    let (stage, target) = deliver_orders(json!({ "id": 7 }));
 
     let same = compare(&stage, &OLD.replace("total: data, noise", "noise, total: data"), 0);
     let changed = OLD
@@ -64,16 +64,16 @@ fn differences_are_grouped_and_an_idempotency_key_comes_first() {
 }
 
 #[test]
-fn a_truncated_response_is_never_the_same() {
-    let (stage, _target) = past(json!({ "id": 7, "note": "x".repeat(300) }));
+fn a_truncated_response_is_never_reported_as_the_same() {
+    let (stage, _target) = deliver_orders(json!({ "id": 7, "note": "x".repeat(300) }));
 
     assert_contains(&compare(&stage, OLD, 1), &["3 not compared: a response was not recorded whole", "0 same"]);
 }
 
 #[test]
-fn two_redacted_values_are_not_the_same() {
+fn two_different_redacted_values_are_reported_as_a_difference() {
     let old = "o.post(url + '/use', {}, { 'x-user': o.post(url, {}).json().access_token });";
-    let (stage, _target) = past_of(old, json!({ "access_token": "first-value-1", "refresh_token": "other-value-2" }));
+    let (stage, _target) = deliver_orders_with(old, json!({ "access_token": "first-value-1", "refresh_token": "other-value-2" }));
 
     compare(&stage, old, 0);
     assert_contains(&compare(&stage, &old.replace("access_", "refresh_"), 1), &["header.x-user` differs in 3 of 3"]);
@@ -82,7 +82,7 @@ fn two_redacted_values_are_not_the_same() {
 #[test]
 fn the_steps_before_a_dead_letters_checkpoint_are_compared() {
     let old = "if (!o.saved()) { o.post(url, { total: data }); o.save(1); } o.post(url, {}); throw o.cancel('no');";
-    let (stage, _target) = past_of(old, json!({}));
+    let (stage, _target) = deliver_orders_with(old, json!({}));
 
     assert_contains(&compare(&stage, &old.replace("data }", "data + 1 }"), 1), &["`body.total` differs in 3 of 3"]);
 }
@@ -91,7 +91,7 @@ fn the_steps_before_a_dead_letters_checkpoint_are_compared() {
 fn a_summary_has_the_headers_that_a_later_request_depends_on() {
     let old = "const next = (await fetch(url, { method: 'POST' })).headers.get('x-next');
         if (next === 'page2') o.post(url, { total: data }, { 'if-match': next ?? '*' });";
-    let (stage, _target) = past_of(old, json!({}));
+    let (stage, _target) = deliver_orders_with(old, json!({}));
 
     compare(&stage, old, 0);
     assert_contains(&compare(&stage, &old.replace("total", "sum"), 1), &["0 same, 3 different"]);
@@ -173,7 +173,7 @@ const CHANGES: [&str; 16] = [
 ];
 
 #[test]
-fn a_changed_request_is_never_the_same_and_an_unchanged_one_always() {
+fn every_changed_request_is_reported_and_no_unchanged_one() {
     let mut rng = Rng::with_seed(1);
     let (stage, target) = (Stage::any(), Receiver::start());
     for name in ["OLD_KEY", "NEW_KEY"] {
@@ -216,16 +216,16 @@ fn a_changed_request_is_never_the_same_and_an_unchanged_one_always() {
 fn a_timestamp_does_not_hide_that_the_old_version_has_lost_a_masked_id() {
     let old = "const id = 'acct_1MtwBwLkdIwHu7ixQ2', fee = o.get(`${url}/${id}`).json().account === id ? 20 : 0;
         o.post(url, { total: 200 - fee, at: Date.now() });";
-    let (stage, _target) = past_of(old, json!({ "account": "acct_1MtwBwLkdIwHu7ixQ2" }));
+    let (stage, _target) = deliver_orders_with(old, json!({ "account": "acct_1MtwBwLkdIwHu7ixQ2" }));
 
     assert_contains(&compare(&stage, &old.replace("? 20", "? 180"), 1), &["0 same", "3 not compared: an ID is masked"]);
 }
 
 #[test]
-fn a_duration_and_a_time_in_the_path_are_no_difference() {
+fn durations_and_times_in_the_path_are_not_reported_as_differences() {
     let old = "const start = Date.now(); await new Promise((resolve) => setTimeout(resolve, 5));
         o.post(`${url}/${start}.json`, { took: Date.now() - start });";
-    let (stage, _target) = past_of(old, json!({}));
+    let (stage, _target) = deliver_orders_with(old, json!({}));
 
     compare(&stage, old, 0);
 }

@@ -269,7 +269,7 @@ fn check_the_api(model: &Model, admin: &str, terms: &Terms) {
 }
 
 #[test]
-fn a_released_discard_or_replay_selects_no_more_and_names_what_it_leaves_out() {
+fn discard_and_replay_by_key_leave_out_recipients_by_default_and_say_so() {
     let stage = Stage::any();
     let target = Receiver::start();
     target.answer(|request| Answer::status(if request.path == "/a" { 500 } else { 200 }));

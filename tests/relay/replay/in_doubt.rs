@@ -103,7 +103,7 @@ fn a_replay_skips_messages_in_doubt_until_they_are_asked_for() {
 }
 
 #[test]
-fn a_replay_does_not_forget_a_lost_lease_that_no_relay_has_judged() {
+fn a_replay_puts_a_message_in_doubt_whose_lease_expiry_no_relay_has_handled() {
     let stage = Stage::sqlite();
     let failed = Failed::of_subscriber(&stage);
     let released = "state = 'pending', lapses = 1, reason = 'interrupted', dead_at = null, available_at = created_at";

@@ -52,7 +52,7 @@ fn a_batch_above_the_limits_of_a_request_arrives_with_each_messages_own_fifo_ids
 }
 
 #[test]
-fn a_message_that_a_queue_rejects_is_dead_alone() {
+fn only_the_message_that_a_queue_rejects_is_dead_lettered() {
     let moto = Moto::shared();
     let stage = Stage::sqlite();
     let ids = [10, 2_000, 10].map(|bytes| publish_bytes(&stage, bytes));

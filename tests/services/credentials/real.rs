@@ -27,8 +27,8 @@ fn assert_accepted(services: &Services, credentials: &str, names: &[&str]) {
 
     stage.wait_until_delivered(names.len());
     for name in names {
-        let seen = services.seen(name);
-        assert_eq!((seen.fetched.len(), seen.accepted.len(), seen.rejected.len()), (1, 1, 0), "{name}");
+        let activity = services.activity(name);
+        assert_eq!((activity.fetched.len(), activity.accepted.len(), activity.rejected.len()), (1, 1, 0), "{name}");
     }
 }
 
@@ -104,18 +104,18 @@ fn deliver_with_brief_tokens(client: &str, count: usize, seconds: u64) {
     }
 
     stage.wait_until_delivered(count);
-    let seen = services.seen(client);
+    let activity = services.activity(client);
     println!(
         "{} messages, {} fetches, {} rejected tokens",
-        seen.accepted.len(),
-        seen.fetched.len(),
-        seen.rejected.len()
+        activity.accepted.len(),
+        activity.fetched.len(),
+        activity.rejected.len()
     );
-    assert_eq!((seen.accepted.len(), seen.rejected.len()), (count, 0));
+    assert_eq!((activity.accepted.len(), activity.rejected.len()), (count, 0));
     assert!(
-        seen.fetched.len() >= 2 && seen.fetched.windows(3).all(|three| three[2] - three[0] > 5.0),
+        activity.fetched.len() >= 2 && activity.fetched.windows(3).all(|three| three[2] - three[0] > 5.0),
         "{:?}",
-        seen.fetched
+        activity.fetched
     );
 }
 

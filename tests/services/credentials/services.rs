@@ -21,9 +21,9 @@ pub struct Services {
     _starter: Starter,
 }
 
-/// What one client has done.
+/// The requests that one client has made.
 #[derive(Debug, Deserialize)]
-pub struct Seen {
+pub struct ClientActivity {
     /// The time of each token that it got. Seconds.
     pub fetched: Vec<f64>,
     /// The bodies of its requests to the API.
@@ -60,7 +60,7 @@ impl Services {
         format!("{{ file = {:?} }}", self.path(name))
     }
 
-    pub fn seen(&self, client: &str) -> Seen {
+    pub fn activity(&self, client: &str) -> ClientActivity {
         let mut stream = TcpStream::connect(self.origin.trim_start_matches("http://")).expect("the server runs");
         stream.write_all(format!("GET /seen/{client} HTTP/1.0\r\n\r\n").as_bytes()).expect("sent");
         let mut response = String::new();

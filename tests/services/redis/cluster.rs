@@ -70,7 +70,7 @@ fn a_stream_with_a_hash_tag_of_its_own_takes_messages_once() {
 }
 
 #[test]
-fn a_node_without_a_grant_is_named_with_what_to_do() {
+fn the_error_for_a_node_without_a_grant_names_the_node_and_the_fix() {
     let nodes = cluster();
     let stage = stage_for(&nodes, &nodes[..1], "");
     // CRC16 puts this stream on the second or third node.
@@ -81,9 +81,9 @@ fn a_node_without_a_grant_is_named_with_what_to_do() {
     let id = stage.publish(&stream.expect("a name"), "{}");
     let _relay = stage.relay();
 
-    let told =
+    let names_the_fix =
         |error: &str| nodes[1..].iter().any(|node| error.contains(&node.address())) && error.contains("[grants] tcp");
-    let is_told = wait_for(PATIENCE, || stage.show(&id)["last_error"].as_str().is_some_and(told));
+    let is_reported = wait_for(PATIENCE, || stage.show(&id)["last_error"].as_str().is_some_and(names_the_fix));
 
-    assert!(is_told, "{:#}", stage.show(&id));
+    assert!(is_reported, "{:#}", stage.show(&id));
 }

@@ -13,32 +13,32 @@ use std::time::Duration;
 use outboxd_core::{OnDead, Order};
 use outboxd_relay::delivery::RelayOptions;
 
-use self::plan::{Kind, Plan, Restart, Trouble};
-use self::rules::Outcomes;
+use self::plan::{Kind, Plan, Restart, Incident};
+use self::rules::Totals;
 
 const MINUTE: Duration = Duration::from_secs(60);
 const HOUR: Duration = Duration::from_secs(3600);
 const LIMITED: Order = Order::Limited { per_key: 4 };
 
-/// The random plans of an ordinary run.
+/// How many random plans a search runs at least. An ordinary run takes a quarter of them.
 const SEEDS_MIN: u64 = 12;
 
-fn run(plan: Plan) -> Outcomes {
-    let outcomes = std::panic::catch_unwind(|| world::run(&plan));
-    outcomes.unwrap_or_else(|_| panic!("{plan:?} failed; replay a random plan with OUTBOXD_SIM_SEED={}", plan.seed))
+fn run(plan: Plan) -> Totals {
+    let totals = std::panic::catch_unwind(|| world::run(&plan));
+    totals.unwrap_or_else(|_| panic!("{plan:?} failed; replay a random plan with OUTBOXD_SIM_SEED={}", plan.seed))
 }
 
 #[test]
-fn any_mix_of_troubles_keeps_the_rules() {
+fn the_failure_policy_holds_for_random_plans() {
     crate::for_each_seed(SEEDS_MIN, |seed| _ = run(Plan::draw(seed)));
 }
 
 #[test]
-fn bad_payloads_delay_no_valid_message_and_die_on_schedule() {
+fn bad_payloads_delay_no_valid_message_and_are_dead_lettered_on_schedule() {
     for (bad, order) in [(Kind::ThrowsEarly, Order::None), (Kind::ThrowsLate, Order::None), (Kind::Rejected, LIMITED)] {
-        let outcomes = run(Plan { bad: Some(bad), order, traffic: MINUTE, quiet: 14 * HOUR, ..Plan::default() });
+        let totals = run(Plan { bad: Some(bad), order, traffic: MINUTE, quiet: 14 * HOUR, ..Plan::default() });
 
-        assert!(outcomes.dead > 0 && outcomes.waiting == 0, "{bad:?} is never dead-lettered: {outcomes:?}");
+        assert!(totals.dead > 0 && totals.waiting == 0, "{bad:?} is never dead-lettered: {totals:?}");
     }
 }
 
@@ -46,7 +46,7 @@ fn bad_payloads_delay_no_valid_message_and_die_on_schedule() {
 fn a_burst_of_bad_payloads_delays_no_valid_message() {
     for bad in [Kind::ThrowsEarly, Kind::ThrowsLate, Kind::Rejected, Kind::RejectedAndThrown] {
         for order in [Order::None, LIMITED] {
-            run(Plan { trouble: Trouble::Burst(bad), order, traffic: MINUTE, ..Plan::default() });
+            run(Plan { incident: Incident::Burst(bad), order, traffic: MINUTE, ..Plan::default() });
         }
     }
 }
@@ -57,9 +57,9 @@ fn retries_that_hang_leave_slots_for_first_attempts() {
         run(Plan { bad: Some(Kind::Hangs), traffic: 10 * MINUTE, concurrency, ..Plan::default() });
     }
     for (topics, order) in [(1, Order::None), (40, Order::None), (1, LIMITED), (40, LIMITED)] {
-        let trouble = Trouble::Burst(Kind::HangsWhenRetried);
+        let incident = Incident::Burst(Kind::HangsWhenRetried);
         run(Plan {
-            trouble,
+            incident,
             topics,
             order,
             restart: Restart::Rolling,
@@ -73,21 +73,21 @@ fn retries_that_hang_leave_slots_for_first_attempts() {
 #[test]
 fn retries_that_hang_leave_one_of_two_or_three_slots() {
     for concurrency in [2, 3] {
-        run(Plan { trouble: Trouble::Burst(Kind::HangsWhenRetried), concurrency, quiet: MINUTE, ..Plan::default() });
+        run(Plan { incident: Incident::Burst(Kind::HangsWhenRetried), concurrency, quiet: MINUTE, ..Plan::default() });
     }
 }
 
 #[test]
-fn an_outage_costs_few_requests_and_heals_by_itself() {
+fn an_outage_costs_few_requests_and_delivery_resumes_by_itself() {
     for (relays, restart) in [(1, Restart::Never), (3, Restart::Never), (1, Restart::Rolling)] {
         let plan =
-            Plan { trouble: Trouble::Outage(4 * MINUTE), relays, restart, every: MINUTE / 240, ..Plan::default() };
+            Plan { incident: Incident::Outage(4 * MINUTE), relays, restart, every: MINUTE / 240, ..Plan::default() };
 
-        let outcomes = run(Plan { traffic: 4 * MINUTE, ..plan });
+        let totals = run(Plan { traffic: 4 * MINUTE, ..plan });
 
         let most = if relays == 1 && restart == Restart::Never { 1.5 } else { 2.0 };
-        assert!(outcomes.failed_calls as f64 <= most * outcomes.delayed as f64, "too many requests: {outcomes:?}");
-        assert!(outcomes.longest_recovery <= MINUTE / 2, "a slow recovery: {outcomes:?}");
+        assert!(totals.failed_calls as f64 <= most * totals.delayed as f64, "too many requests: {totals:?}");
+        assert!(totals.longest_recovery <= MINUTE / 2, "a slow recovery: {totals:?}");
     }
 }
 
@@ -118,16 +118,16 @@ fn a_restart_does_not_retry_all_bad_messages_at_once() {
 
 #[test]
 fn a_bad_deploy_dead_letters_nothing_even_with_a_single_attempt() {
-    let outcomes = run(Plan { trouble: Trouble::BadDeploy(HOUR), max_attempts: 1, ..Plan::default() });
+    let totals = run(Plan { incident: Incident::BadDeploy(HOUR), max_attempts: 1, ..Plan::default() });
 
-    assert!(outcomes.delayed > 0 && outcomes.longest_recovery <= MINUTE / 6, "a slow recovery: {outcomes:?}");
+    assert!(totals.delayed > 0 && totals.longest_recovery <= MINUTE / 6, "a slow recovery: {totals:?}");
 }
 
 #[test]
-fn recoveries_never_bring_a_dead_letter_closer() {
-    let plan = Plan { bad: Some(Kind::Rejected), trouble: Trouble::Flapping, max_attempts: 9, ..Plan::default() };
+fn recoveries_never_dead_letter_a_message_sooner() {
+    let plan = Plan { bad: Some(Kind::Rejected), incident: Incident::Flapping, max_attempts: 9, ..Plan::default() };
 
-    let outcomes = run(Plan { jitter: Some(1.0), relays: 2, quiet: HOUR, ..plan });
+    let totals = run(Plan { jitter: Some(1.0), relays: 2, quiet: HOUR, ..plan });
 
-    assert!(outcomes.dead > 0 && outcomes.early_calls > 0, "{outcomes:?}");
+    assert!(totals.dead > 0 && totals.early_calls > 0, "{totals:?}");
 }

@@ -1,4 +1,5 @@
-//! What happens in one run: its traffic, its troubles, and the few settings that differ from the defaults.
+//! A [`Plan`] describes one run: its traffic, its incident, and the few settings that differ from
+//! the defaults.
 
 use std::time::Duration;
 
@@ -7,8 +8,8 @@ use outboxd_relay::delivery::RelayOptions;
 
 use super::{HOUR, LIMITED, MINUTE};
 
-/// The trouble begins this long after the traffic.
-pub const CALM: Duration = Duration::from_secs(10);
+/// The incident starts this long after the first message.
+pub const INCIDENT_START: Duration = Duration::from_secs(10);
 
 /// What a message makes its handler do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -28,9 +29,10 @@ pub enum Kind {
     HangsWhenRetried,
 }
 
-/// Except for bursts and deploys, a trouble concerns only the first of two partners.
+/// What goes wrong during a run. The plugin sends to two partners, and except for bursts and
+/// deploys, an incident affects only the first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Trouble {
+pub enum Incident {
     None,
     /// Two hundred bad messages at once.
     Burst(Kind),
@@ -52,8 +54,9 @@ pub enum Trouble {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Restart {
     Never,
-    /// One after the other, shortly before the trouble ends.
+    /// One after the other, shortly before the incident ends.
     Rolling,
+    /// All at once, at this time since the start.
     AllAt(Duration),
 }
 
@@ -69,15 +72,17 @@ pub struct Plan {
     /// `relay.concurrency`.
     pub concurrency: usize,
     pub max_attempts: u32,
-    /// The random number of every delay, so that the plain schedule is known. `None` draws them.
+    /// A fixed jitter for every backoff delay, which makes the retry schedule predictable. With
+    /// `None`, it is random.
     pub jitter: Option<f64>,
-    /// The interval between messages, and how long they are published after [`CALM`].
+    /// The interval between messages.
     pub every: Duration,
+    /// How long messages are published after [`INCIDENT_START`].
     pub traffic: Duration,
     /// The kind of every tenth message.
     pub bad: Option<Kind>,
-    pub trouble: Trouble,
-    /// How long the run continues after the traffic and the trouble.
+    pub incident: Incident,
+    /// How long the run continues after both the traffic and the incident have ended.
     pub quiet: Duration,
 }
 
@@ -96,7 +101,7 @@ impl Default for Plan {
             every: Duration::from_secs(1),
             traffic: 2 * MINUTE,
             bad: None,
-            trouble: Trouble::None,
+            incident: Incident::None,
             quiet: 5 * MINUTE,
         }
     }
@@ -107,18 +112,18 @@ impl Plan {
         let mut rng = fastrand::Rng::with_seed(seed);
         let bad = [Kind::ThrowsEarly, Kind::ThrowsLate, Kind::Rejected, Kind::RejectedAndThrown][rng.usize(..4)];
         let lasts = [MINUTE / 2, 4 * MINUTE, HOUR][rng.usize(..3)];
-        let troubles = [
-            Trouble::Burst(bad),
-            Trouble::Outage(lasts),
-            Trouble::Maintenance(lasts),
-            Trouble::Unreachable(lasts),
-            Trouble::Flapping,
-            Trouble::NoToken(lasts),
-            Trouble::BadDeploy(lasts),
+        let incidents = [
+            Incident::Burst(bad),
+            Incident::Outage(lasts),
+            Incident::Maintenance(lasts),
+            Incident::Unreachable(lasts),
+            Incident::Flapping,
+            Incident::NoToken(lasts),
+            Incident::BadDeploy(lasts),
         ];
-        let trouble = troubles[rng.usize(..troubles.len())];
-        // New messages may stop before the trouble does. Only probes can then notice its end.
-        let traffic = (trouble.lasts() + MINUTE).mul_f64(if rng.bool() { 1.0 } else { 0.4 });
+        let incident = incidents[rng.usize(..incidents.len())];
+        // The traffic may stop before the incident does. Only probes can then notice its end.
+        let traffic = (incident.lasts() + MINUTE).mul_f64(if rng.bool() { 1.0 } else { 0.4 });
         let order = [Order::None, Order::None, LIMITED, Order::ByKey { on_dead: OnDead::Skip }][rng.usize(..4)];
         Plan {
             seed,
@@ -130,7 +135,7 @@ impl Plan {
             every: traffic / rng.u32(150..300),
             traffic,
             bad: rng.bool().then_some(bad),
-            trouble,
+            incident,
             quiet: 20 * MINUTE,
             concurrency: if rng.bool() { RelayOptions::AUTOMATIC } else { Plan::default().concurrency },
             ..Plan::default()
@@ -142,24 +147,24 @@ impl Plan {
     }
 }
 
-impl Trouble {
+impl Incident {
     pub fn lasts(self) -> Duration {
         match self {
-            Trouble::None | Trouble::Burst(_) => Duration::ZERO,
-            Trouble::Flapping => Duration::from_secs(5 * 65),
-            Trouble::Outage(time)
-            | Trouble::Maintenance(time)
-            | Trouble::Unreachable(time)
-            | Trouble::NoToken(time)
-            | Trouble::BadDeploy(time) => time,
+            Incident::None | Incident::Burst(_) => Duration::ZERO,
+            Incident::Flapping => Duration::from_secs(5 * 65),
+            Incident::Outage(time)
+            | Incident::Maintenance(time)
+            | Incident::Unreachable(time)
+            | Incident::NoToken(time)
+            | Incident::BadDeploy(time) => time,
         }
     }
 
-    /// Returns the trouble at a time since the start.
-    pub fn at(self, time: Duration) -> Trouble {
-        match time.checked_sub(CALM).filter(|since| *since < self.lasts()) {
-            Some(since) if self != Trouble::Flapping || since.as_secs() % 65 < 60 => self,
-            _ => Trouble::None,
+    /// Returns the incident that is in effect at this time since the start.
+    pub fn at(self, time: Duration) -> Incident {
+        match time.checked_sub(INCIDENT_START).filter(|since| *since < self.lasts()) {
+            Some(since) if self != Incident::Flapping || since.as_secs() % 65 < 60 => self,
+            _ => Incident::None,
         }
     }
 }

@@ -1,4 +1,5 @@
-//! A plugin that serves two partners, with the real health rules around it.
+//! A fake plugin that sends to two partners, and fails as the plan says. It uses the core's real
+//! `Health` rules.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -11,7 +12,7 @@ use outboxd_core::pacing::{Destination, Reply};
 use outboxd_core::{BatchLimits, Blame, Claim, Health, Outcome, Reason, Target};
 use tokio::time::{Instant, sleep};
 
-use super::plan::{CALM, Kind, Trouble};
+use super::plan::{INCIDENT_START, Kind, Incident};
 use super::rules::{Call, Journal};
 use crate::assembly::Routes;
 
@@ -22,7 +23,7 @@ const DEADLINE: Duration = Duration::from_secs(15);
 const CONCURRENCY: usize = 16;
 
 /// The plugin of one relay.
-pub struct Folder {
+pub struct VersionedPlugin {
     journal: Arc<Journal>,
     /// Before, during and after a bad deploy.
     versions: [Arc<Version>; 3],
@@ -34,23 +35,23 @@ struct Version {
     health: Mutex<Health>,
 }
 
-impl Folder {
-    pub fn new(journal: Arc<Journal>) -> Folder {
+impl VersionedPlugin {
+    pub fn new(journal: Arc<Journal>) -> VersionedPlugin {
         let version =
             |digest: &str| Version { digest: digest.into(), journal: journal.clone(), health: Mutex::default() };
-        Folder { versions: ["old", "broken", "fixed"].map(|digest| Arc::new(version(digest))), journal }
+        VersionedPlugin { versions: ["old", "broken", "fixed"].map(|digest| Arc::new(version(digest))), journal }
     }
 
     fn current(&self) -> &Arc<Version> {
         let now = self.journal.now();
-        match self.journal.plan.trouble {
-            Trouble::BadDeploy(lasts) if now >= CALM => &self.versions[if now < CALM + lasts { 1 } else { 2 }],
+        match self.journal.plan.incident {
+            Incident::BadDeploy(lasts) if now >= INCIDENT_START => &self.versions[if now < INCIDENT_START + lasts { 1 } else { 2 }],
             _ => &self.versions[0],
         }
     }
 }
 
-impl Routes for Folder {
+impl Routes for VersionedPlugin {
     fn route(&self, _: &str) -> Option<Route> {
         let (plan, version) = (&self.journal.plan, self.current());
         Some(Route {
@@ -85,25 +86,25 @@ impl Handler for Version {
     async fn attempt(&self, claim: &Arc<Claim>, Previous { past, .. }: &Previous, control: CallControl) -> CallResult {
         let (at, (kind, partner)) = (self.journal.now(), self.journal.message(claim.message.id));
         let kind = if kind == Kind::HangsWhenRetried && past.is_retry { Kind::Hangs } else { kind };
-        let trouble = if partner == 0 { self.journal.plan.trouble.at(at) } else { Trouble::None };
+        let incident = if partner == 0 { self.journal.plan.incident.at(at) } else { Incident::None };
         let thrown = Fault { is_new_message: past.is_new_to(&self.digest), ..Fault::on(claim.message.id) };
-        let mut turn = None;
+        let mut paced_request = None;
         if let Some(pacing) = &control.pacing {
             let to = Destination::new(Dependency::origin(&partner), None, "", claim.message.key.as_deref());
             tokio::select! {
                 biased;
-                request = pacing.begin(to, true, DEADLINE / 2) => turn = Some((pacing, request)),
+                request = pacing.begin(to, true, DEADLINE / 2) => paced_request = Some((pacing, request)),
                 () = pacing.held_back() => return CallResult { paced: pacing.finish(false), ..Handled::new(Outcome::Success).into() },
             }
         }
         let mut contacts = Contacts::default();
-        let (handled, had_effects) = self.call(kind, partner, trouble, thrown, &mut contacts).await;
+        let (handled, had_effects) = self.call(kind, partner, incident, thrown, &mut contacts).await;
         if handled.outcome == Outcome::Success {
             self.health.lock().expect("not poisoned").succeeded();
         }
         let (succeeded, retry_after) = (handled.outcome == Outcome::Success, handled.retry_after);
         let reply = handled.http_status.map_or(Reply::Other, |status| Reply::of_http(status, retry_after.is_some()));
-        let paced = turn
+        let paced = paced_request
             .inspect(|(pacing, request)| pacing.end(*request, reply))
             .map(|(pacing, _)| pacing.finish(false))
             .unwrap_or_default();
@@ -125,7 +126,7 @@ impl Version {
         &self,
         kind: Kind,
         partner: u8,
-        trouble: Trouble,
+        incident: Incident,
         thrown: Fault,
         contacts: &mut Contacts,
     ) -> (Handled, bool) {
@@ -139,16 +140,16 @@ impl Version {
             return (Handled::new(throw(false, false)), false);
         }
         contacts.add(Dependency::credential(&partner.to_string()));
-        if let Trouble::NoToken(_) = trouble {
+        if let Incident::NoToken(_) = incident {
             return (Handled::new(fault(Reason::Denied, Blame::Host)), false);
         }
         contacts.add(Dependency::origin(&partner));
         sleep(if kind == Kind::Hangs { DEADLINE } else { CALL }).await;
         let retry = || Outcome::Retry { error: "failed".into(), after: None };
-        let (outcome, http_status, target) = match (trouble, kind) {
-            (Trouble::Unreachable(_), _) => (retry(), None, Target::Failed),
-            (Trouble::Maintenance(_), _) => (retry(), Some(503), Target::AsksForRest(RETRY_AFTER)),
-            (Trouble::Outage(_) | Trouble::Flapping, _) => (retry(), Some(503), Target::Failed),
+        let (outcome, http_status, target) = match (incident, kind) {
+            (Incident::Unreachable(_), _) => (retry(), None, Target::Failed),
+            (Incident::Maintenance(_), _) => (retry(), Some(503), Target::AsksForRest(RETRY_AFTER)),
+            (Incident::Outage(_) | Incident::Flapping, _) => (retry(), Some(503), Target::Failed),
             (_, Kind::Valid | Kind::ThrowsEarly) => (Outcome::Success, Some(204), Target::Answered),
             (_, Kind::ThrowsLate) => (throw(true, false), Some(202), Target::Answered),
             (_, Kind::Rejected | Kind::HangsWhenRetried) => (retry(), Some(500), Target::Failed),
@@ -158,7 +159,7 @@ impl Version {
         let retry_after = matches!(target, Target::AsksForRest(_)).then_some(RETRY_AFTER);
         (
             Handled { http_status, target, retry_after, ..Handled::new(outcome) },
-            !matches!(trouble, Trouble::Unreachable(_)),
+            !matches!(incident, Incident::Unreachable(_)),
         )
     }
 }

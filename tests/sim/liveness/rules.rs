@@ -1,4 +1,5 @@
-//! Records every message and call of a run, and checks the rules on them.
+//! Records every message and call of a run, and checks the rules of the failure policy on them. The
+//! numbers of the rules are those in `host/core/src/failure/mod.rs`.
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;
@@ -8,7 +9,7 @@ use outboxd_core::{Attempt, Jitter, MessageId, Order};
 use tokio::time::Instant;
 
 use super::MINUTE;
-use super::plan::{CALM, Kind, Plan, Trouble};
+use super::plan::{INCIDENT_START, Kind, Plan, Incident};
 
 const FIRST_ATTEMPT_WITHIN: Duration = Duration::from_secs(5);
 const PROBE_EVERY: Duration = Duration::from_secs(15);
@@ -41,13 +42,13 @@ pub struct Call {
 
 /// The totals of a run that kept the rules.
 #[derive(Debug, Default)]
-pub struct Outcomes {
+pub struct Totals {
     /// The valid messages that failed at least once, and their failed calls.
     pub delayed: usize,
     pub failed_calls: usize,
-    /// The longest that a valid message waited after the trouble had ended.
+    /// The longest that a valid message waited after the incident had ended.
     pub longest_recovery: Duration,
-    /// The calls that came before their plain schedule.
+    /// The calls that came sooner than the backoff delays alone would have allowed.
     pub early_calls: usize,
     pub dead: usize,
     pub waiting: usize,
@@ -78,10 +79,10 @@ impl Journal {
         self.messages.lock().expect("not poisoned").get_mut(&id).expect("it was published").calls.push(call);
     }
 
-    /// `dead` are the dead letters at the end.
-    pub fn check(&self, dead: &[MessageId]) -> Outcomes {
+    /// Checks the rules at the end of a run. `dead` lists its dead letters.
+    pub fn check(&self, dead: &[MessageId]) -> Totals {
         let (plan, messages) = (&self.plan, self.messages.lock().expect("not poisoned"));
-        let mut outcomes = Outcomes { dead: dead.len(), ..Outcomes::default() };
+        let mut totals = Totals { dead: dead.len(), ..Totals::default() };
         // In an ordered topic, a message may start once the one before it was delivered.
         let mut key_free_at: BTreeMap<&str, Option<Duration>> = BTreeMap::new();
         for (id, message) in messages.iter() {
@@ -93,10 +94,10 @@ impl Journal {
                 Some(message.at)
             };
             if delivered_at.is_none() && !dead.contains(id) {
-                outcomes.waiting += 1;
-                outcomes.retrying += usize::from(!message.calls.is_empty());
+                totals.waiting += 1;
+                totals.retrying += usize::from(!message.calls.is_empty());
             }
-            outcomes.early_calls += self.check_schedule(message);
+            totals.early_calls += self.check_schedule(message);
             let sent = message.calls.iter().filter(|call| call.had_effects).count();
             assert!(sent <= plan.max_attempts as usize, "a message was sent {sent} times: {message:?}");
             let Some(ready_at) = ready_at.filter(|_| message.kind == Kind::Valid) else { continue };
@@ -106,32 +107,34 @@ impl Journal {
                 continue;
             }
             let delivered_at = delivered_at.unwrap_or_else(|| panic!("a valid message never arrived: {message:?}"));
-            let waited = delivered_at.saturating_sub(ready_at.max(CALM + plan.trouble.lasts()));
+            let waited = delivered_at.saturating_sub(ready_at.max(INCIDENT_START + plan.incident.lasts()));
             assert!(
                 waited <= self.recovery_max(message),
                 "a valid message waited {waited:?} after the recovery: {message:?}"
             );
-            outcomes.longest_recovery = outcomes.longest_recovery.max(waited);
-            outcomes.delayed += usize::from(message.calls.len() > 1);
-            outcomes.failed_calls += message.calls.len() - 1;
+            totals.longest_recovery = totals.longest_recovery.max(waited);
+            totals.delayed += usize::from(message.calls.len() > 1);
+            totals.failed_calls += message.calls.len() - 1;
         }
-        outcomes
+        totals
     }
 
-    /// Rules 1 and 3.
+    /// Checks that failures of other messages didn't delay a first attempt (rules 1 and 3).
     fn check_first_attempt(&self, message: &Published, ready_at: Duration) {
         let plan = &self.plan;
         let pauses_keys =
-            matches!(plan.trouble, Trouble::Unreachable(_) | Trouble::Maintenance(_)) && plan.order != Order::None;
-        if pauses_keys && message.partner == 0 && ready_at < CALM + plan.trouble.lasts() + MINUTE {
+            matches!(plan.incident, Incident::Unreachable(_) | Incident::Maintenance(_)) && plan.order != Order::None;
+        if pauses_keys && message.partner == 0 && ready_at < INCIDENT_START + plan.incident.lasts() + MINUTE {
             return;
         }
         let first = message.calls.first().filter(|first| first.at <= ready_at + FIRST_ATTEMPT_WITHIN);
         assert!(first.is_some(), "the first attempt of a valid message was held back: {message:?}");
     }
 
-    /// Rule 5. A message that has failed often by itself may be ahead of its schedule, or too few to show an outage, and
-    /// then waits for one backoff delay at most.
+    /// Returns how long a message may still wait after its cause has recovered (rule 5).
+    ///
+    /// A message that has failed more than five times may wait for one more backoff delay. It may
+    /// be ahead of its schedule already, or too few messages may have failed to show an outage.
     fn recovery_max(&self, message: &Published) -> Duration {
         let failed = message.calls.iter().rev().nth(1).filter(|call| call.attempt > 5);
         MINUTE
@@ -140,7 +143,8 @@ impl Journal {
             })
     }
 
-    /// Rule 6. Returns how many calls were early.
+    /// Checks that no attempt came sooner than the retry policy allows (rule 6). Returns how many
+    /// calls were retried early.
     fn check_schedule(&self, message: &Published) -> usize {
         for pair in message.calls.windows(2) {
             let requested = pair[0].retry_after.unwrap_or_default();

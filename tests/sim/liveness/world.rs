@@ -10,18 +10,18 @@ use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
 use super::HOUR;
-use super::plan::{CALM, Kind, Plan, Restart, Trouble};
-use super::plugin::Folder;
-use super::rules::{Journal, Outcomes};
+use super::plan::{INCIDENT_START, Kind, Plan, Restart, Incident};
+use super::plugin::VersionedPlugin;
+use super::rules::{Journal, Totals};
 use crate::assembly::{MEMORY_BUDGET, Routed, simulate};
-use crate::faults::Dice;
+use crate::faults::Random;
 
 const BURST: usize = 200;
 
-pub fn run(plan: &Plan) -> Outcomes {
+pub fn run(plan: &Plan) -> Totals {
     simulate(async {
         let store = Arc::new(MemoryStore::new(PAYLOAD_BYTES_MAX_DEFAULT, OnDelivered::Delete));
-        let world = World { store, journal: Arc::new(Journal::new(*plan)), dice: Dice::new(plan.seed) };
+        let world = World { store, journal: Arc::new(Journal::new(*plan)), random: Random::new(plan.seed) };
         let (ids, ()) = tokio::join!(world.publish(), world.serve());
         let mut dead = Vec::new();
         for id in ids {
@@ -35,14 +35,14 @@ pub fn run(plan: &Plan) -> Outcomes {
 struct World {
     store: Arc<MemoryStore>,
     journal: Arc<Journal>,
-    dice: Dice,
+    random: Random,
 }
 
 impl World {
     async fn serve(&self) {
         let plan = &self.journal.plan;
         let mut relays: Vec<CancellationToken> = (0..plan.relays).map(|_| self.start()).collect();
-        sleep((CALM + plan.trouble.lasts().max(CALM)).mul_f64(0.9)).await;
+        sleep((INCIDENT_START + plan.incident.lasts().max(INCIDENT_START)).mul_f64(0.9)).await;
         for relay in relays.iter_mut().filter(|_| plan.restart == Restart::Rolling) {
             std::mem::replace(relay, self.start()).cancel();
             sleep(Duration::from_secs(1)).await;
@@ -51,14 +51,14 @@ impl World {
             sleep(at - self.journal.now()).await;
             relays.iter_mut().for_each(|relay| std::mem::replace(relay, self.start()).cancel());
         }
-        sleep(CALM + plan.traffic.max(plan.trouble.lasts()) + plan.quiet - self.journal.now()).await;
+        sleep(INCIDENT_START + plan.traffic.max(plan.incident.lasts()) + plan.quiet - self.journal.now()).await;
     }
 
     fn start(&self) -> CancellationToken {
-        let (dice, jitter) = (self.dice.clone(), self.journal.plan.jitter);
-        let jitter = Arc::new(move || Jitter::new(jitter.unwrap_or_else(|| dice.draw(|rng| rng.f64()))));
+        let (random, jitter) = (self.random.clone(), self.journal.plan.jitter);
+        let jitter = Arc::new(move || Jitter::new(jitter.unwrap_or_else(|| random.draw(|rng| rng.f64()))));
         let options = RelayOptions { concurrency: self.journal.plan.concurrency, ..RelayOptions::default() };
-        let plugins = Arc::new(Routed(Folder::new(self.journal.clone())));
+        let plugins = Arc::new(Routed(VersionedPlugin::new(self.journal.clone())));
         let relay = Dispatcher::new(plugins, options.settings(MEMORY_BUDGET), jitter).relay(self.store.clone(), None);
         let shutdown = CancellationToken::new();
         let token = shutdown.clone();
@@ -69,13 +69,13 @@ impl World {
     async fn publish(&self) -> Vec<outboxd_core::MessageId> {
         let plan = &self.journal.plan;
         let (mut ids, mut burst) =
-            (Vec::new(), if let Trouble::Burst(kind) = plan.trouble { Some(kind) } else { None });
-        while self.journal.now() < CALM + plan.traffic {
-            if let Some(kind) = burst.take_if(|_| self.journal.now() >= CALM) {
+            (Vec::new(), if let Incident::Burst(kind) = plan.incident { Some(kind) } else { None });
+        while self.journal.now() < INCIDENT_START + plan.traffic {
+            if let Some(kind) = burst.take_if(|_| self.journal.now() >= INCIDENT_START) {
                 ids.extend((0..BURST).map(|_| self.put(kind, 0)));
             }
             let kind = plan.bad.filter(|_| ids.len() % 10 == 5).unwrap_or(Kind::Valid);
-            ids.push(self.put(kind, u8::from(self.dice.chance(0.2))));
+            ids.push(self.put(kind, u8::from(self.random.chance(0.2))));
             sleep(plan.every).await;
         }
         ids
@@ -84,8 +84,8 @@ impl World {
     /// Every message expires, though long after the run.
     fn put(&self, kind: Kind, partner: u8) -> outboxd_core::MessageId {
         let keys = if let Order::ByKey { .. } = self.journal.plan.order { 100 } else { 2 };
-        let key = format!("{partner}/{}", self.dice.draw(|rng| rng.u8(..keys)));
-        let topic = format!("orders.{}", self.dice.draw(|rng| rng.u8(..self.journal.plan.topics)));
+        let key = format!("{partner}/{}", self.random.draw(|rng| rng.u8(..keys)));
+        let topic = format!("orders.{}", self.random.draw(|rng| rng.u8(..self.journal.plan.topics)));
         let (payload, expires) = (b"{}".to_vec(), Some(100 * HOUR));
         let id =
             self.store.put(MemoryMessage { topic, key: Some(key.clone()), payload, expires, ..Default::default() });

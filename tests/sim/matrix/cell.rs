@@ -5,23 +5,47 @@ use std::time::Duration;
 
 use outboxd_core::{OnDead, Order};
 
-/// A target's name is its kind and its flags. "ra" sends `Retry-After`. "head" puts as many refused messages first. "hidden"
-/// tenants have no path or key of their own. With "unique", every message has its own key. A "late" refusal takes as long
-/// as a call. A "wide" tenant has a third of the messages instead of a fifth. With "hosts", each tenant has a server of its own.
+/// The targets of the matrix. A name is a kind followed by flags, and `target.rs` implements them.
+///
+/// The kinds:
+///
+/// - `unlimited` accepts everything.
+/// - `queues` works on 16 requests at a time and queues the others. `single` does that with one
+///   request per relay. `four` works on four and refuses the others.
+/// - `trickle`, `second` and `minute` have a quota of 1 per second, 10 per second and 300 per
+///   minute. `bucket` is a token bucket of 10 per second. `lockout` refuses everything for 30
+///   seconds once it gets more than 10 in a second.
+/// - `blip` refuses everything for a second, and `outage` for four minutes.
+/// - `third`, `half` and `most` refuse that share of the requests at random.
+/// - `tenant` never accepts the messages of tenant 0. `laggards` accepts them, but very slowly.
+/// - `slower` becomes three times as slow during the run. `chokes` then also starts to queue.
+///
+/// The flags:
+///
+/// - `ra`: a refusal has the status 429 and a `Retry-After`. `429` and `503` name its status.
+/// - `late`: a refusal takes as long as a call.
+/// - `hangs`: tenant 0's requests time out instead of being refused.
+/// - `head`: the backlog starts with as many additional messages of tenant 0.
+/// - `wide`: tenant 0 has a third of the messages instead of a fifth.
+/// - `hidden`: tenants have no URL path of their own, so the relay can't tell them apart by it.
+/// - `hosts`: each tenant has its own server.
+/// - `unique`: every message has its own key.
+/// - `twice`: the handler first sends a request to another server.
 const TARGETS: &str = "unlimited queues four second-ra second minute-ra minute lockout-ra lockout blip-ra third tenant-503 \
     tenant-ra tenant-head-503 tenant-head-ra outage slower bucket second-ra-unique half-429 most tenant-hidden-ra \
     tenant-hidden-head-ra chokes laggards second-ra-twice single tenant-hangs tenant-hidden-wide-429";
 
 pub const BATCH: usize = 10;
 
+/// How the topic is configured.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Shape {
     Plain,
-    /// 100 keys.
+    /// 100 ordered keys.
     Ordered,
     /// 20 keys with four slots each.
     Limited,
-    /// The same, and each key has a server of its own.
+    /// Like `Limited`, and each key has its own server.
     Endpoints,
     Batches,
 }
@@ -31,8 +55,9 @@ pub const SHAPES: [Shape; 5] = [Shape::Plain, Shape::Ordered, Shape::Limited, Sh
 #[derive(Clone, Copy, Debug)]
 pub struct Cell {
     pub target: &'static str,
-    /// Seconds.
+    /// How long a call takes, in seconds.
     pub call: f64,
+    /// Whether messages are published over time, instead of waiting as a backlog.
     pub is_stream: bool,
     pub relays: usize,
     pub shape: Shape,
@@ -44,9 +69,9 @@ pub struct Cell {
 
 #[derive(Clone, Debug)]
 pub struct Message {
-    /// Seconds.
+    /// When it is published, in seconds since the start.
     pub published: f64,
-    /// One of five. Some targets treat tenant 0 badly.
+    /// A number from 0 to 4. Some targets refuse or delay tenant 0.
     pub tenant: usize,
     pub key: Option<usize>,
 }
@@ -82,6 +107,7 @@ impl Cell {
         vary(cells, &[1, 3], |cell, relays| Cell { relays, ..cell })
     }
 
+    /// Returns whether the target's name has this kind or flag.
     pub fn has(&self, word: &str) -> bool {
         self.target.split('-').any(|part| part == word)
     }
@@ -99,7 +125,8 @@ impl Cell {
         self.slots.unwrap_or(if self.shape == Shape::Batches { 4 } else { 16 })
     }
 
-    /// How many requests a target that queues or refuses the others works on. Each relay sends at least two.
+    /// Returns how many requests the target works on at a time, if it queues or refuses the others.
+    /// Each relay sends at least two.
     pub fn workers(&self) -> usize {
         match self.target {
             "single" => self.relays,
@@ -116,7 +143,8 @@ impl Cell {
         }
     }
 
-    /// A stream comes at 70% of what the target and one plain queue can take.
+    /// Returns the cell's messages. A stream arrives at 70% of what the target and one plain queue
+    /// can handle.
     pub fn messages(&self) -> Vec<Message> {
         let mut rng = fastrand::Rng::with_seed(self.seed);
         let quota: f64 = if self.has("outage") {

@@ -15,7 +15,7 @@ fn check(cell: Cell, is_good: impl Fn(Figures) -> bool) {
     assert!(is_good(figures), "{cell}: {figures:.2?}");
 }
 
-/// Returns the longest wait of a message that is not the troubled tenant's. Seconds.
+/// Returns the longest wait of a message that does not belong to tenant 0, in seconds.
 fn longest_wait_of_others(cell: Cell) -> f64 {
     simulate(async {
         let target = deliver(cell);
@@ -73,7 +73,7 @@ fn slow_customers_and_slow_hosts_take_no_slots_from_the_others() {
 }
 
 #[test]
-fn a_customer_who_is_out_of_credit_delays_no_other() {
+fn a_tenant_that_always_gets_429_delays_no_other() {
     for relays in [1, 3] {
         check(Cell { is_stream: true, relays, ..Cell::of("tenant-hidden-wide-429") }, |figures| figures.p99 < 5.0);
     }
@@ -106,7 +106,7 @@ fn newer_messages_pass_the_refused_backlog_of_a_tenant_that_looks_like_the_other
 }
 
 #[test]
-fn refusals_that_do_not_depend_on_the_load_slow_little() {
+fn refusals_that_do_not_depend_on_the_load_barely_slow_delivery() {
     check(Cell::of("third"), |figures| figures.p99 < 25.0);
     check(Cell::of("half-429"), |figures| figures.p99 < 90.0);
     check(Cell { call: 20.0, ..Cell::of("blip-ra") }, |figures| figures.p99 < 300.0);
@@ -118,7 +118,7 @@ fn a_target_that_takes_four_requests_at_a_time_refuses_few() {
 }
 
 #[test]
-fn a_backlog_follows_a_quota() {
+fn a_backlog_is_sent_at_the_rate_of_a_quota() {
     check(Cell { relays: 3, ..Cell::of("second-ra") }, |figures| figures.p99 < 130.0 && figures.refusals < 1.4);
     check(Cell::of("minute-ra"), |figures| figures.p99 < 250.0 && figures.refusals < 1.2);
 }

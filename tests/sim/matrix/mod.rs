@@ -1,8 +1,12 @@
-//! Compares real relays, with the settings of a new project, with a plain queue: for each target, call duration, load, number of
-//! relays, shape of topic and number of slots.
+//! Compares how late messages arrive through real relays and through a plain queue (`plain.rs`).
+//! The relays have the settings of a new project.
 //!
-//! An ordinary run takes a sample. `OUTBOXD_MATRIX="four Ordered"` runs and prints the cells with all of these words, and an
-//! empty value every cell.
+//! A *cell* of the matrix is one combination of a target, a call duration, a load, a number of
+//! relays, a shape of topic and a number of slots. A cell is *lost* if the relays are clearly later
+//! than the plain queue. `losses.txt` lists the accepted losses, and any other loss fails the test.
+//!
+//! An ordinary run takes a sample of the cells. `OUTBOXD_MATRIX="four Ordered"` runs and prints the
+//! cells that have all of these words, and an empty value runs every cell.
 
 mod cell;
 mod load;
@@ -23,11 +27,11 @@ use tokio_util::sync::CancellationToken;
 use self::cell::Cell;
 use self::target::{Figures, Target};
 use crate::assembly::{Routed, dispatcher, new_project, simulate};
-use crate::faults::Dice;
+use crate::faults::Random;
 
 const SAMPLE: usize = 12;
 
-/// A target that lets each message time out more often than this has stayed overloaded.
+/// The most timeouts per message. With more, the relays have kept their target overloaded.
 const TIMEOUTS_MAX: f64 = 1.0;
 
 /// The cells that are later than a plain queue, one per line, each with its figures.
@@ -37,13 +41,13 @@ fn store() -> Arc<MemoryStore> {
     Arc::new(MemoryStore::new(PAYLOAD_BYTES_MAX_DEFAULT, OnDelivered::Delete))
 }
 
-fn process(routes: Vec<Route>, dice: &Dice) -> Arc<Dispatcher> {
-    dispatcher(Arc::new(Routed(routes)), &new_project(), dice)
+fn dispatcher_for(routes: Vec<Route>, random: &Random) -> Arc<Dispatcher> {
+    dispatcher(Arc::new(Routed(routes)), &new_project(), random)
 }
 
 /// Starts a relay, which runs until the token is cancelled.
-fn start(route: Route, store: &Arc<MemoryStore>, dice: &Dice) -> CancellationToken {
-    let relay = process(vec![route], dice).relay(store.clone(), None);
+fn start(route: Route, store: &Arc<MemoryStore>, random: &Random) -> CancellationToken {
+    let relay = dispatcher_for(vec![route], random).relay(store.clone(), None);
     let shutdown = CancellationToken::new();
     let token = shutdown.clone();
     tokio::spawn(async move { relay.run(token).await });
@@ -58,10 +62,10 @@ async fn run(cell: Cell) -> Figures {
 fn deliver(cell: Cell) -> Arc<Target> {
     let target = Arc::new(Target::new(cell));
     let store = store();
-    let dice = Dice::new(cell.seed);
+    let random = Random::new(cell.seed);
     tokio::spawn(plugin::publish("shop", target.clone(), store.clone()));
     for _ in 0..cell.relays {
-        start(plugin::route("shop", &target), &store, &dice);
+        start(plugin::route("shop", &target), &store, &random);
     }
     target
 }

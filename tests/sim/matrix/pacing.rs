@@ -1,4 +1,4 @@
-//! What becomes of a message that is held back or throttled.
+//! What happens to messages that are held back or throttled.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,9 +14,9 @@ use tokio_util::sync::CancellationToken;
 use super::cell::{Cell, SHAPES, Shape};
 use super::plugin::{publish, route};
 use super::target::Target;
-use super::{process, run, start, store};
+use super::{dispatcher_for, run, start, store};
 use crate::assembly::simulate;
-use crate::faults::Dice;
+use crate::faults::Random;
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -43,14 +43,14 @@ fn with_one_attempt(target: &Arc<Target>) -> Route {
 #[tokio::test(start_paused = true)]
 async fn a_backlog_waits_in_the_table_and_continues_after_a_restart() {
     let (target, store) = backlog(Cell::of("second-ra")).await;
-    let first = start(route("shop", &target), &store, &Dice::new(1));
+    let first = start(route("shop", &target), &store, &Random::new(1));
     sleep(30 * SECOND).await;
     assert!(stats(&store).await.unwrap().processing < 60);
 
     first.cancel();
     sleep(SECOND).await;
     assert_eq!(stats(&store).await.unwrap().processing, 0);
-    start(route("shop", &target), &store, &Dice::new(2));
+    start(route("shop", &target), &store, &Random::new(2));
 
     let figures = target.figures().await;
     assert!(figures.p99 < 130.0 && figures.holds <= 3.0 && figures.refusals < 1.4, "{figures:?}");
@@ -79,7 +79,7 @@ fn probes_do_not_lengthen_the_backoff_of_an_ordered_key_once_its_target_accepts_
 }
 
 #[test]
-fn batches_wait_in_the_table_until_their_turn_and_return_full() {
+fn held_back_batches_wait_in_the_table_and_are_sent_as_full_batches() {
     let figures = simulate(run(Cell { shape: Shape::Batches, messages: 600, ..Cell::of("trickle-ra") }));
 
     assert!(figures.p99 < 130.0 && figures.holds <= 5.0, "{figures:?}");
@@ -90,7 +90,7 @@ fn a_throttled_call_uses_no_attempt_while_its_destination_accepts_others() {
     for shape in SHAPES {
         let figures = simulate(async {
             let (target, store) = backlog(Cell { shape, call: 0.1, messages: 250, ..Cell::of("bucket-ra") }).await;
-            start(with_one_attempt(&target), &store, &Dice::new(1));
+            start(with_one_attempt(&target), &store, &Random::new(1));
             let figures = target.figures().await;
             assert_eq!(target.state().lateness.len(), 250, "{shape:?}");
             figures
@@ -105,7 +105,7 @@ fn a_message_that_is_always_refused_gets_at_most_ten_repeats_and_none_after_a_ba
     for (name, calls) in [("tenant-hidden-ra", 2..=11), ("tenant-hidden-503", 1..=1)] {
         simulate(async {
             let (target, store) = backlog(Cell { messages: 50, ..Cell::of(name) }).await;
-            start(with_one_attempt(&target), &store, &Dice::new(1));
+            start(with_one_attempt(&target), &store, &Random::new(1));
             sleep(3600 * SECOND).await;
 
             let bad = (0..50).filter(|number| target.is_bad(*number)).count();
@@ -116,13 +116,13 @@ fn a_message_that_is_always_refused_gets_at_most_ten_repeats_and_none_after_a_ba
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_single_run_waits_for_the_messages_that_an_earlier_one_has_held_back() {
+async fn run_once_waits_for_the_messages_that_an_earlier_relay_has_held_back() {
     let (target, store) = backlog(Cell { messages: 400, ..Cell::of("second-ra") }).await;
-    let earlier = start(route("shop", &target), &store, &Dice::new(1));
+    let earlier = start(route("shop", &target), &store, &Random::new(1));
     sleep(SECOND).await;
     earlier.cancel();
     sleep(SECOND).await;
-    let relay = process(vec![route("shop", &target)], &Dice::new(1)).relay(store, None);
+    let relay = dispatcher_for(vec![route("shop", &target)], &Random::new(1)).relay(store, None);
 
     relay.run_once(CancellationToken::new()).await.unwrap();
 
@@ -131,13 +131,13 @@ async fn a_single_run_waits_for_the_messages_that_an_earlier_one_has_held_back()
 }
 
 #[test]
-fn a_single_run_ends_during_an_outage_and_the_next_one_continues_with_its_held_back_retries() {
+fn run_once_ends_during_an_outage_and_the_next_run_continues_with_its_held_back_retries() {
     for shape in [Shape::Plain, Shape::Batches] {
         simulate(async {
             // Batches must still be failing when the first retries are due.
             let messages = if shape == Shape::Batches { 4000 } else { 200 };
             let (target, store) = backlog(Cell { shape, messages, ..Cell::of("outage") }).await;
-            let relay = || process(vec![route("shop", &target)], &Dice::new(1)).relay(store.clone(), None);
+            let relay = || dispatcher_for(vec![route("shop", &target)], &Random::new(1)).relay(store.clone(), None);
 
             relay().run_once(CancellationToken::new()).await.unwrap();
 

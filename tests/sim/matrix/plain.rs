@@ -10,7 +10,7 @@ use outboxd_core::{Attempt, Backoff, Jitter};
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::cell::{BATCH, Cell, Shape};
-use super::target::{Figures, PROMPT, Target};
+use super::target::{Figures, FAST_RESPONSE, Target};
 
 const CLAIM: Duration = Duration::from_millis(2);
 
@@ -19,7 +19,7 @@ struct Key {
     unfinished: VecDeque<usize>,
     running: usize,
     paused_until: Option<Instant>,
-    /// The due messages that it keeps waiting.
+    /// The due messages that wait for one of the key's slots.
     held: BTreeSet<(Instant, usize)>,
 }
 
@@ -66,7 +66,7 @@ async fn deliver(target: &Target) {
         }
         if !batch.is_empty() {
             calls.push(async move {
-                sleep(if cell.has("twice") { CLAIM + PROMPT } else { CLAIM }).await;
+                sleep(if cell.has("twice") { CLAIM + FAST_RESPONSE } else { CLAIM }).await;
                 (target.request(&batch).await, batch)
             });
             continue;

@@ -14,7 +14,7 @@ use tokio::sync::{Semaphore, oneshot};
 use tokio::time::{sleep, sleep_until};
 
 use super::cell::{BATCH, Shape};
-use super::target::{PROMPT, Response, Target};
+use super::target::{FAST_RESPONSE, Response, Target};
 
 /// The time to claim a message and start an instance.
 const START: Duration = Duration::from_millis(2);
@@ -134,7 +134,7 @@ impl Plugin {
             if cell.has("twice") {
                 let first =
                     pacing.begin(Destination::new(Dependency::origin(&"crm"), None, "", key), true, patience).await;
-                sleep(PROMPT).await;
+                sleep(FAST_RESPONSE).await;
                 pacing.end(first, Reply::Accepted);
             }
             let request = pacing.begin(to, true, patience).await;

@@ -1,4 +1,5 @@
-//! Limits that all relays share, as their target sees them.
+//! Tests the rate and concurrency limits that all relays share, by the requests that reach their
+//! target.
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
@@ -16,17 +17,18 @@ use tokio_util::sync::CancellationToken;
 use super::cell::{BATCH, Cell, SHAPES, Shape};
 use super::plugin::{publish, route};
 use super::target::Target;
-use super::{process, store};
+use super::{dispatcher_for, store};
 use crate::assembly::simulate;
-use crate::faults::Dice;
+use crate::faults::Random;
 
 const SECOND: Duration = Duration::from_secs(1);
 
-/// The limit's row, a few milliseconds away. Its clock has nothing to do with the relays'.
+/// Simulates the limit's row in the database. A statement takes a few milliseconds, and the
+/// database's clock is unrelated to the relays'.
 struct Row {
     stored: Mutex<StoredLimit>,
     started: Instant,
-    dice: Dice,
+    random: Random,
     is_down: AtomicBool,
     statements: AtomicUsize,
 }
@@ -34,12 +36,12 @@ struct Row {
 impl Row {
     async fn statement<T>(&self, run: impl FnOnce(&mut StoredLimit) -> T) -> Result<T, StoreError> {
         self.statements.fetch_add(1, Relaxed);
-        sleep(self.dice.millis(1..3)).await;
+        sleep(self.random.millis(1..3)).await;
         if self.is_down.load(Relaxed) {
             return Err(StoreError::Unavailable("connection refused".into()));
         }
         let result = run(&mut self.stored.lock().expect("not poisoned"));
-        sleep(self.dice.millis(1..3)).await;
+        sleep(self.random.millis(1..3)).await;
         Ok(result)
     }
 }
@@ -60,6 +62,7 @@ impl OutboxLimits for Row {
     }
 }
 
+/// An API with a shared limit, and the outbox of the relays that call it.
 struct Vendor {
     limit: SharedLimit,
     row: Arc<Row>,
@@ -72,11 +75,12 @@ struct Process {
     task: JoinHandle<()>,
 }
 
+/// Returns a shared limit. Zero turns the rate or the concurrency off.
 fn limit(rate: f64, concurrency: usize) -> SharedLimit {
     SharedLimit { rate: Rate::per_second(rate), concurrency: (concurrency > 0).then_some(concurrency) }
 }
 
-fn joined(name: &str, target: &Arc<Target>) -> Route {
+fn route_with_shared_limit(name: &str, target: &Arc<Target>) -> Route {
     let mut route = route(name, target);
     route.limits.shared = Some("vendor".into());
     route
@@ -87,7 +91,7 @@ impl Vendor {
         let row = Row {
             stored: Mutex::default(),
             started: Instant::now(),
-            dice: Dice::new(1),
+            random: Random::new(1),
             is_down: false.into(),
             statements: 0.into(),
         };
@@ -105,7 +109,7 @@ impl Vendor {
     }
 
     fn start_for(&self, store: &Arc<MemoryStore>, outbox: Option<&str>, routes: Vec<Route>, is_once: bool) -> Process {
-        let dispatcher = process(routes, &self.row.dice);
+        let dispatcher = dispatcher_for(routes, &self.row.random);
         dispatcher.set_limits([("vendor".into(), self.limit)].into());
         let relay = dispatcher.relay(store.clone(), outbox.map(Into::into));
         let shutdown = CancellationToken::new();
@@ -126,7 +130,8 @@ impl Vendor {
         Process { dispatcher, shutdown, task }
     }
 
-    /// Checks the limit, and returns how much of it was used after the first fifth of the requests and before the last.
+    /// Checks that the limit was never exceeded, and returns what share of it was used. That share
+    /// leaves out the first and the last fifth of the requests.
     fn check(&self, targets: &[&Target], what: &str) -> f64 {
         let mut times = Vec::from_iter(targets.iter().flat_map(|target| target.state().requests.clone()));
         times.sort_by(f64::total_cmp);
@@ -158,7 +163,7 @@ fn drain(limit: SharedLimit, cell: Cell) -> f64 {
     let used = simulate(async {
         let vendor = Vendor::new(limit);
         let target = vendor.publish("shop", cell);
-        for process in Vec::from_iter((0..cell.relays).map(|_| vendor.start(vec![joined("shop", &target)], true))) {
+        for process in Vec::from_iter((0..cell.relays).map(|_| vendor.start(vec![route_with_shared_limit("shop", &target)], true))) {
             process.task.await.unwrap();
         }
         assert_eq!(target.state().lateness.len(), cell.messages, "{what}");
@@ -215,8 +220,8 @@ fn a_trickle_on_other_relays_is_on_time_and_leaves_the_rest_to_a_backlog() {
             let vendor = Vendor::new(limit);
             let news = vendor.publish("news", backlog(0.4, 600));
             let resets = vendor.publish("resets", Cell { is_stream: true, slots: Some(1), ..backlog(0.4, 50) });
-            vendor.start(vec![joined("news", &news)], false);
-            (0..4).for_each(|_| _ = vendor.start(vec![joined("resets", &resets)], false));
+            vendor.start(vec![route_with_shared_limit("news", &news)], false);
+            (0..4).for_each(|_| _ = vendor.start(vec![route_with_shared_limit("resets", &resets)], false));
 
             news.figures().await;
 
@@ -228,7 +233,7 @@ fn a_trickle_on_other_relays_is_on_time_and_leaves_the_rest_to_a_backlog() {
 }
 
 #[test]
-fn a_lone_message_gets_one_of_the_next_two_starts_beside_another_plugins_backlog() {
+fn a_single_message_waits_for_at_most_one_call_of_another_plugins_backlog() {
     for (limit, call) in
         [(limit(1.0 / 60.0, 0), 0.2), (limit(10.0, 0), 0.2), (limit(0.0, 1), 20.0), (limit(0.0, 2), 0.1)]
     {
@@ -238,7 +243,7 @@ fn a_lone_message_gets_one_of_the_next_two_starts_beside_another_plugins_backlog
                 let news = vendor.publish("news", backlog(call, 300));
                 let resets = Arc::new(Target::new(backlog(call, 1)));
                 for relay in 0..3 {
-                    let mut routes = vec![joined("news", &news), joined("resets", &resets)];
+                    let mut routes = vec![route_with_shared_limit("news", &news), route_with_shared_limit("resets", &resets)];
                     routes.retain(|route| !has_own_relay || (relay == 2) == (&*route.plugin == "resets"));
                     vendor.start(routes, false);
                 }
@@ -260,10 +265,10 @@ fn a_backlog_in_one_relays_outbox_does_not_starve_the_same_plugin_in_anothers() 
         simulate(async {
             let vendor = Vendor::new(limit);
             let eu = vendor.publish("shop", backlog(0.2, 600));
-            vendor.start_for(&vendor.store, Some("eu"), vec![joined("shop", &eu)], false);
+            vendor.start_for(&vendor.store, Some("eu"), vec![route_with_shared_limit("shop", &eu)], false);
             let us = Arc::new(Target::new(backlog(0.2, 1)));
             let us_store = store();
-            vendor.start_for(&us_store, Some("us"), vec![joined("shop", &us)], false);
+            vendor.start_for(&us_store, Some("us"), vec![route_with_shared_limit("shop", &us)], false);
             sleep(5 * SECOND).await;
 
             publish("shop", us.clone(), us_store).await;
@@ -278,7 +283,7 @@ fn a_backlog_in_one_relays_outbox_does_not_starve_the_same_plugin_in_anothers() 
 async fn a_limit_holds_through_restarts_a_kill_and_an_outage() {
     let vendor = Vendor::new(limit(5.0, 3));
     let target = vendor.publish("shop", backlog(0.4, 600));
-    let start = || vendor.start(vec![joined("shop", &target)], false);
+    let start = || vendor.start(vec![route_with_shared_limit("shop", &target)], false);
     let sent_in = async |seconds: u32| {
         let before = target.state().requests.len();
         sleep(seconds * SECOND).await;
@@ -311,7 +316,7 @@ async fn a_limit_holds_through_restarts_a_kill_and_an_outage() {
 async fn an_unknown_limit_starts_nothing_and_an_unused_one_runs_no_statement() {
     let vendor = Vendor::new(limit(1.0 / 3600.0, 0));
     let target = vendor.publish("shop", backlog(0.2, 10));
-    let process = vendor.start(vec![joined("shop", &target)], false);
+    let process = vendor.start(vec![route_with_shared_limit("shop", &target)], false);
     for (name, limit, expected) in
         [("other", vendor.limit, 0), ("vendor", vendor.limit, 1), ("vendor", limit(10.0, 0), 10)]
     {

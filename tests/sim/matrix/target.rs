@@ -1,4 +1,4 @@
-//! The targets, which also measure how late each message arrives.
+//! Simulates the targets that `cell.rs` lists, and measures how late each message arrives.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard};
@@ -9,26 +9,31 @@ use tokio_util::sync::CancellationToken;
 
 use super::cell::{Cell, Message, Shape};
 
-/// The time that a refusal takes, and the first request of a handler with two.
-pub const PROMPT: Duration = Duration::from_millis(20);
+/// How long a refusal takes, and also the first request of a handler that sends two.
+pub const FAST_RESPONSE: Duration = Duration::from_millis(20);
 
 pub struct Target {
     pub cell: Cell,
     pub messages: Vec<Message>,
     pub started: Instant,
-    /// Cancelled when it has every message that it accepts, or has collapsed.
+    /// Cancelled when the target has received every message that it accepts, or after five timeouts
+    /// per message.
     pub done: CancellationToken,
     state: Mutex<State>,
 }
 
 pub struct State {
     rng: fastrand::Rng,
-    /// The random refusals of each message. Backoff magnifies bad luck, so every queue must get the same ones.
-    luck: Vec<fastrand::Rng>,
+    /// One generator per message, which decides its random refusals. Backoff magnifies bad luck, so
+    /// the relays and the plain queue must get the same refusals.
+    refusal_rngs: Vec<fastrand::Rng>,
     servers: BTreeMap<Option<usize>, Server>,
-    /// When the target's behavior changes. Seconds, like all times here.
+    /// When the target's behavior changes, which is after a fifth of the messages. In seconds, like
+    /// all times here.
     onset: f64,
+    /// The offset of the quota's windows, as a share of their length.
     phase: f64,
+    /// How many of the messages the target accepts.
     expected: usize,
     /// The time from publishing to delivery, less the call's own work, by message.
     pub lateness: BTreeMap<usize, f64>,
@@ -57,14 +62,16 @@ pub struct Response {
     pub retry_after: Option<Duration>,
 }
 
+/// The results of a run. `mean` and `p99` say how late the messages were, in seconds.
 #[derive(Clone, Copy, Debug)]
 pub struct Figures {
     pub mean: f64,
     pub p99: f64,
-    /// Per message.
+    /// Refusals per message.
     pub refusals: f64,
+    /// How often a message was held back, on average.
     pub holds: f64,
-    /// Those of messages that the target would have accepted.
+    /// Timeouts per message, without those of messages that the target never accepts.
     pub timeouts: f64,
 }
 
@@ -72,11 +79,11 @@ impl Target {
     pub fn new(cell: Cell) -> Target {
         let messages = cell.messages();
         let mut rng = fastrand::Rng::with_seed(!cell.seed);
-        let mut luck = rng.clone();
+        let mut parent_rng = rng.clone();
         let state = State {
             phase: rng.f64(),
             rng,
-            luck: messages.iter().map(|_| luck.fork()).collect(),
+            refusal_rngs: messages.iter().map(|_| parent_rng.fork()).collect(),
             servers: BTreeMap::new(),
             onset: f64::INFINITY,
             expected: messages.iter().filter(|message| message.tenant != 0 || !cell.has("tenant")).count(),
@@ -105,7 +112,7 @@ impl Target {
         let now = self.started.elapsed().as_secs_f64();
         let is_bad = numbers.iter().all(|number| self.is_bad(*number));
         let admitted = self.state().admit(&self.cell, &self.messages[numbers[0]], numbers, is_bad, now);
-        let refusal = if self.cell.has("late") { Duration::from_secs_f64(self.cell.call) } else { PROMPT };
+        let refusal = if self.cell.has("late") { Duration::from_secs_f64(self.cell.call) } else { FAST_RESPONSE };
         let took = admitted.map_or(refusal, |(queued, work)| Duration::from_secs_f64(queued + work));
         sleep(took.min(self.cell.timeout())).await;
         let mut state = self.state();
@@ -155,7 +162,8 @@ impl Target {
 }
 
 impl State {
-    /// Returns the time in the target's queue and that of the work, or else a status and the time that `Retry-After` would name.
+    /// Decides about a request. If it is accepted, returns how long it is queued and how long its
+    /// work takes. Otherwise returns the status and the time for `Retry-After`.
     fn admit(
         &mut self,
         cell: &Cell,
@@ -175,14 +183,14 @@ impl State {
         server.free_at.resize(cell.workers(), 0.0);
         server.check_quota(kind, self.phase, now).map_err(|wait| (429, wait))?;
         let since_onset = now - self.onset;
-        let luck = self.luck[numbers[0]].f64();
+        let roll = self.refusal_rngs[numbers[0]].f64();
         let is_refused = match kind {
             "blip" if (0.0..1.0).contains(&since_onset) => return Err((429, 1.0)),
             "outage" => (0.0..240.0).contains(&since_onset),
             "four" => server.free_at[0] > now,
-            "third" => luck < 1.0 / 3.0,
-            "half" => luck < 0.5,
-            "most" => luck < 0.8,
+            "third" => roll < 1.0 / 3.0,
+            "half" => roll < 0.5,
+            "most" => roll < 0.8,
             _ => is_bad && !cell.has("hangs"),
         };
         if is_refused {

@@ -10,7 +10,7 @@ use outboxd_store::{
 };
 use outboxd_test_support::mysql::TestMySql;
 use outboxd_test_support::postgres::TestPostgres;
-use outboxd_test_support::proxy::{Fashion, Proxy};
+use outboxd_test_support::proxy::{Behavior, Proxy};
 use outboxd_test_support::repository;
 use sqlx::{AssertSqlSafe, Connection, PgConnection};
 use tempfile::TempDir;
@@ -84,7 +84,7 @@ async fn postgres_connections_and_the_listener_are_replaced_at_their_maximum_age
 #[ignore = "needs PostgreSQL"]
 async fn postgres_connections_stay_in_use_while_no_new_one_can_be_opened() {
     let store = TestStore::postgres().await;
-    let proxy = Proxy::before_postgres(TestPostgres::shared().socket_folder());
+    let proxy = Proxy::for_postgres(TestPostgres::shared().socket_folder());
     let options = StoreOptions { notify: Notify::PollOnly, ..store.options.clone() };
     let (options, file) = with_url_file(&options, store.options.url.clone());
     let relay = Store::connect(&options).await.unwrap();
@@ -101,13 +101,13 @@ async fn postgres_connections_stay_in_use_while_no_new_one_can_be_opened() {
 
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
-async fn postgres_hosts_of_a_list_that_are_silent_down_or_read_only_are_passed_over() {
+async fn postgres_hosts_in_a_list_are_skipped_if_silent_down_or_read_only() {
     let (read_only, primary) =
         (TestPostgres::start_with(&["default_transaction_read_only=on"]), TestPostgres::shared());
     let [silent, to_read_only, to_primary] =
-        [primary, &read_only, primary].map(|server| Proxy::before_postgres(server.socket_folder()));
-    silent.behave(Fashion::Blackhole);
-    let down = Proxy::before(read_only.socket_folder().join("missing"));
+        [primary, &read_only, primary].map(|server| Proxy::for_postgres(server.socket_folder()));
+    silent.behave(Behavior::Blackhole);
+    let down = Proxy::for_socket(read_only.socket_folder().join("missing"));
     let options = |proxies: &[&Proxy]| {
         let hosts: Vec<_> = proxies.iter().map(|proxy| format!("127.0.0.1:{}", proxy.port())).collect();
         let url = format!("postgresql://postgres@{}/postgres?target_session_attrs=read-write", hosts.join(","));
@@ -129,7 +129,7 @@ async fn postgres_hosts_of_a_list_that_are_silent_down_or_read_only_are_passed_o
 #[ignore = "needs PostgreSQL"]
 async fn postgres_connections_are_not_replaced_by_read_only_ones() {
     let store = TestStore::postgres().await;
-    let proxy = Proxy::before_postgres(TestPostgres::shared().socket_folder());
+    let proxy = Proxy::for_postgres(TestPostgres::shared().socket_folder());
     let options = StoreOptions { notify: Notify::PollOnly, ..store.options.clone() };
     let (options, file) = with_url_file(&options, store.options.url.clone());
     let relay = Store::connect(&options).await.unwrap();
@@ -149,8 +149,8 @@ async fn postgres_connections_are_not_replaced_by_read_only_ones() {
 #[ignore = "needs PostgreSQL"]
 async fn postgres_standby_serves_reads_while_the_primary_is_silent() {
     let store = TestStore::postgres().await;
-    let [silent, standby] = [(); 2].map(|()| Proxy::before_postgres(TestPostgres::shared().socket_folder()));
-    silent.behave(Fashion::Blackhole);
+    let [silent, standby] = [(); 2].map(|()| Proxy::for_postgres(TestPostgres::shared().socket_folder()));
+    silent.behave(Behavior::Blackhole);
     let hosts = format!("127.0.0.1:{},127.0.0.1:{}", silent.port(), standby.port());
     let url = format!("postgres://postgres@{hosts}/{}?options[default_transaction_read_only]=on", database(&store));
     let options = StoreOptions { url, notify: Notify::PollOnly, statement_timeout: LEASE, ..store.options.clone() };

@@ -1,3 +1,5 @@
+//! What operators and applications change about endpoints, and what relays record.
+
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -185,7 +187,7 @@ async fn a_result_for_an_earlier_url_or_state_has_no_effect(store: TestStore) {
 
 async fn one_of_many_relays_disables_an_endpoint_and_publishes_the_notification(store: TestStore) {
     let id = add(&store, "acme").await;
-    let relays = join_all((0..4).map(|_| store.another())).await;
+    let relays = join_all((0..4).map(|_| store.another_relay())).await;
     let message = notification();
 
     let tries = relays.iter().map(|relay| relay.admin.disable_failing_endpoint(&id, 1, "gone", &message));

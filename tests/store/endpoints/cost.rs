@@ -1,4 +1,5 @@
-//! The statements run as the store writes them, on plans that were made for empty tables.
+//! Checks that reads of endpoints stay cheap in large tables. The tests run the store's own SQL
+//! files. On PostgreSQL they use plans that were made while the tables were empty.
 
 use super::lines;
 use crate::backend::TestStore;

@@ -1,3 +1,5 @@
+//! The list of an endpoint's deliveries, from the store and from the SQL view.
+
 use std::time::Duration;
 
 use outboxd_core::{AttemptRecord, MessageId, Settlement, Transition};

@@ -1,14 +1,10 @@
-/// What operators and applications change, and what relays record.
+//! Customers' webhook endpoints, and the helpers that their tests share.
+
 mod changes;
-/// The cost of reads beside 100,000 endpoints.
 mod cost;
-/// The view of deliveries.
 mod deliveries;
-/// The documented roles.
 mod privileges;
-/// Valid and invalid input.
 mod rules;
-/// Enabling endpoints on an upgraded outbox.
 mod upgrade;
 
 use std::collections::BTreeMap;

@@ -1,3 +1,5 @@
+//! What the documented database roles may do with endpoints.
+
 use std::time::Duration;
 
 use outboxd_core::Draft;
@@ -13,7 +15,7 @@ on_every_server! {
     the_documented_grants_let_a_manager_and_a_relay_work
 }
 
-/// A role of this test alone, and the store as it logs in.
+/// A database role that only this test uses, and a store that connects as that role.
 struct Role {
     name: String,
     store: TestStore,
@@ -32,7 +34,7 @@ impl Role {
         };
         store.execute(&create).await.unwrap();
         let name = if store.is_mysql() { format!("{name}@localhost") } else { name };
-        Role { name, store: TestStore::beside(store).await.reconnect(|options| options.url = url).await }
+        Role { name, store: TestStore::another_connection(store).await.reconnect(|options| options.url = url).await }
     }
 
     async fn producer(store: &TestStore) -> Role {

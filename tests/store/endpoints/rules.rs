@@ -1,3 +1,6 @@
+//! Validation of endpoints. The database's routines must accept and reject the same input as the
+//! store.
+
 use std::collections::BTreeSet;
 use std::time::Duration;
 

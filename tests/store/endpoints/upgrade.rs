@@ -1,3 +1,5 @@
+//! Enabling endpoints on an upgraded outbox.
+
 use std::time::Duration;
 
 use outboxd_core::endpoint_rules::NOT_ENABLED;

@@ -1,3 +1,5 @@
+//! URLs, users, TLS and server settings.
+
 use std::os::unix::fs::PermissionsExt;
 use std::time::{Duration, SystemTime};
 
@@ -5,15 +7,15 @@ use outboxd_store::{Store, StoreError, StoreOptions, check_version, migrate};
 use outboxd_test_support::mysql::TestMySql;
 use outboxd_test_support::repository;
 
-use super::{complaints, database, failures, goes_round, run, texts, until, user_of_the_docs};
+use super::{doctor_problems, database, failures, assert_round_trip, run, texts, until, user_with_documented_grants};
 use crate::backend::{LAPSES_MAX, LEASE, TOPIC, TestStore, dead, draft, settlement};
 use crate::keys::BLOCK;
 
 #[tokio::test]
 #[ignore = "needs MariaDB"]
-async fn the_rights_of_the_docs_are_enough_and_a_missing_one_is_named() {
+async fn the_documented_privileges_are_enough_and_a_missing_one_is_named() {
     let store = TestStore::mysql().await;
-    let (owner, relay) = (user_of_the_docs(&store, "owner").await, user_of_the_docs(&store, "relay").await);
+    let (owner, relay) = (user_with_documented_grants(&store, "owner").await, user_with_documented_grants(&store, "relay").await);
     store.execute(&format!("drop database {0}; create database {0}; use {0}", database(&store))).await.unwrap();
     assert_eq!(migrate(&owner).await.unwrap().from, 0);
     store.publish_keyed(&["a", "a"]).await;
@@ -41,7 +43,7 @@ async fn the_rights_of_the_docs_are_enough_and_a_missing_one_is_named() {
 
 #[tokio::test]
 #[ignore = "needs MariaDB"]
-async fn a_wrong_password_or_url_is_final_and_shows_no_password() {
+async fn a_wrong_password_or_url_is_a_permanent_error_that_shows_no_password() {
     let url = TestMySql::shared().database().replace("root@", "root:hunter2@");
 
     for (url, said) in [(format!("{url}&tls=custom"), "ssl-mode"), (url, "Access denied")] {
@@ -85,7 +87,7 @@ async fn tls_verifies_the_authority_and_the_name_if_asked_to() {
 
 #[tokio::test]
 #[ignore = "needs MariaDB"]
-async fn the_servers_defaults_decide_nothing() {
+async fn unusual_server_defaults_do_not_affect_the_store() {
     let server = TestMySql::start_with(&[
         "default-time-zone=+05:45",
         "sql-mode=ANSI,NO_BACKSLASH_ESCAPES,HIGH_NOT_PRECEDENCE",
@@ -96,14 +98,14 @@ async fn the_servers_defaults_decide_nothing() {
     ]);
     let store = TestStore::mysql_on(&server).await;
 
-    goes_round(&store).await;
+    assert_round_trip(&store).await;
     store.publish_one(draft(TOPIC).payload("\"\\\\ 😀\"")).await;
 
     let message = store.claim_one().await.message;
     assert_eq!(message.payload.as_bytes(), "\"\\\\ 😀\"".as_bytes());
     let now_ms = SystemTime::UNIX_EPOCH.elapsed().unwrap().as_millis() as u64;
     assert!(message.created_at_ms.abs_diff(now_ms) < 600_000);
-    assert_eq!(complaints(&store.options, Duration::from_secs(600)).await, []);
+    assert_eq!(doctor_problems(&store.options, Duration::from_secs(600)).await, []);
 }
 
 #[tokio::test]
@@ -123,7 +125,7 @@ async fn doctor_names_weak_settings_a_missing_index_and_an_old_snapshot() {
     let is_old = async || store.admin.oldest_snapshot().await.unwrap().is_some_and(|one| one.age_s > Some(0.0));
     until("the snapshot has an age", is_old).await;
 
-    let found = complaints(&store.options, Duration::ZERO).await;
+    let found = doctor_problems(&store.options, Duration::ZERO).await;
 
     assert_eq!(
         found.iter().map(|one| one.check).collect::<Vec<_>>(),

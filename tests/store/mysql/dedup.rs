@@ -1,3 +1,5 @@
+//! Dedup keys: the producer's snapshot, and the locks that looking up a key leaves behind.
+
 use outboxd_client::{NewMessage, Outbox, publish};
 use outboxd_core::{LeaseStatus, Transition};
 use sqlx::{Connection, MySql, Transaction};

@@ -1,17 +1,19 @@
+//! Locks, deadlocks, and servers and relays that freeze or die.
+
 use std::time::Duration;
 
 use outboxd_core::{LeaseStatus, Reason, State, Transition};
 use outboxd_store::{Selection, Store, StoreError, StoreOptions};
 use outboxd_test_support::mysql::TestMySql;
-use outboxd_test_support::proxy::{Fashion, Proxy};
+use outboxd_test_support::proxy::{Behavior, Proxy};
 
-use super::{goes_round, run, texts, until};
+use super::{assert_round_trip, run, texts, until};
 use crate::backend::{LAPSES_MAX, LEASE, TOPIC, TestStore, draft, ids, lane, settlement};
 use crate::keys::BLOCK;
 
 const LONG: Duration = Duration::from_secs(600);
 
-/// Waits until a connection to the store's database runs a statement that holds `text`.
+/// Waits until a connection to the store's database runs a statement that contains `text`.
 async fn until_one_runs(store: &TestStore, text: &str) {
     let sql = format!(
         "select id from information_schema.processlist
@@ -23,10 +25,10 @@ async fn until_one_runs(store: &TestStore, text: &str) {
 
 #[tokio::test]
 #[ignore = "needs MariaDB"]
-async fn a_relay_that_freezes_amid_a_claim_hides_its_messages_for_a_lease_and_spends_no_attempt() {
+async fn a_relay_that_freezes_during_a_claim_locks_its_messages_only_for_a_lease_and_uses_no_attempt() {
     let store = TestStore::mysql().await;
     store.publish_one(draft(TOPIC)).await;
-    let proxy = Proxy::before(TestMySql::shared().socket());
+    let proxy = Proxy::for_socket(TestMySql::shared().socket());
     let url = TestMySql::url_through(&proxy, &store.options.url);
     let options = StoreOptions { url, statement_timeout: LONG, lock_timeout: LONG, ..store.options.clone() };
     let frozen = Store::connect(&options).await.unwrap();
@@ -34,20 +36,21 @@ async fn a_relay_that_freezes_amid_a_claim_hides_its_messages_for_a_lease_and_sp
     let claiming = tokio::spawn(async move { frozen.outbox.claim(&[lane(TOPIC, 1)], LEASE / 6, LAPSES_MAX).await });
     until_one_runs(&store, "skip locked").await;
 
-    proxy.behave(Fashion::Blackhole);
+    proxy.behave(Behavior::Blackhole);
     store.execute("unlock tables").await.unwrap();
 
     let mut watching = store.mysql_connection().await;
     let mut is_hidden =
         async || texts(&mut watching, "select state from outbox for update skip locked").await.is_empty();
-    // A look of the test must not be the lock that the claim skips.
+    // Wait until the claim has read. Otherwise `is_hidden` could lock the row first, and the claim
+    // would skip it.
     let running = "select id from information_schema.processlist where db = database() and command = 'Query'";
     let mut beside = store.mysql_connection().await;
     until("the claim has read", async || texts(&mut beside, running).await.len() == 1).await;
     assert!(is_hidden().await);
     until("the lock is gone", async || !is_hidden().await).await;
     assert_eq!(store.claim_one().await.attempt.0, 1);
-    proxy.behave(Fashion::Forward);
+    proxy.behave(Behavior::Forward);
     assert!(matches!(claiming.await.unwrap(), Err(StoreError::Unavailable(_))));
 }
 
@@ -79,12 +82,12 @@ async fn a_server_that_is_frozen_killed_or_read_only_is_unavailable_until_it_is_
 
 #[tokio::test]
 #[ignore = "needs MariaDB"]
-async fn a_producers_open_transaction_holds_no_relay_up_and_its_message_comes_when_it_commits() {
+async fn a_producers_open_transaction_blocks_no_relay_and_its_message_is_claimed_after_the_commit() {
     let store = TestStore::mysql().await;
     let mut producer = store.mysql_connection().await;
     run(&mut producer, &format!("begin; call outbox_publish_with('{TOPIC}', '1', 'k', null, 'd', null, null)")).await;
 
-    goes_round(&store).await;
+    assert_round_trip(&store).await;
     assert_eq!(store.claim(9).await, []);
     assert_eq!(store.admin.purge(outboxd_store::Finished::Delivered, Duration::ZERO, 9).await.unwrap(), 1);
     run(&mut producer, "commit").await;
@@ -116,10 +119,10 @@ async fn a_locked_row_holds_up_only_its_own_result_and_its_own_key() {
 
 #[tokio::test]
 #[ignore = "needs MariaDB"]
-async fn a_message_stays_while_it_or_its_key_is_locked() {
+async fn a_message_is_not_claimed_while_it_or_its_key_is_locked() {
     let store = TestStore::mysql().await;
     let published = store.publish_keyed(&["a"]).await;
-    store.give_turns(BLOCK).await;
+    store.assign_key_slots(BLOCK).await;
 
     for table in ["outbox", "outbox_keys"] {
         store.execute(&format!("begin; select * from {table} for update")).await.unwrap();
@@ -136,7 +139,7 @@ async fn a_transaction_that_loses_a_deadlock_is_tried_again() {
     let patient = |options: &mut StoreOptions| (options.lock_timeout, options.statement_timeout) = (LONG, LONG);
     let store = TestStore::mysql().await.reconnect(patient).await;
     let published = store.publish_keyed(&["a"]).await;
-    store.give_turns(BLOCK).await;
+    store.assign_key_slots(BLOCK).await;
     // The server ends the transaction that has written less.
     let writes = "insert into outbox (topic, payload) values ('other', '1');".repeat(50);
     store.execute(&format!("begin; {writes} update outbox_keys set failures = 1")).await.unwrap();

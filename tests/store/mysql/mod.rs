@@ -1,18 +1,13 @@
-/// URLs, users, TLS, and settings of the server.
+//! The ways in which MySQL and MariaDB differ from the other databases, and the helpers that those
+//! tests share.
+
 mod connecting;
-/// Dedup keys, the producer's snapshot, and the locks that a lookup keeps.
 mod dedup;
-/// Locks, deadlocks, and servers and relays that freeze or die.
 mod faults;
-/// The rows that statements read.
 mod planner;
-/// Upgrades of the stored procedures, and the grants on them.
 mod procedures;
-/// `outbox_publish`, and texts that the server would change.
 mod publish;
-/// Replicas and demoted primaries.
 mod read_only;
-/// Migrations without a transaction.
 mod schema;
 
 use std::process::Command;
@@ -31,8 +26,9 @@ pub fn database(store: &TestStore) -> &str {
     store.options.url.split(['/', '?']).nth(3).expect("a name")
 }
 
-/// Makes a user with the grants of docs/reference/sql.md for that name, and answers the options that log in as it.
-async fn user_of_the_docs(store: &TestStore, name: &str) -> StoreOptions {
+/// Creates a user with the grants that docs/reference/sql.md lists for `name`, and returns options
+/// that connect as that user.
+async fn user_with_documented_grants(store: &TestStore, name: &str) -> StoreOptions {
     let (page, database) = (include_str!("../../../docs/reference/sql.md"), database(store));
     let user = format!("{name}_{database}");
     store.execute(&format!("create user {user}@localhost identified by 'p@ss/word'")).await.unwrap();
@@ -74,20 +70,20 @@ async fn until(what: &str, mut holds: impl AsyncFnMut() -> bool) {
 }
 
 /// Publishes, claims and settles a message of an ordered key.
-async fn goes_round(store: &TestStore) {
+async fn assert_round_trip(store: &TestStore) {
     store.publish_one(draft(TOPIC).key("k")).await;
     let claims = store.claim_by_key(9, BLOCK).await;
     assert_eq!(store.settle_one(&claims[0], Transition::Delivered).await, LeaseStatus::Held);
 }
 
 /// The findings of doctor that are not ok.
-async fn complaints(options: &StoreOptions, snapshot_max: Duration) -> Vec<Finding> {
+async fn doctor_problems(options: &StoreOptions, snapshot_max: Duration) -> Vec<Finding> {
     let findings = examine(options, snapshot_max).await.expect("a valid URL");
     findings.into_iter().filter(|finding| finding.verdict != Verdict::Ok).collect()
 }
 
 /// The failures that doctor finds, each on a line.
 async fn failures(options: &StoreOptions) -> String {
-    let failures = complaints(options, Duration::MAX).await.into_iter().filter(|one| one.verdict == Verdict::Fail);
+    let failures = doctor_problems(options, Duration::MAX).await.into_iter().filter(|one| one.verdict == Verdict::Fail);
     failures.map(|one| format!("{}: {}\n", one.check, one.found)).collect()
 }

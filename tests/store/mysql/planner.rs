@@ -1,4 +1,5 @@
-//! The server counts the rows that it reads. A server of the test's own therefore tells the cost of a whole operation.
+//! Checks how many rows each operation reads. The server counts all reads, so the test uses a
+//! server of its own.
 
 use std::time::Duration;
 
@@ -15,14 +16,14 @@ use crate::large::numbers;
 const MANY: u64 = 10_000;
 
 /// Runs an operation, and fails if the server reads more than `rows_max` rows for it.
-async fn within<T>(store: &TestStore, rows_max: u64, what: &str, operation: impl Future<Output = T>) -> T {
+async fn assert_reads_at_most<T>(store: &TestStore, rows_max: u64, what: &str, operation: impl Future<Output = T>) -> T {
     let mut connection = store.mysql_connection().await;
     let mut read = async || -> u64 {
         let sql =
             "show global status where variable_name like 'Handler_read%' or variable_name = 'Handler_icp_attempts'";
         texts(&mut connection, sql).await.iter().map(|count| count.parse::<u64>().unwrap()).sum()
     };
-    // The question itself reads rows.
+    // Reading the counters also reads rows, so measure that first and subtract it.
     let (first, before) = (read().await, read().await);
     let done = operation.await;
     let rows = (read().await - before).saturating_sub(before - first);
@@ -59,32 +60,32 @@ async fn no_operation_of_a_relay_grows_with_the_table_whatever_its_statistics_sa
 
     for statistics in ["do 1", "analyze table outbox, outbox_keys"] {
         store.execute(statistics).await.unwrap();
-        assert_eq!(within(&store, 500, "due topics", outbox.due_topics()).await.unwrap().topics.len(), 3);
-        within(&store, 2000, "the probe", async { store.another().await.outbox.wait_for_work(LEASE).await }).await;
+        assert_eq!(assert_reads_at_most(&store, 500, "due topics", outbox.due_topics()).await.unwrap().topics.len(), 3);
+        assert_reads_at_most(&store, 2000, "the probe", async { store.another_relay().await.outbox.wait_for_work(LEASE).await }).await;
         for (topic, order, rows_max) in
             [("plain", Order::None, 500), ("ordered", BLOCK, 8000), ("limited", Order::Limited { per_key: 2 }, 1000)]
         {
             let lanes = [Lane::new(topic, 10, order)];
             let mut claims = Vec::new();
-            // A claim may only hold messages that wait for their key.
+            // A claim may return nothing, because it has only marked waiting messages as held.
             for _ in 0..100 {
                 if claims.len() < 2 {
                     claims.extend(
-                        within(&store, rows_max, topic, outbox.claim(&lanes, LEASE, LAPSES_MAX)).await.unwrap().claims,
+                        assert_reads_at_most(&store, rows_max, topic, outbox.claim(&lanes, LEASE, LAPSES_MAX)).await.unwrap().claims,
                     );
                 }
             }
             assert!(claims.len() >= 2, "{topic}");
             let leases: Vec<_> = claims.iter().map(held).collect();
-            within(&store, 500, "renew", outbox.renew(&leases, LEASE)).await.unwrap();
+            assert_reads_at_most(&store, 500, "renew", outbox.renew(&leases, LEASE)).await.unwrap();
             let results: Vec<_> = claims.iter().map(|claim| settlement(claim, Transition::Delivered)).collect();
-            within(&store, 500, "settle", outbox.settle(&results)).await.unwrap();
+            assert_reads_at_most(&store, 500, "settle", outbox.settle(&results)).await.unwrap();
         }
-        within(&store, 500, "ordered topics", admin.ordered_topics()).await.unwrap();
-        within(&store, 500, "purge", admin.purge(Finished::Delivered, Duration::ZERO, 10)).await.unwrap();
+        assert_reads_at_most(&store, 500, "ordered topics", admin.ordered_topics()).await.unwrap();
+        assert_reads_at_most(&store, 500, "purge", admin.purge(Finished::Delivered, Duration::ZERO, 10)).await.unwrap();
         for state in [None, Some(State::Pending), Some(State::Held), Some(State::Dead)] {
             let filter = MessageFilter { state, ..MessageFilter::default() };
-            within(&store, 500, &format!("list {state:?}"), admin.list(&filter, None, 10)).await.unwrap();
+            assert_reads_at_most(&store, 500, &format!("list {state:?}"), admin.list(&filter, None, 10)).await.unwrap();
         }
     }
 }

@@ -1,10 +1,12 @@
+//! Upgrades of the stored procedures, and the grants on them.
+
 use std::time::Duration;
 
 use outboxd_store::{Printed, StoreOptions, TableName, check_version, migrate, migrate_explicitly, print_migrations};
 use outboxd_test_support::mysql::TestMySql;
 use sqlx::{Connection, MySqlConnection};
 
-use super::{complaints, database, run, run_in_client, texts, user_of_the_docs};
+use super::{doctor_problems, database, run, run_in_client, texts, user_with_documented_grants};
 use crate::backend::TestStore;
 
 const ALL: &[&str] = &[
@@ -24,17 +26,17 @@ const ALL: &[&str] = &[
 ];
 
 /// An outbox as version 5 of the schema first created it, and a producer with the documented privileges.
-struct Released {
+struct OldOutbox {
     store: TestStore,
     owner: StoreOptions,
     relay: StoreOptions,
     producer: String,
 }
 
-impl Released {
+impl OldOutbox {
     async fn new() -> Self {
         let store = TestStore::mysql().await;
-        let (owner, relay) = (user_of_the_docs(&store, "owner").await, user_of_the_docs(&store, "relay").await);
+        let (owner, relay) = (user_with_documented_grants(&store, "owner").await, user_with_documented_grants(&store, "relay").await);
         let file = include_str!("../../../migrations/mysql/0005_outbox.sql");
         let procedures = file[file.find("drop procedure").unwrap()..].replace("{table}", "outbox");
         let procedures =
@@ -49,7 +51,7 @@ impl Released {
              grant alter routine on procedure outbox_publish_with to {odd} with grant option"
         );
         store.execute(&grants).await.unwrap();
-        Released { store, owner, relay, producer }
+        OldOutbox { store, owner, relay, producer }
     }
 
     /// Publishes as the producer, and returns whether the procedures have the fix that keeps `LAST_INSERT_ID()`.
@@ -74,14 +76,14 @@ impl Released {
 
 /// Doctor's warning about the procedures, or an empty string.
 async fn warning(options: &StoreOptions) -> String {
-    let complaints = complaints(options, Duration::MAX).await;
-    complaints.into_iter().filter(|one| one.check == "procedures").map(|one| one.found).collect()
+    let doctor_problems = doctor_problems(options, Duration::MAX).await;
+    doctor_problems.into_iter().filter(|one| one.check == "procedures").map(|one| one.found).collect()
 }
 
 #[tokio::test]
 #[ignore = "needs MariaDB"]
 async fn a_starting_relay_replaces_procedures_only_where_that_needs_no_drop() {
-    let old = Released::new().await;
+    let old = OldOutbox::new().await;
     let grants = old.grants().await;
     check_version(&old.store.options).await.unwrap();
     migrate(&old.relay).await.unwrap();
@@ -101,7 +103,7 @@ async fn a_starting_relay_replaces_procedures_only_where_that_needs_no_drop() {
 #[tokio::test]
 #[ignore = "needs MariaDB"]
 async fn an_administrators_migration_replaces_procedures_and_keeps_every_grant() {
-    let old = Released::new().await;
+    let old = OldOutbox::new().await;
     let grants = old.grants().await;
 
     let (_, procedures) = migrate_explicitly(&old.store.options).await.unwrap();
@@ -120,7 +122,7 @@ async fn an_administrators_migration_replaces_procedures_and_keeps_every_grant()
 #[tokio::test]
 #[ignore = "needs MariaDB"]
 async fn an_account_that_cannot_replace_procedures_gets_statements_for_an_administrator() {
-    let old = Released::new().await;
+    let old = OldOutbox::new().await;
     let grants = old.grants().await;
     // On MariaDB the owner can replace them.
     let account = if TestMySql::is_mariadb() { &old.relay } else { &old.owner };
@@ -138,7 +140,7 @@ async fn an_account_that_cannot_replace_procedures_gets_statements_for_an_admini
 #[tokio::test]
 #[ignore = "needs MariaDB"]
 async fn an_account_that_can_read_grants_but_not_restore_them_revokes_none() {
-    let old = Released::new().await;
+    let old = OldOutbox::new().await;
     let owner = format!("owner_{}@localhost", database(&old.store));
     // A grant option on the procedure itself would be gone after the drop.
     let more = format!(
@@ -158,7 +160,7 @@ async fn an_account_that_can_read_grants_but_not_restore_them_revokes_none() {
 #[tokio::test]
 #[ignore = "needs MariaDB"]
 async fn a_replacement_that_stopped_after_any_statement_is_completed_with_its_grants() {
-    let old = Released::new().await;
+    let old = OldOutbox::new().await;
     let grants = old.grants().await;
     let statements = migrate_explicitly(&old.relay).await.unwrap().1.pending.expect("statements").statements;
     // Each part ends before a statement that changes a procedure or its grants.
@@ -181,7 +183,7 @@ async fn a_replacement_that_stopped_after_any_statement_is_completed_with_its_gr
 #[tokio::test]
 #[ignore = "needs MariaDB"]
 async fn the_printed_migration_keeps_grants_when_it_runs_again() {
-    let old = Released::new().await;
+    let old = OldOutbox::new().await;
     let grants = old.grants().await;
 
     run_in_client(&old.store, &print_migrations(&old.store.options, Printed::Transaction).unwrap());
@@ -194,7 +196,7 @@ async fn the_printed_migration_keeps_grants_when_it_runs_again() {
 #[tokio::test]
 #[ignore = "needs MariaDB"]
 async fn missing_procedures_are_reported_and_created_again() {
-    let old = Released::new().await;
+    let old = OldOutbox::new().await;
     old.store.execute("drop procedure outbox_publish; drop procedure outbox_publish_with").await.unwrap();
     let missing = "procedure outbox_publish_with is missing, procedure outbox_publish is missing";
     assert_eq!(warning(&old.store.options).await, missing);
@@ -218,7 +220,7 @@ async fn a_newer_procedure_is_left_alone() {
 #[tokio::test]
 #[ignore = "needs MariaDB"]
 async fn procedures_with_odd_names_in_another_database_are_replaced_with_their_grants() {
-    let (old, elsewhere) = (Released::new().await, TestStore::mysql().await);
+    let (old, elsewhere) = (OldOutbox::new().await, TestStore::mysql().await);
     let table = TableName::parse(&format!("{}.\"it's -- ?1 `é\\\"", database(&old.store))).unwrap();
     let procedure = table.in_mysql(&table.derived("publish_with"));
     let options = StoreOptions { table, ..elsewhere.options.clone() };
@@ -252,7 +254,7 @@ async fn a_relay_starts_while_a_frozen_one_holds_the_migration_lock() {
 #[tokio::test]
 #[ignore = "needs MariaDB"]
 async fn a_changed_body_is_reported_and_only_the_command_restores_it() {
-    let old = Released::new().await;
+    let old = OldOutbox::new().await;
     migrate_explicitly(&old.store.options).await.unwrap();
     let printed = print_migrations(&old.store.options, Printed::Statements).unwrap();
     let first = &printed[printed.find("create /*M! or replace */").unwrap()..printed.find("\nend;").unwrap()];
@@ -277,7 +279,7 @@ async fn a_changed_body_is_reported_and_only_the_command_restores_it() {
 #[ignore = "needs MariaDB"]
 async fn an_account_that_may_only_run_procedures_is_told_that_their_bodies_were_not_checked() {
     let store = TestStore::mysql().await;
-    let (relay, name) = (user_of_the_docs(&store, "relay").await, database(&store));
+    let (relay, name) = (user_with_documented_grants(&store, "relay").await, database(&store));
     store.execute(&format!("grant execute on {name}.* to relay_{name}@localhost")).await.unwrap();
 
     let findings = outboxd_store::examine(&relay, Duration::MAX).await.unwrap();

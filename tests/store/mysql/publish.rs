@@ -1,3 +1,5 @@
+//! The `outbox_publish` procedures, and values that the server could truncate or compare loosely.
+
 use std::time::Duration;
 
 use super::{run, texts};
@@ -59,7 +61,7 @@ async fn the_procedure_finds_a_dedup_key_that_is_newer_than_its_snapshot() {
 
 #[tokio::test]
 #[ignore = "needs MariaDB"]
-async fn a_session_without_strict_mode_cuts_no_value() {
+async fn a_session_without_strict_mode_truncates_no_value() {
     let store = TestStore::mysql().await;
     store.execute("set sql_mode = ''; begin").await.unwrap();
 
@@ -94,7 +96,7 @@ async fn topics_and_keys_are_compared_by_their_bytes() {
 
 #[tokio::test]
 #[ignore = "needs MariaDB"]
-async fn the_id_of_each_insert_holds_its_own_time() {
+async fn the_id_of_each_insert_contains_its_own_time() {
     let store = TestStore::mysql().await;
     for seconds in [1_000_000_000, 1_100_000_000] {
         let insert = format!("insert into outbox (topic, payload) values ('{TOPIC}', '1')");

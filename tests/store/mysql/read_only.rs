@@ -1,3 +1,5 @@
+//! Replicas and demoted primaries.
+
 use std::fmt::Debug;
 use std::time::Duration;
 
@@ -10,7 +12,7 @@ use super::{failures, run, texts, until};
 use crate::backend::{LAPSES_MAX, LEASE, TOPIC, TestStore, draft, held, lane, settlement};
 
 #[track_caller]
-fn is_refused<T: Debug>(result: Result<T, StoreError>) {
+fn assert_read_only_error<T: Debug>(result: Result<T, StoreError>) {
     assert!(matches!(&result, Err(StoreError::Unavailable(text)) if text.contains("read-only")), "{result:?}");
 }
 
@@ -32,14 +34,14 @@ async fn an_administrator_writes_nothing_once_the_server_is_read_only() {
 
     server.execute("set global read_only = 1").unwrap();
 
-    is_refused(outbox.claim(&lanes, LEASE, LAPSES_MAX).await);
-    is_refused(outbox.due_topics().await);
-    is_refused(outbox.renew(&[held(&claim)], LEASE).await);
-    is_refused(outbox.settle(&delivered).await);
-    is_refused(admin.purge(Finished::Delivered, Duration::ZERO, 10).await);
-    is_refused(admin.pause(TOPIC).await);
-    is_refused(admin.ping().await);
-    is_refused(migrate(&StoreOptions { table: TableName::parse("new").unwrap(), ..store.options.clone() }).await);
+    assert_read_only_error(outbox.claim(&lanes, LEASE, LAPSES_MAX).await);
+    assert_read_only_error(outbox.due_topics().await);
+    assert_read_only_error(outbox.renew(&[held(&claim)], LEASE).await);
+    assert_read_only_error(outbox.settle(&delivered).await);
+    assert_read_only_error(admin.purge(Finished::Delivered, Duration::ZERO, 10).await);
+    assert_read_only_error(admin.pause(TOPIC).await);
+    assert_read_only_error(admin.ping().await);
+    assert_read_only_error(migrate(&StoreOptions { table: TableName::parse("new").unwrap(), ..store.options.clone() }).await);
     let by_hand = standalone::publish(&store.options.url, "outbox", 100, vec![NewMessage::from_json(TOPIC, "1")]).await;
     assert!(by_hand.unwrap_err().to_string().starts_with("the server is read-only"));
     migrate(&store.options).await.expect("a relay starts, and waits");
@@ -59,7 +61,7 @@ async fn an_administrator_writes_nothing_once_the_server_is_read_only() {
     let waiting = "select id from information_schema.processlist where state like 'Waiting for%lock'";
     until("the claim waits", async || !texts(&mut observer, waiting).await.is_empty()).await;
     run(&mut operator, "set global read_only = 1; unlock tables").await;
-    is_refused(claiming.await.unwrap());
+    assert_read_only_error(claiming.await.unwrap());
     assert_eq!(texts(&mut observer, "select attempts from outbox where state = 'pending'").await, ["0"]);
 }
 
@@ -75,7 +77,7 @@ async fn an_idle_relay_gives_up_all_its_connections_to_a_read_only_server() {
     let old = texts(&mut observer, connections).await;
 
     run(&mut observer, "set global read_only = 1").await;
-    is_refused(store.outbox.due_topics().await);
+    assert_read_only_error(store.outbox.due_topics().await);
     store.admin.stats().await.unwrap();
 
     let are_closed = async || texts(&mut observer, connections).await.iter().all(|id| !old.contains(id));
@@ -85,5 +87,5 @@ async fn an_idle_relay_gives_up_all_its_connections_to_a_read_only_server() {
     // Aurora's readers set `innodb_read_only`.
     server.restart_with("innodb-read-only=1");
     assert_eq!(failures(&store.options).await, "writable: the server is read-only\n");
-    is_refused(Store::connect(&store.options).await.unwrap().outbox.due_topics().await);
+    assert_read_only_error(Store::connect(&store.options).await.unwrap().outbox.due_topics().await);
 }

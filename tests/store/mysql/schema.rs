@@ -1,6 +1,8 @@
+//! Migrations, which MySQL can't run in a transaction.
+
 use outboxd_store::{Printed, StoreOptions, TableName, check_version, migrate, print_migrations};
 
-use super::{database, goes_round, run_in_client, texts};
+use super::{database, assert_round_trip, run_in_client, texts};
 use crate::backend::{TOPIC, TestStore};
 
 /// Opens a store on a table that was not migrated yet.
@@ -8,16 +10,16 @@ async fn of_table(store: TestStore, table: &str) -> TestStore {
     store.reconnect(|options| options.table = TableName::parse(table).unwrap()).await
 }
 
-async fn is_whole(store: &TestStore) {
+async fn assert_outbox_works(store: &TestStore) {
     check_version(&store.options).await.unwrap();
-    goes_round(store).await;
+    assert_round_trip(store).await;
     store.execute(&format!("begin; call {}_publish('{TOPIC}', '1'); commit", store.options.table)).await.unwrap();
     store.claim_one().await;
 }
 
 #[tokio::test]
 #[ignore = "needs MariaDB"]
-async fn a_migration_that_broke_off_after_any_statement_can_be_run_again() {
+async fn a_migration_that_was_interrupted_after_any_statement_can_be_run_again() {
     let mut store = TestStore::mysql().await;
     let printed = |store: &TestStore| print_migrations(&store.options, Printed::Statements).unwrap();
     let steps = printed(&store).split(";\n\n").count();
@@ -30,7 +32,7 @@ async fn a_migration_that_broke_off_after_any_statement_can_be_run_again() {
 
         assert_eq!(migrate(&store.options).await.unwrap().from == 0, done < steps);
 
-        is_whole(&store).await;
+        assert_outbox_works(&store).await;
     }
 }
 
@@ -41,12 +43,12 @@ async fn the_printed_migration_runs_in_the_command_line_client() {
 
     run_in_client(&store, &print_migrations(&store.options, Printed::Transaction).unwrap());
 
-    is_whole(&store).await;
+    assert_outbox_works(&store).await;
 }
 
 #[tokio::test]
 #[ignore = "needs MariaDB"]
-async fn somebody_elses_table_is_refused_and_nothing_is_made() {
+async fn somebody_elses_table_is_refused_and_nothing_is_created() {
     let store = TestStore::mysql().await;
     store.execute("create table events (id int primary key, topic text, payload text)").await.unwrap();
     let options = StoreOptions { table: TableName::parse("events").unwrap(), ..store.options.clone() };
@@ -59,12 +61,12 @@ async fn somebody_elses_table_is_refused_and_nothing_is_made() {
 
 #[tokio::test]
 #[ignore = "needs MariaDB"]
-async fn the_table_may_lie_in_another_database_than_the_urls() {
+async fn the_table_may_be_in_a_database_that_the_url_does_not_name() {
     let other = TestStore::mysql().await;
     let store = of_table(TestStore::mysql().await, &format!("{}.second", database(&other))).await;
 
     migrate(&store.options).await.unwrap();
 
-    is_whole(&store).await;
+    assert_outbox_works(&store).await;
     assert_eq!(texts(&mut other.mysql_connection().await, "select count(*) from second").await, ["2"]);
 }

@@ -1,3 +1,5 @@
+//! Outboxes that share a limited number of connections to a server.
+
 use std::time::Duration;
 
 use futures::future::join_all;
@@ -67,8 +69,8 @@ async fn more_databases_than_connections_all_deliver_within_the_budget(database:
     closed.await.expect("the connections close with their outboxes");
 }
 
-/// A lock outlasts the test, so a statement that waits behind one is never served.
-fn patient(url: &str, number: usize) -> StoreOptions {
+/// Options whose timeouts outlast the test, so a statement that waits for a lock never ends.
+fn with_long_timeouts(url: &str, number: usize) -> StoreOptions {
     let (statement_timeout, lock_timeout) = (10 * PATIENCE, 10 * PATIENCE);
     StoreOptions { statement_timeout, lock_timeout, ..options(url, &format!("outbox{number}")) }
 }
@@ -97,7 +99,7 @@ async fn get_stuck(tenant: &Tenant) {
 
 async fn locked_outboxes_leave_a_connection_for_renewals_and_settles(database: fn() -> String) {
     let (servers, url) = (servers(4), database());
-    let all = join_all((0..4).map(|number| Tenant::open(&servers, patient(&url, number)))).await;
+    let all = join_all((0..4).map(|number| Tenant::open(&servers, with_long_timeouts(&url, number)))).await;
     let (healthy, locked) = all.split_first().unwrap();
     healthy.publish().await;
     let claim = healthy.claim().await.remove(0);
@@ -115,7 +117,7 @@ async fn locked_outboxes_leave_a_connection_for_renewals_and_settles(database: f
 async fn one_locked_outbox_leaves_connections_for_claims(database: fn() -> String) {
     let (servers, url) = (servers(4), database());
     let (healthy, locked) =
-        (Tenant::open(&servers, patient(&url, 0)).await, Tenant::open(&servers, patient(&url, 1)).await);
+        (Tenant::open(&servers, with_long_timeouts(&url, 0)).await, Tenant::open(&servers, with_long_timeouts(&url, 1)).await);
     healthy.publish().await;
     let _lock = locked.lock().await;
     get_stuck(&locked).await;
@@ -149,7 +151,7 @@ async fn a_connection_has_the_settings_of_its_current_purpose() {
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
 async fn the_outboxes_of_a_dropped_database_do_not_each_try_to_connect() {
-    let proxy = Proxy::before(TestPostgres::shared().socket());
+    let proxy = Proxy::for_socket(TestPostgres::shared().socket());
     let (servers, url) = (servers(20), proxy.postgres_url("dropped"));
     let each = (0..300).map(|number| options(&url, &format!("outbox{number}"))).collect::<Vec<_>>();
     let stores = join_all(each.iter().map(|options| servers.connect(options))).await;

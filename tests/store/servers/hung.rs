@@ -1,10 +1,12 @@
+//! Databases that hang must not delay the working ones.
+
 use std::time::Duration;
 
 use futures::future::join_all;
 use outboxd_store::{Pooler, Prepare, Servers, StoreOptions};
 use outboxd_test_support::mysql::TestMySql;
 use outboxd_test_support::postgres::TestPostgres;
-use outboxd_test_support::proxy::{Fashion, Proxy};
+use outboxd_test_support::proxy::{Behavior, Proxy};
 use tokio::time::{sleep, timeout};
 
 use super::pausing::{Hang, Pausing};
@@ -25,7 +27,7 @@ fn pausing(url: &str) -> Pausing {
 }
 
 /// No timeout ends a hang during the test.
-fn patient(url: &str, table: &str) -> StoreOptions {
+fn with_long_timeouts(url: &str, table: &str) -> StoreOptions {
     StoreOptions { statement_timeout: 10 * PATIENCE, lock_timeout: 10 * PATIENCE, ..options(url, table) }
 }
 
@@ -49,16 +51,16 @@ async fn an_outbox_opens_behind_more_hung_databases_than_there_are_connections(d
     let url = database();
     let (pooler, hung) = (pausing(&url), Vec::from_iter((0..21).map(|number| format!("east{number}"))));
     pooler.pause(&hung);
-    let hung: Vec<StoreOptions> = hung.iter().map(|name| patient(&pooler.url(&url, name), "outbox")).collect();
+    let hung: Vec<StoreOptions> = hung.iter().map(|name| with_long_timeouts(&pooler.url(&url, name), "outbox")).collect();
 
-    assert_opens_behind(&servers(20), &hung, patient(&pooler.url(&url, &name(&url)), "outbox")).await;
+    assert_opens_behind(&servers(20), &hung, with_long_timeouts(&pooler.url(&url, &name(&url)), "outbox")).await;
 }
 
 async fn databases_that_start_to_hang_leave_the_connections_to_others_and_can_return(database: fn() -> String) {
     let urls: Vec<String> = (0..5).map(|_| database()).collect();
     let (servers, pooler) = (servers(6), pausing(&urls[0]));
     let names: Vec<String> = urls.iter().map(|url| name(url)).collect();
-    let all = names.iter().map(|name| Tenant::open(&servers, patient(&pooler.url(&urls[0], name), "outbox")));
+    let all = names.iter().map(|name| Tenant::open(&servers, with_long_timeouts(&pooler.url(&urls[0], name), "outbox")));
     let mut all = join_all(all).await;
     let healthy = all.remove(0);
     let others: Vec<_> = all.into_iter().map(|tenant| tenant.store).collect();
@@ -90,17 +92,17 @@ async fn an_outbox_opens_behind_databases_that_hang_after_the_login() {
         (Pausing::before(TestPostgres::shared().socket(), Hang::AfterLogin), postgres(), postgres());
     pooler.pause(&[name(&paused)]);
     // Each URL counts as a database of its own.
-    let hung = |number| patient(&format!("{}&application_name={number}", pooler.url(&url, &name(&paused))), "outbox");
+    let hung = |number| with_long_timeouts(&format!("{}&application_name={number}", pooler.url(&url, &name(&paused))), "outbox");
     let hung: Vec<StoreOptions> = (0..21).map(hung).collect();
 
-    assert_opens_behind(&servers(20), &hung, patient(&pooler.url(&url, &name(&url)), "outbox")).await;
+    assert_opens_behind(&servers(20), &hung, with_long_timeouts(&pooler.url(&url, &name(&url)), "outbox")).await;
 }
 
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
 async fn databases_that_are_only_slow_all_respond() {
-    let (proxy, url, servers) = (Proxy::before(TestPostgres::shared().socket()), postgres(), servers(20));
-    proxy.behave(Fashion::Delay(2 * POLL));
+    let (proxy, url, servers) = (Proxy::for_socket(TestPostgres::shared().socket()), postgres(), servers(20));
+    proxy.behave(Behavior::Delay(2 * POLL));
     // Each URL counts as a database of its own.
     let url = |number| format!("{}&application_name={number}", proxy.postgres_url(&name(&url)));
     let each = (0..8).map(|number| StoreOptions { pooler: Pooler::Transaction, ..options(&url(number), "outbox") });
@@ -116,7 +118,7 @@ async fn databases_that_are_only_slow_all_respond() {
 async fn an_outbox_opens_behind_locked_tables() {
     for pooler in [Pooler::None, Pooler::Transaction] {
         let (servers, url) = (servers(20), postgres());
-        let of = |table: &str| StoreOptions { pooler, ..patient(&url, table) };
+        let of = |table: &str| StoreOptions { pooler, ..with_long_timeouts(&url, table) };
         let mut session = Session::open(&url).await;
         session.execute("create table a_versions (version integer, works_with integer)").await;
         let tables = ["b", "c", "d"].map(|table| format!("create table {table}_versions (like a_versions);"));
@@ -138,6 +140,6 @@ async fn an_outbox_opens_behind_locked_files() {
         locks.push(session);
     }
 
-    let of = |name| patient(&url(name), "outbox");
+    let of = |name| with_long_timeouts(&url(name), "outbox");
     assert_opens_behind(&servers(20), &["a", "b", "c", "d"].map(of), of("healthy")).await;
 }

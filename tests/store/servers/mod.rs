@@ -1,14 +1,9 @@
 //! Tenants' outboxes that share one [`Servers`], on real databases.
 
-/// The connections to a server.
 mod budget;
-/// Databases that hang beside working ones.
 mod hung;
-/// Names, migrations and poolers.
 mod open;
-/// The mock of a pooler that `hung` uses.
 mod pausing;
-/// The shared poll and listener.
 mod poll;
 
 use std::time::Duration;
@@ -128,7 +123,7 @@ impl Tenant {
         self.store.outbox.claim(&[lane(TOPIC, 1)], LEASE, LAPSES_MAX).await.expect("claim").claims
     }
 
-    /// Claims a message like a dormant relay, which looks only when it is woken.
+    /// Claims a message like a dormant relay, which only claims after it is woken.
     async fn claim_when_woken(&self) -> Claim {
         loop {
             self.woken().await;

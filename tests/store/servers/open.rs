@@ -1,3 +1,5 @@
+//! Opening outboxes: their names, migrations and poolers.
+
 use outboxd_store::{Pooler, Prepare, StoreError, StoreOptions};
 use outboxd_test_support::pgbouncer::TestPgBouncer;
 use outboxd_test_support::postgres::TestPostgres;
@@ -20,7 +22,8 @@ async fn a_check_refuses_an_unmigrated_outbox_and_accepts_it_after_a_migration(d
     assert_eq!((created.from, checked.from), (0, created.to));
 }
 
-/// `same` leads to the table of `first` by another way, and `other` to another table.
+/// `same` leads to the same table as `first` by a different URL or name. `other` leads to another
+/// table.
 async fn assert_one_name_per_table(first: StoreOptions, same: StoreOptions, other: StoreOptions) {
     let servers = servers(20);
     let store = servers.connect_as("first", &first).await.unwrap();
@@ -35,8 +38,8 @@ async fn assert_one_name_per_table(first: StoreOptions, same: StoreOptions, othe
 
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
-async fn postgres_tells_that_two_urls_lead_to_one_table() {
-    let (url, proxy) = (postgres(), Proxy::before(TestPostgres::shared().socket()));
+async fn postgres_detects_that_two_urls_lead_to_one_table() {
+    let (url, proxy) = (postgres(), Proxy::for_socket(TestPostgres::shared().socket()));
     let same = options(&proxy.postgres_url(url.split(['/', '?']).nth(3).unwrap()), "public.outbox");
 
     assert_one_name_per_table(options(&url, "outbox"), same, options(&postgres(), "outbox")).await;
@@ -61,7 +64,7 @@ async fn a_second_name_stays_rejected_after_the_server_restarts() {
 
 #[tokio::test]
 #[ignore = "needs MariaDB"]
-async fn mysql_tells_that_two_urls_lead_to_one_table() {
+async fn mysql_detects_that_two_urls_lead_to_one_table() {
     let (url, other) = (mysql(), mysql());
     let same = options(&other, &format!("{}.outbox", url.split(['/', '?']).nth(3).unwrap()));
 

@@ -1,4 +1,5 @@
-//! One address in front of a server's databases, of which some can hang, as behind a pooler.
+//! A mock pooler. It serves all databases of a server at one address, and a test can make some of
+//! them hang.
 
 use std::io::{Read as _, Write as _, copy};
 use std::net::{Shutdown, TcpListener, TcpStream};

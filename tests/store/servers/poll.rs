@@ -1,3 +1,5 @@
+//! The poll and the listener that several outboxes share.
+
 use std::time::Duration;
 
 use futures::future::join_all;
@@ -129,7 +131,7 @@ async fn one_listener_wakes_each_outbox_without_a_poll() {
 #[ignore = "needs PostgreSQL"]
 async fn a_lost_connection_wakes_nobody_and_a_lost_database_everybody() {
     let (server, url) = (TestPostgres::shared(), postgres());
-    let (proxy, name) = (Proxy::before(server.socket()), url.split(['/', '?']).nth(3).unwrap());
+    let (proxy, name) = (Proxy::for_socket(server.socket()), url.split(['/', '?']).nth(3).unwrap());
     let (servers, through) = (servers(20), proxy.postgres_url(name));
     let all = join_all((0..2).map(|number| Tenant::open(&servers, unnotified(&through, number)))).await;
     join_all(all.iter().map(Tenant::fall_asleep)).await;

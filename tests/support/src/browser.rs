@@ -1,4 +1,4 @@
-//! A headless Chromium, driven over its DevTools protocol: one tab, and all its complaints.
+//! Drives one tab of a headless Chromium over the DevTools protocol, and collects its errors.
 
 use std::io::{BufRead as _, BufReader};
 use std::net::TcpStream;
@@ -18,7 +18,8 @@ use crate::tools::{find, program};
 const PATIENCE: Duration = Duration::from_secs(60);
 const PROGRAMS: [&str; 4] = ["chromium", "chromium-browser", "google-chrome", "chrome"];
 
-/// A tab of a browser that ends with the value. The browser resolves `evil.example` and `outbox.example` to 127.0.0.1.
+/// A browser with one tab. It is killed when this value is dropped. The browser resolves
+/// `evil.example` and `outbox.example` to 127.0.0.1.
 pub struct Browser {
     child: Child,
     socket: WebSocket<MaybeTlsStream<TcpStream>>,
@@ -27,7 +28,7 @@ pub struct Browser {
     events: Vec<Value>,
     // The folder is removed after the browser has ended.
     _profile: TempDir,
-    // The browser ends with its starter, also if the start below panics.
+    // Dropping the starter kills the browser, even if `start` panics.
     _starter: Starter,
 }
 
@@ -52,7 +53,7 @@ impl Browser {
         let mut lines = BufReader::new(child.stderr.take().expect("a pipe")).lines();
         let url =
             lines.by_ref().find_map(|line| Some(line.ok()?.strip_prefix("DevTools listening on ")?.trim().to_owned()));
-        // The thread empties the pipe: a full one would stop the browser.
+        // The thread drains the pipe, because a full pipe would block the browser.
         std::thread::spawn(move || lines.for_each(drop));
         let url = url.expect("the browser says where it listens");
         let (socket, _) = tungstenite::connect(url.as_str()).expect("the browser answers");
@@ -100,13 +101,13 @@ impl Browser {
 
     /// Opens `url` and waits until it is loaded.
     pub fn open(&mut self, url: &str) {
-        self.and_load(|browser| {
+        self.navigate_by(|browser| {
             browser.call("Page.navigate", json!({ "url": url }));
         });
     }
 
     /// Runs an action that leads to another page, and waits until that page is loaded.
-    pub fn and_load(&mut self, leave: impl FnOnce(&mut Browser)) {
+    pub fn navigate_by(&mut self, leave: impl FnOnce(&mut Browser)) {
         let seen = self.events.len();
         leave(self);
         let deadline = Instant::now() + PATIENCE;
@@ -129,14 +130,15 @@ impl Browser {
         self.evaluate("document.body.innerText").as_str().unwrap_or_default().to_owned()
     }
 
-    /// Presses the button that `css` selects, as a person would, and waits for the next page.
+    /// Clicks the element that `css` selects, and waits for the next page.
     pub fn press(&mut self, css: &str) {
         let expression = format!("document.querySelector({}).click()", json!(css));
-        self.and_load(|browser| {
+        self.navigate_by(|browser| {
             browser.evaluate(&expression);
         });
     }
 
+    /// Presses and releases a key.
     pub fn key(&mut self, name: &str, code: u32, text: &str) {
         for kind in ["keyDown", "keyUp"] {
             let text = if kind == "keyDown" { text } else { "" };
@@ -145,7 +147,7 @@ impl Browser {
         }
     }
 
-    /// The size of the screen. CSS pixels.
+    /// Sets the size of the screen, in CSS pixels.
     pub fn resize(&mut self, width: u32, height: u32) {
         let size = json!({ "width": width, "height": height, "deviceScaleFactor": 1, "mobile": width < 600 });
         self.call("Emulation.setDeviceMetricsOverride", size);
@@ -157,18 +159,18 @@ impl Browser {
         STANDARD.decode(picture["data"].as_str().expect("a picture")).expect("base64")
     }
 
-    /// Everything that the pages complained of since the start: dialogs, exceptions, and errors in the console and the
-    /// log, which include violations of the content policy.
-    pub fn complaints(&mut self) -> Vec<String> {
-        // The answer to this command comes after all complaints that were on their way.
+    /// Returns every error since the browser started: dialogs, exceptions, and errors in the
+    /// console and the log, which include violations of the content security policy.
+    pub fn errors(&mut self) -> Vec<String> {
+        // The response to this command arrives after all events that were already in flight.
         self.evaluate("0");
-        let is_complaint = |event: &&Value| match event["method"].as_str().unwrap_or_default() {
+        let is_error = |event: &&Value| match event["method"].as_str().unwrap_or_default() {
             "Page.javascriptDialogOpening" | "Runtime.exceptionThrown" => true,
             "Log.entryAdded" => event["params"]["entry"]["level"] == "error",
             "Runtime.consoleAPICalled" => event["params"]["type"] == "error",
             _ => false,
         };
-        self.events.iter().filter(is_complaint).map(Value::to_string).collect()
+        self.events.iter().filter(is_error).map(Value::to_string).collect()
     }
 }
 

@@ -1,10 +1,11 @@
-//! The length and the totals of a chaos test.
+//! Decides how long a chaos test runs, and prints its totals.
 
 use std::fmt;
 use std::io::Write as _;
 use std::time::{Duration, Instant};
 
-/// A run of a chaos test, which `OUTBOXD_CHAOS_MINUTES` makes a long one. It prints its totals when dropped, also by a panic.
+/// One run of a chaos test. `OUTBOXD_CHAOS_MINUTES` makes it a long run. It prints its totals when
+/// it is dropped, even after a panic.
 pub struct ChaosRun {
     suite: String,
     began: Instant,
@@ -19,6 +20,7 @@ pub struct Sums {
     pub database_crashes: usize,
     pub messages: usize,
     pub lost: usize,
+    /// Messages that were delivered although their transaction did not commit.
     pub ghosts: usize,
     pub duplicates: usize,
     /// None if the test does not look for the causes of duplicates.
@@ -33,7 +35,7 @@ impl ChaosRun {
         ChaosRun { suite: suite.into(), began: Instant::now(), length, seeds: String::new(), sums: Sums::default() }
     }
 
-    /// Whether this is a long run whose time is not over.
+    /// Whether this is a long run that still has time left.
     pub fn continues(&self) -> bool {
         self.length.is_some_and(|length| self.began.elapsed() < length)
     }

@@ -1,4 +1,4 @@
-//! A wall clock that tests can set while a process uses it, by libfaketime.
+//! A wall clock that tests can change while a process uses it. It is based on libfaketime.
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt as _;
@@ -24,8 +24,8 @@ impl FakeClock {
     /// Sets the clock ahead of the machine's by this many seconds; a negative number sets it behind.
     pub fn set(&self, ahead_s: i64) {
         let (offset, aside) = (self.offset(), self.folder.join("new"));
-        // The file is replaced as a whole, since processes read it at each look at the clock. The server's user must be
-        // able to read it.
+        // The file is replaced atomically, since processes read it whenever they read the clock.
+        // The server's user must be able to read it.
         fs::write(&aside, format!("{ahead_s:+}s"))
             .and_then(|()| fs::set_permissions(&aside, Permissions::from_mode(0o644)))
             .and_then(|()| fs::rename(&aside, offset))

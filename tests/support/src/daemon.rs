@@ -1,4 +1,4 @@
-//! A server's process, in a folder of its own.
+//! Runs a server, such as a broker, as a child process in its own temporary folder.
 
 use std::fs;
 use std::net::TcpStream;
@@ -20,7 +20,7 @@ const START_WITHIN: Duration = Duration::from_secs(180);
 
 static STARTER: LazyLock<Starter> = LazyLock::new(Starter::new);
 
-/// Runs as an unprivileged user, and ends when it is dropped.
+/// A server process. It runs as an unprivileged user, and is killed when it is dropped.
 pub struct Daemon {
     pub port: u16,
     folder: TempDir,
@@ -31,11 +31,11 @@ pub struct Daemon {
 }
 
 impl Daemon {
-    /// Prepares a folder with the certificates. `{port}` and `{folder}` are filled in, in `arguments`, files and
-    /// variables.
+    /// Prepares a folder with the test certificates. `{port}` and `{folder}` are replaced in
+    /// `arguments`, and in the files and variables that are added later.
     pub fn new(program: impl Into<PathBuf>, arguments: &str) -> Daemon {
         let folder = TempDir::new().expect("a temporary folder");
-        hand_over(folder.path());
+        give_to_server_user(folder.path());
         let (program, arguments) = (program.into(), arguments.into());
         let daemon =
             Daemon { port: reserve_port(), folder, program, arguments, environment: vec![], child: Mutex::default() };
@@ -43,22 +43,26 @@ impl Daemon {
         files.fold(daemon, |daemon, name| daemon.file(name, &fs::read_to_string(certificate(name)).expect("a file")))
     }
 
+    /// Writes a file into the server's folder.
     pub fn file(self, name: &str, text: &str) -> Daemon {
         let path = self.folder.path().join(name);
-        fs::write(&path, self.filled(text)).expect("written");
-        hand_over(&path);
+        fs::write(&path, self.fill_in(text)).expect("written");
+        give_to_server_user(&path);
         self
     }
 
+    /// Sets an environment variable of the server.
     pub fn variable(mut self, name: &'static str, value: impl ToString) -> Daemon {
-        self.environment.push((name, self.filled(&value.to_string())));
+        self.environment.push((name, self.fill_in(&value.to_string())));
         self
     }
 
-    /// Runs a copy of the program, for one in a home that no other user can enter.
+    /// Runs a copy of the program. Use this if the program is in a home folder that other users
+    /// cannot enter.
     pub fn copied(mut self) -> Daemon {
         let copy = self.folder.path().join("program");
-        // A file that this process wrote could still be open in a child that another test is starting.
+        // `cp` makes the copy, because a file that this process wrote could still be open in a
+        // child that another test is starting.
         assert!(Command::new("cp").arg(&self.program).arg(&copy).status().expect("cp runs").success());
         self.program = copy;
         self
@@ -73,7 +77,7 @@ impl Daemon {
     pub fn start(&self) {
         let (folder, mut command) = (self.folder.path(), Command::new(&self.program));
         let log = fs::File::create(folder.join("output")).expect("a log");
-        command.args(self.arguments.split_whitespace().map(|argument| self.filled(argument)));
+        command.args(self.arguments.split_whitespace().map(|argument| self.fill_in(argument)));
         command.envs(self.environment.clone()).env("HOME", folder).current_dir(folder);
         command.stdin(Stdio::null()).stdout(log.try_clone().expect("a log")).stderr(log);
         unprivileged(&mut command);
@@ -101,7 +105,7 @@ impl Daemon {
         }
     }
 
-    fn filled(&self, text: &str) -> String {
+    fn fill_in(&self, text: &str) -> String {
         text.replace("{port}", &self.port.to_string()).replace("{folder}", &self.folder.path().to_string_lossy())
     }
 }
@@ -117,7 +121,7 @@ pub fn certificate(name: &str) -> PathBuf {
     repository().join("tests/brokers/tls").join(name)
 }
 
-fn hand_over(path: &Path) {
+fn give_to_server_user(path: &Path) {
     if is_root() {
         chown(path, Some(UNPRIVILEGED), Some(UNPRIVILEGED)).expect("the owner is changed");
     }

@@ -7,9 +7,9 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 const PREFIX: &str = "obxdisk-";
-const BALLAST: &str = "ballast";
+const FILLER: &str = "ballast";
 
-/// A file system in memory with a size in megabytes. Unmounted when dropped.
+/// An in-memory file system of a fixed size. It is unmounted when dropped.
 pub struct SmallDisk {
     folder: PathBuf,
 }
@@ -17,7 +17,7 @@ pub struct SmallDisk {
 impl SmallDisk {
     /// Mounts the disk, or skips the test if this user may not.
     pub fn mount(megabytes: u32) -> SmallDisk {
-        sweep();
+        unmount_stale_disks();
         let folder = std::env::temp_dir().join(format!("{PREFIX}{}", std::process::id()));
         fs::create_dir_all(&folder).expect("a folder to mount on");
         let options = format!("size={megabytes}m,mode=0777");
@@ -35,19 +35,19 @@ impl SmallDisk {
 
     /// Writes until no further byte fits.
     pub fn fill(&self) {
-        let path = self.folder.join(BALLAST);
-        let mut ballast = File::options().create(true).append(true).open(&path).expect("ballast");
+        let path = self.folder.join(FILLER);
+        let mut filler = File::options().create(true).append(true).open(&path).expect("ballast");
         let _ = fs::set_permissions(&path, fs::Permissions::from_mode(0o600));
         // Large pieces come first; writing the last bytes one by one would take long and change nothing.
         for size in [1 << 20, 1 << 12, 1 << 9] {
             let piece = vec![0; size];
-            while ballast.write_all(&piece).is_ok() {}
+            while filler.write_all(&piece).is_ok() {}
         }
     }
 
     /// Frees the space again.
     pub fn clear(&self) {
-        let _ = fs::remove_file(self.folder.join(BALLAST));
+        let _ = fs::remove_file(self.folder.join(FILLER));
     }
 }
 
@@ -58,7 +58,7 @@ impl Drop for SmallDisk {
 }
 
 /// Unmounts the disks of earlier processes that were killed.
-fn sweep() {
+fn unmount_stale_disks() {
     for entry in fs::read_dir(std::env::temp_dir()).into_iter().flatten().flatten() {
         let name = entry.file_name();
         let pid = name.to_str().and_then(|name| name.strip_prefix(PREFIX)).and_then(|pid| pid.parse::<u32>().ok());

@@ -35,7 +35,8 @@ pub fn example(name: &str) -> PathBuf {
     folder.join(name).with_extension("wasm")
 }
 
-/// The same component with other bytes: a custom section is added at its end.
+/// Returns a copy of the component that behaves the same but has another digest, because a custom
+/// section is appended.
 pub fn marked(component: &[u8], mark: &str) -> Vec<u8> {
     let length = |length: usize| u8::try_from(length).expect("a short mark");
     let mut marked = component.to_vec();

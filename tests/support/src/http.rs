@@ -6,7 +6,7 @@ use std::net::TcpStream;
 use crate::stage::PATIENCE;
 use crate::wait_for;
 
-/// Sends a GET and returns head and body, or an empty string if nothing listens.
+/// Sends a GET and returns the raw response, or an empty string if nothing listens.
 pub fn get(address: &str, path: &str) -> String {
     send(address, &format!("GET {path} HTTP/1.1\r\nhost: {address}\r\nconnection: close\r\n\r\n"))
 }

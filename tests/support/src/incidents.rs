@@ -19,8 +19,9 @@ pub fn write_hook(stage: &Stage, folder: &str, url: &str) -> String {
     folder.join("hook.toml").display().to_string()
 }
 
-/// Lets three orders die, since their target has moved from `/old` to `/new`.
-pub fn a_moved_target(stage: &Stage, target: &Receiver) -> Vec<String> {
+/// Dead-letters three orders, because their target has moved from `/old` to `/new`. Returns their
+/// IDs.
+pub fn set_up_moved_target(stage: &Stage, target: &Receiver) -> Vec<String> {
     target
         .answer(|request| if request.path == "/new" { Answer::status(200) } else { Answer::status(410).body("moved") });
     write_hook(stage, "", &target.url("/old?token=canary"));
@@ -30,14 +31,15 @@ pub fn a_moved_target(stage: &Stage, target: &Receiver) -> Vec<String> {
     ids
 }
 
-/// Writes the candidate that knows the new address, and answers its file.
-pub fn fixed_plugin(stage: &Stage, target: &Receiver) -> String {
+/// Writes a manifest with the new address into the folder `candidates`, and returns its path.
+pub fn write_fixed_plugin(stage: &Stage, target: &Receiver) -> String {
     write_hook(stage, "candidates", &target.url("/new"))
 }
 
-/// Installs `verbs`, whose follow-ups of topic `next` go to the subscribers `crm` and `lake`. The target fails the second
-/// step of the first message once, and rejects everything for `crm`.
-pub fn a_chain_of_plugins(stage: &Stage, target: &Receiver) -> String {
+/// Installs `verbs`, whose follow-ups of topic `next` go to the subscribers `crm` and `lake`. The
+/// target fails the second step of the first message once, and rejects everything for `crm`.
+/// Publishes that first message, and returns its ID.
+pub fn set_up_plugin_chain(stage: &Stage, target: &Receiver) -> String {
     target.script([Answer::status(200), Answer::status(500)]);
     target.answer(|request| Answer::status(if request.path == "/crm" { 410 } else { 200 }));
     let manifest = format!("{LOOPBACK}publish = [\"next\"]\n[retry]\nmax_attempts = 1");
@@ -51,8 +53,9 @@ pub fn a_chain_of_plugins(stage: &Stage, target: &Receiver) -> String {
     stage.publish("verbs", &format!(r#"{{"do":"steps","url":{:?},"total":25000000000000000001}}"#, target.url("")))
 }
 
-/// Delivers one charge with the response `body`, and lets a second one die of a 500. Returns both IDs.
-pub fn a_delivered_and_a_dead_charge(stage: &Stage, target: &Receiver, body: &str) -> [String; 2] {
+/// Delivers one charge with the response `body`, and dead-letters a second one with a 500. Returns
+/// both IDs.
+pub fn set_up_two_charges(stage: &Stage, target: &Receiver, body: &str) -> [String; 2] {
     stage.install_verbs("");
     let payload = json!({ "do": "charge", "url": target.url("/charges") }).to_string();
     target.script([Answer::status(201).body(body.to_owned()), Answer::status(500)]);

@@ -3,7 +3,7 @@
 
 use std::process::Command;
 
-/// The starts of the variables that configure outboxd or a database driver.
+/// The prefixes of the variables that configure outboxd or a database driver.
 const SETTINGS: [&str; 10] = [
     "DATABASE_URL",
     "OUTBOXD_ADMIN",

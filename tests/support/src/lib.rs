@@ -28,7 +28,8 @@ pub mod stage;
 pub mod template;
 pub mod tools;
 
-/// The repository's root. Cargo names it at run time, so clones that share a target folder also share compiled tests.
+/// The repository's root. It is looked up at run time, so clones that share a target folder can
+/// also share compiled tests.
 pub fn repository() -> PathBuf {
     let package = std::env::var_os("CARGO_MANIFEST_DIR").unwrap_or_else(|| env!("CARGO_MANIFEST_DIR").into());
     let root = Path::new(&package).ancestors().find(|folder| folder.join("wit/v1").is_dir());

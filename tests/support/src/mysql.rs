@@ -30,7 +30,7 @@ pub struct TestMySql {
 }
 
 impl TestMySql {
-    /// Starts a server and waits until it answers.
+    /// Starts a server and waits until it accepts queries.
     pub fn start() -> Self {
         Self::start_with(&[])
     }
@@ -55,14 +55,15 @@ impl TestMySql {
         program().canonicalize().is_ok_and(|program| program.ends_with("mariadbd"))
     }
 
-    /// Makes a new database and answers its URL, `mysql://root@localhost/NAME?socket=PATH`.
+    /// Creates a database and returns its URL, `mysql://root@localhost/NAME?socket=PATH`.
     pub fn database(&self) -> String {
         let name = format!("test{}", self.databases.fetch_add(1, Ordering::Relaxed));
         self.execute(&format!("create database {name}")).expect("create a database");
         self.url_of(&name)
     }
 
-    /// The URL that leads to the database of `url` through a proxy before the server's socket.
+    /// Returns the URL of the same database as `url`, through a proxy in front of the server's
+    /// socket.
     pub fn url_through(proxy: &Proxy, url: &str) -> String {
         let database = url.split(['/', '?']).nth(3).expect("a database");
         proxy.postgres_url(database).replace("postgres://postgres", "mysql://root").replace("=disable", "=disabled")
@@ -74,7 +75,7 @@ impl TestMySql {
         block_on(async move {
             let mut connection = MySqlConnection::connect(&url).await?;
             sqlx::raw_sql(statements).execute(&mut connection).await?;
-            // The server may hang up before TLS has said goodbye.
+            // The server may hang up before TLS has been shut down.
             let _ = connection.close().await;
             Ok(())
         })
@@ -107,7 +108,7 @@ impl TestMySql {
         }
     }
 
-    /// Starts the server again after a kill, and waits until it answers.
+    /// Starts the server again after a kill, and waits until it accepts queries.
     pub fn restart(&self) {
         self.child().get_or_insert_with(|| self.starter.start(self.command()).expect("start the server"));
         let has_ended = || self.child().as_mut().is_none_or(|child| !matches!(child.try_wait(), Ok(None)));
@@ -122,7 +123,7 @@ impl TestMySql {
         self.restart();
     }
 
-    /// Stops the server (SIGSTOP): connections stay open, but nothing answers.
+    /// Stops the server (SIGSTOP): connections stay open, but nothing responds.
     pub fn freeze(&self) {
         send_signal(self.pid(), SIGSTOP);
     }
@@ -183,8 +184,8 @@ fn program() -> PathBuf {
     })
 }
 
-/// A program of the server's with its files in `folder`. A starting server empties its folder of temporary tables, so
-/// each has its own.
+/// Returns a command for one of the server's programs, with its files in `folder`. A starting
+/// server empties its folder of temporary tables, so each server needs its own.
 fn command_in(program: &Path, folder: &Path) -> Command {
     let mut command = Command::new(program);
     command.arg("--no-defaults").arg(format!("--datadir={}", folder.join("data").display()));

@@ -22,20 +22,21 @@ pub struct TestPgBouncer {
 }
 
 impl TestPgBouncer {
-    /// The one pooler of this process in transaction mode, with two connections per database.
+    /// The pooler in transaction mode that all tests of this process share. It has two connections
+    /// per database.
     pub fn shared() -> &'static TestPgBouncer {
         static SHARED: OnceLock<TestPgBouncer> = OnceLock::new();
         SHARED.get_or_init(|| Self::start("pool_mode = transaction\ndefault_pool_size = 2"))
     }
 
     /// The pooler in session mode, its default: each client keeps a server connection until it leaves.
-    pub fn of_sessions() -> &'static TestPgBouncer {
+    pub fn session_mode() -> &'static TestPgBouncer {
         static SHARED: OnceLock<TestPgBouncer> = OnceLock::new();
         SHARED.get_or_init(|| Self::start("pool_mode = session\ndefault_pool_size = 20"))
     }
 
     /// The pooler in statement mode, which allows no transactions.
-    pub fn of_statements() -> &'static TestPgBouncer {
+    pub fn statement_mode() -> &'static TestPgBouncer {
         static SHARED: OnceLock<TestPgBouncer> = OnceLock::new();
         SHARED.get_or_init(|| Self::start("pool_mode = statement\ndefault_pool_size = 2"))
     }

@@ -52,7 +52,7 @@ enum Sync {
 }
 
 impl TestPostgres {
-    /// Starts a server and waits until it answers.
+    /// Starts a server and waits until it accepts queries.
     pub fn start() -> Self {
         Self::with(Sync::On, &[], &std::env::temp_dir(), Vec::new())
     }
@@ -71,7 +71,7 @@ impl TestPostgres {
     pub fn start_latest() -> Self {
         let programs = crate::tools::tool("postgresql").join("bin");
         let folder = initialized_folder(&programs);
-        Self::over(programs, folder, Sync::On, &[], Vec::new())
+        Self::start_on_data(programs, folder, Sync::On, &[], Vec::new())
     }
 
     /// Starts a streaming standby of this server.
@@ -82,7 +82,7 @@ impl TestPostgres {
         backup.arg(&self.folder).arg("--pgdata").arg(folder.join("data")).current_dir(&folder).env("HOME", &folder);
         unprivileged(&mut backup);
         run(&mut backup);
-        Self::over(programs, folder, Sync::On, &[], Vec::new())
+        Self::start_on_data(programs, folder, Sync::On, &[], Vec::new())
     }
 
     /// Starts a server with its data under the folder `parent`, for example on a small disk. The path must be short,
@@ -92,7 +92,7 @@ impl TestPostgres {
     }
 
     /// Starts a server that uses `clock`. No test may crash it, since it does not wait for its disk.
-    pub fn start_by(clock: &FakeClock) -> Self {
+    pub fn start_with_clock(clock: &FakeClock) -> Self {
         Self::with(Sync::Off, &[], &std::env::temp_dir(), clock.environment().into())
     }
 
@@ -125,7 +125,7 @@ impl TestPostgres {
         self.url_of("postgres")
     }
 
-    /// Makes a new database and answers its URL.
+    /// Creates a database and returns its URL.
     pub fn database(&self) -> String {
         self.database_from("template1")
     }
@@ -174,8 +174,8 @@ impl TestPostgres {
         self.stop_with(libc::SIGKILL);
     }
 
-    /// Ends the postmaster with one of PostgreSQL's signals (SIGINT fast, SIGQUIT immediate) and waits until it is
-    /// gone.
+    /// Stops the postmaster with one of PostgreSQL's shutdown signals (SIGINT for fast, SIGQUIT for
+    /// immediate), and waits until it has exited.
     pub fn stop_with(&self, signal: i32) {
         if let Some(mut child) = self.child().take() {
             send_signal(child.id(), signal);
@@ -184,13 +184,13 @@ impl TestPostgres {
         }
     }
 
-    /// Starts the server again after a kill, and waits until it answers.
+    /// Starts the server again after a kill, and waits until it accepts queries.
     pub fn restart(&self) {
         self.spawn();
         self.wait_until_ready();
     }
 
-    /// Stops postmaster and backends (SIGSTOP): connections stay open, but nothing answers.
+    /// Stops postmaster and backends (SIGSTOP): connections stay open, but nothing responds.
     pub fn freeze(&self) {
         self.signal_all(libc::SIGSTOP);
     }
@@ -220,11 +220,11 @@ impl TestPostgres {
     fn with(sync: Sync, settings: &[&str], parent: &Path, environment: Vec<(&'static str, String)>) -> Self {
         let (template, folder) = (template(), new_folder(parent));
         run(Command::new("cp").arg("-a").arg(template).arg(folder.join("data")));
-        Self::over(Self::programs(), folder, sync, settings, environment)
+        Self::start_on_data(Self::programs(), folder, sync, settings, environment)
     }
 
     /// Starts a server on the data in `folder`.
-    fn over(
+    fn start_on_data(
         programs: PathBuf,
         folder: PathBuf,
         sync: Sync,
@@ -338,8 +338,8 @@ fn initialized_folder(programs: &Path) -> PathBuf {
 /// Makes a folder that belongs to the server's user. The name is short, since a socket's path has at most 107 bytes.
 pub(crate) fn new_folder(parent: &Path) -> PathBuf {
     static COUNT: AtomicU32 = AtomicU32::new(0);
-    static SWEEP: OnceLock<()> = OnceLock::new();
-    SWEEP.get_or_init(sweep);
+    static CLEANUP: OnceLock<()> = OnceLock::new();
+    CLEANUP.get_or_init(remove_stale_folders);
     let name = format!("{FOLDER_PREFIX}{}-{}", std::process::id(), COUNT.fetch_add(1, Ordering::Relaxed));
     let folder = parent.join(name);
     let _ = fs::remove_dir_all(&folder);
@@ -352,7 +352,7 @@ pub(crate) fn new_folder(parent: &Path) -> PathBuf {
 }
 
 /// Removes the folders of earlier processes: a shared server's folder outlives its process.
-fn sweep() {
+fn remove_stale_folders() {
     for entry in fs::read_dir(std::env::temp_dir()).into_iter().flatten().flatten() {
         let name = entry.file_name();
         let Some(rest) = name.to_str().and_then(|name| name.strip_prefix(FOLDER_PREFIX)) else { continue };
@@ -367,6 +367,7 @@ pub fn is_root() -> bool {
     user_id() == 0
 }
 
+/// Makes the command run as `nobody` if the tests run as root.
 pub fn unprivileged(command: &mut Command) {
     if is_root() {
         command.uid(UNPRIVILEGED).gid(UNPRIVILEGED);

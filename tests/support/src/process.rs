@@ -1,4 +1,4 @@
-//! Processes that tests start: tests can signal them, and they end with the test.
+//! Starts, signals and measures child processes, and makes sure that they end with the tests.
 
 use std::process::{Child, Command};
 use std::sync::mpsc::{Sender, channel};
@@ -25,9 +25,10 @@ pub(crate) fn user_id() -> u32 {
     unsafe { libc::geteuid() }
 }
 
-/// A thread that starts children for others, so that they live exactly as long as this value.
+/// Starts child processes that live exactly as long as this value. Linux signals a child when the
+/// thread that started it exits, so the children are started from a dedicated thread.
 pub struct Starter {
-    orders: Sender<(Command, Sender<io::Result<Child>>)>,
+    requests: Sender<(Command, Sender<io::Result<Child>>)>,
 }
 
 impl Starter {
@@ -36,21 +37,21 @@ impl Starter {
         Self::ending_with(SIGKILL)
     }
 
-    /// The same with another signal, for a server that cleans up after itself.
+    /// Like [`Starter::new`], with another signal, for a server that cleans up after itself.
     pub fn ending_with(signal: i32) -> Self {
-        let (orders, received) = channel::<(Command, Sender<_>)>();
+        let (requests, received) = channel::<(Command, Sender<_>)>();
         let serve = move || {
             for (command, result) in received {
                 let _ = result.send(spawn(command, signal));
             }
         };
         thread::Builder::new().name("start children".into()).spawn(serve).expect("a thread");
-        Starter { orders }
+        Starter { requests }
     }
 
     pub fn start(&self, command: Command) -> io::Result<Child> {
         let (sender, result) = channel();
-        self.orders.send((command, sender)).expect("the starter's thread lives");
+        self.requests.send((command, sender)).expect("the starter's thread lives");
         result.recv().expect("the starter's thread responds")
     }
 }
@@ -96,7 +97,8 @@ fn spawn(mut command: Command, signal: i32) -> io::Result<Child> {
     Ok(child)
 }
 
-/// The resident size counts a plugin's image once for each slot that maps it. This counts it once, as a container's limit does.
+/// Returns a process's proportional set size (PSS) in MiB. The resident size counts a plugin's
+/// image once for each slot that maps it. PSS counts it once, as a container's limit does.
 pub fn proportional_mib(process: u32) -> f64 {
     let sums = std::fs::read_to_string(format!("/proc/{process}/smaps_rollup")).expect("the relay runs");
     let kib = sums.lines().find_map(|line| line.strip_prefix("Pss:")?.split_whitespace().next()?.parse::<f64>().ok());

@@ -1,4 +1,4 @@
-//! A TCP port in front of a Unix socket or another port, with the faults of a network between the two.
+//! A TCP proxy that injects network faults. It forwards to a Unix socket or to another port.
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -12,26 +12,27 @@ use tokio::runtime::Runtime;
 use tokio::sync::watch;
 use tokio::time::sleep;
 
-/// The proxy's treatment of the bytes that pass.
+/// What the proxy does with the bytes that pass through it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Fashion {
+pub enum Behavior {
     Forward,
-    /// Nothing passes in either direction, and neither end notices. The bytes that wait go on when this ends.
+    /// Nothing passes in either direction, and neither end notices. Waiting bytes are forwarded
+    /// when the behavior changes.
     Blackhole,
-    /// Every piece from the server comes this much later.
+    /// Delays every chunk from the server by this long.
     Delay(Duration),
-    /// The clients' bytes arrive. The server's answers are cut off after this many more bytes per connection, and the
-    /// connection is then closed at both ends.
+    /// The clients' bytes arrive. The server's responses are cut off after this many more bytes per
+    /// connection, and the connection is then closed at both ends.
     SwallowReplies {
         after_bytes: u64,
     },
-    /// The server's answers arrive, and the clients' bytes are cut off in the same way.
+    /// The server's responses arrive, and the clients' bytes are cut off in the same way.
     SwallowRequests {
         after_bytes: u64,
     },
 }
 
-/// A proxy on a port of 127.0.0.1 and a thread of its own, until it is dropped.
+/// A proxy on a port of 127.0.0.1. It runs on its own thread until it is dropped.
 pub struct Proxy {
     address: SocketAddr,
     shared: Arc<Shared>,
@@ -46,19 +47,19 @@ enum Target {
 
 struct Shared {
     target: Mutex<Target>,
-    fashion: watch::Sender<Fashion>,
-    /// Connections with a lower number are cut.
+    behavior: watch::Sender<Behavior>,
+    /// Connections up to this number are closed. They are numbered from 1 as they open.
     cut: watch::Sender<u64>,
-    /// Connections with a lower number are silent for ever.
+    /// Connections up to this number stay open, but never forward anything again.
     silent: watch::Sender<u64>,
     opened: AtomicU64,
 }
 
-/// The faults as one connection sees them.
+/// The number of one connection, and the faults that may apply to it.
 #[derive(Clone)]
-struct Fate {
+struct ConnectionFaults {
     number: u64,
-    fashion: watch::Receiver<Fashion>,
+    behavior: watch::Receiver<Behavior>,
     cut: watch::Receiver<u64>,
     silent: watch::Receiver<u64>,
 }
@@ -71,16 +72,16 @@ enum Direction {
 
 impl Proxy {
     /// Starts a proxy for the PostgreSQL server whose socket is in that folder.
-    pub fn before_postgres(socket_folder: &Path) -> Proxy {
-        Proxy::before(socket_folder.join(".s.PGSQL.5432"))
+    pub fn for_postgres(socket_folder: &Path) -> Proxy {
+        Proxy::for_socket(socket_folder.join(".s.PGSQL.5432"))
     }
 
-    pub fn before(target: PathBuf) -> Proxy {
+    pub fn for_socket(target: PathBuf) -> Proxy {
         Proxy::start(Target::Socket(target))
     }
 
     /// Starts a proxy for a port of 127.0.0.1.
-    pub fn before_port(port: u16) -> Proxy {
+    pub fn for_port(port: u16) -> Proxy {
         Proxy::start(Target::Port(port))
     }
 
@@ -94,7 +95,7 @@ impl Proxy {
         let address = listener.local_addr().expect("an address");
         let shared = Arc::new(Shared {
             target: Mutex::new(target),
-            fashion: watch::Sender::new(Fashion::Forward),
+            behavior: watch::Sender::new(Behavior::Forward),
             cut: watch::Sender::new(0),
             silent: watch::Sender::new(0),
             opened: AtomicU64::new(0),
@@ -115,13 +116,13 @@ impl Proxy {
     }
 
     /// Sends new connections to another socket, as a changed DNS record would. Open ones stay where they are.
-    pub fn lead_to(&self, socket: PathBuf) {
+    pub fn redirect_to(&self, socket: PathBuf) {
         *self.shared.target.lock().expect("no holder panics") = Target::Socket(socket);
     }
 
-    /// Changes the treatment of open and new connections.
-    pub fn behave(&self, fashion: Fashion) {
-        self.shared.fashion.send_replace(fashion);
+    /// Changes the behavior for open and new connections.
+    pub fn behave(&self, behavior: Behavior) {
+        self.shared.behavior.send_replace(behavior);
     }
 
     /// Closes every open connection at both ends.
@@ -151,9 +152,9 @@ impl Drop for Proxy {
 async fn accept(listener: std::net::TcpListener, shared: Arc<Shared>) {
     let listener = TcpListener::from_std(listener).expect("a listener");
     while let Ok((client, _)) = listener.accept().await {
-        let fate = Fate {
+        let faults = ConnectionFaults {
             number: shared.opened.fetch_add(1, Ordering::Relaxed) + 1,
-            fashion: shared.fashion.subscribe(),
+            behavior: shared.behavior.subscribe(),
             cut: shared.cut.subscribe(),
             silent: shared.silent.subscribe(),
         };
@@ -161,11 +162,11 @@ async fn accept(listener: std::net::TcpListener, shared: Arc<Shared>) {
         tokio::spawn(async move {
             // If the server is not there, the client's connection is closed, as by a server that is starting.
             match target {
-                Target::Socket(path) => join(client, UnixStream::connect(path).await?, fate).await,
+                Target::Socket(path) => join(client, UnixStream::connect(path).await?, faults).await,
                 Target::Port(port) => {
                     let server = TcpStream::connect(("127.0.0.1", port)).await?;
                     server.set_nodelay(true)?;
-                    join(client, server, fate).await;
+                    join(client, server, faults).await;
                 }
             }
             std::io::Result::Ok(())
@@ -174,64 +175,65 @@ async fn accept(listener: std::net::TcpListener, shared: Arc<Shared>) {
 }
 
 /// Passes bytes on until either end closes, or the connection is cut.
-async fn join(mut client: TcpStream, server: impl AsyncRead + AsyncWrite, mut fate: Fate) {
+async fn join(mut client: TcpStream, server: impl AsyncRead + AsyncWrite, mut faults: ConnectionFaults) {
     let _ = client.set_nodelay(true);
-    let number = fate.number;
+    let number = faults.number;
     {
         let (from_client, to_client) = client.split();
         let (from_server, to_server) = tokio::io::split(server);
         tokio::select! {
-            () = pass(from_client, to_server, fate.clone(), Direction::ToServer) => {}
-            () = pass(from_server, to_client, fate.clone(), Direction::ToClient) => {}
-            _ = fate.cut.wait_for(|older| number <= *older) => {}
+            () = pass(from_client, to_server, faults.clone(), Direction::ToServer) => {}
+            () = pass(from_server, to_client, faults.clone(), Direction::ToClient) => {}
+            _ = faults.cut.wait_for(|older| number <= *older) => {}
         }
     }
 }
 
-async fn pass(mut from: impl AsyncRead + Unpin, mut to: impl AsyncWrite + Unpin, mut fate: Fate, direction: Direction) {
+async fn pass(mut from: impl AsyncRead + Unpin, mut to: impl AsyncWrite + Unpin, mut faults: ConnectionFaults, direction: Direction) {
     let mut buffer = vec![0; 16 << 10];
-    let mut passed_in_fashion = 0;
+    let mut passed_bytes = 0;
     loop {
         let count = match from.read(&mut buffer).await {
             Ok(0) | Err(_) => break,
             Ok(count) => count,
         };
-        let Some(fashion) = fate.when_passable().await else { break };
+        let Some(behavior) = faults.when_passable().await else { break };
         let mut allowed = count;
-        match (fashion, direction) {
-            (Fashion::Delay(delay), Direction::ToClient) => sleep(delay).await,
-            (Fashion::SwallowReplies { after_bytes }, Direction::ToClient)
-            | (Fashion::SwallowRequests { after_bytes }, Direction::ToServer) => {
-                let left = usize::try_from(after_bytes.saturating_sub(passed_in_fashion)).unwrap_or(usize::MAX);
+        match (behavior, direction) {
+            (Behavior::Delay(delay), Direction::ToClient) => sleep(delay).await,
+            (Behavior::SwallowReplies { after_bytes }, Direction::ToClient)
+            | (Behavior::SwallowRequests { after_bytes }, Direction::ToServer) => {
+                let left = usize::try_from(after_bytes.saturating_sub(passed_bytes)).unwrap_or(usize::MAX);
                 allowed = count.min(left);
-                passed_in_fashion += allowed as u64;
+                passed_bytes += allowed as u64;
             }
-            _ => passed_in_fashion = 0,
+            _ => passed_bytes = 0,
         }
         if to.write_all(&buffer[..allowed]).await.is_err() || allowed < count {
             break;
         }
     }
     // A half-open connection does not even report its end.
-    if *fate.silent.borrow() >= fate.number {
+    if *faults.silent.borrow() >= faults.number {
         std::future::pending::<()>().await;
     }
 }
 
-impl Fate {
-    /// Waits until a black hole ends; never returns for a silent connection. Answers nothing when the proxy is gone.
-    async fn when_passable(&mut self) -> Option<Fashion> {
+impl ConnectionFaults {
+    /// Waits until a black hole ends; never returns for a silent connection. Returns `None` when
+    /// the proxy is gone.
+    async fn when_passable(&mut self) -> Option<Behavior> {
         loop {
             if *self.silent.borrow_and_update() >= self.number {
                 self.silent.changed().await.ok()?;
                 continue;
             }
-            let fashion = *self.fashion.borrow_and_update();
-            if fashion != Fashion::Blackhole {
-                return Some(fashion);
+            let behavior = *self.behavior.borrow_and_update();
+            if behavior != Behavior::Blackhole {
+                return Some(behavior);
             }
             tokio::select! {
-                changed = self.fashion.changed() => changed.ok()?,
+                changed = self.behavior.changed() => changed.ok()?,
                 changed = self.silent.changed() => changed.ok()?,
             }
         }
@@ -265,7 +267,7 @@ mod tests {
                 });
             }
         });
-        let proxy = Proxy::before(folder.path().join("socket"));
+        let proxy = Proxy::for_socket(folder.path().join("socket"));
         (folder, proxy)
     }
 
@@ -275,9 +277,9 @@ mod tests {
         stream
     }
 
-    /// The answer to `text`: nothing if none came in time, or the bytes until all had come or the connection was
-    /// closed.
-    fn say(stream: &mut TcpStream, text: &str) -> Option<String> {
+    /// Sends `text`, and returns the bytes that came back until all had arrived or the connection
+    /// was closed. Returns `None` after a timeout or another error.
+    fn round_trip(stream: &mut TcpStream, text: &str) -> Option<String> {
         stream.write_all(text.as_bytes()).unwrap();
         let mut answer = vec![0; text.len()];
         let mut got = 0;
@@ -295,31 +297,31 @@ mod tests {
     fn the_proxy_passes_bytes_on() {
         let (_folder, proxy) = echo();
 
-        assert_eq!(say(&mut client(&proxy), "hello").as_deref(), Some("hello"));
+        assert_eq!(round_trip(&mut client(&proxy), "hello").as_deref(), Some("hello"));
     }
 
     #[test]
     fn a_cut_closes_open_connections_and_new_ones_work() {
         let (_folder, proxy) = echo();
         let mut open = client(&proxy);
-        say(&mut open, "open");
+        round_trip(&mut open, "open");
 
         proxy.cut();
 
         assert_eq!(open.read(&mut [0; 1]).unwrap(), 0);
-        assert_eq!(say(&mut client(&proxy), "new").as_deref(), Some("new"));
+        assert_eq!(round_trip(&mut client(&proxy), "new").as_deref(), Some("new"));
     }
 
     #[test]
     fn a_black_hole_keeps_the_bytes_until_it_ends() {
         let (_folder, proxy) = echo();
         let mut open = client(&proxy);
-        say(&mut open, "open");
+        round_trip(&mut open, "open");
 
-        proxy.behave(Fashion::Blackhole);
+        proxy.behave(Behavior::Blackhole);
         open.set_read_timeout(Some(SHORT)).unwrap();
-        let meanwhile = say(&mut open, "late");
-        proxy.behave(Fashion::Forward);
+        let meanwhile = round_trip(&mut open, "late");
+        proxy.behave(Behavior::Forward);
         let mut late = [0; 4];
         open.set_read_timeout(Some(LONG)).unwrap();
         open.read_exact(&mut late).unwrap();
@@ -331,40 +333,40 @@ mod tests {
     fn a_half_open_connection_stays_silent_and_new_ones_work() {
         let (_folder, proxy) = echo();
         let mut open = client(&proxy);
-        say(&mut open, "open");
+        round_trip(&mut open, "open");
 
         proxy.half_open();
         open.set_read_timeout(Some(SHORT)).unwrap();
 
-        assert_eq!(say(&mut open, "anyone?"), None);
-        assert_eq!(say(&mut client(&proxy), "new").as_deref(), Some("new"));
+        assert_eq!(round_trip(&mut open, "anyone?"), None);
+        assert_eq!(round_trip(&mut client(&proxy), "new").as_deref(), Some("new"));
     }
 
     #[test]
-    fn a_delayed_answer_comes_late() {
+    fn a_delayed_response_comes_late() {
         let (_folder, proxy) = echo();
-        proxy.behave(Fashion::Delay(SHORT / 2));
+        proxy.behave(Behavior::Delay(SHORT / 2));
         let mut open = client(&proxy);
         let asked = Instant::now();
 
-        assert_eq!(say(&mut open, "slow").as_deref(), Some("slow"));
+        assert_eq!(round_trip(&mut open, "slow").as_deref(), Some("slow"));
         assert!(asked.elapsed() >= SHORT / 2);
     }
 
     #[test]
     fn a_reply_is_swallowed_after_a_number_of_bytes_and_the_connection_cut() {
         let (_folder, proxy) = echo();
-        proxy.behave(Fashion::SwallowReplies { after_bytes: 3 });
+        proxy.behave(Behavior::SwallowReplies { after_bytes: 3 });
 
-        assert_eq!(say(&mut client(&proxy), "hello").as_deref(), Some("hel"));
+        assert_eq!(round_trip(&mut client(&proxy), "hello").as_deref(), Some("hel"));
     }
 
     #[test]
     fn a_request_is_swallowed_after_a_number_of_bytes_and_the_connection_cut() {
         let (_folder, proxy) = echo();
-        proxy.behave(Fashion::SwallowRequests { after_bytes: 3 });
+        proxy.behave(Behavior::SwallowRequests { after_bytes: 3 });
 
-        let answered = say(&mut client(&proxy), "hello").unwrap_or_default();
+        let answered = round_trip(&mut client(&proxy), "hello").unwrap_or_default();
 
         assert!("hel".starts_with(&answered), "{answered:?}");
     }

@@ -1,4 +1,5 @@
-//! An HTTP target for black-box tests: it records requests, answers as told, and can be killed and restarted.
+//! An HTTP target for black-box tests: it records requests, sends the responses that a test
+//! chooses, and can be killed and restarted.
 
 use std::collections::VecDeque;
 use std::net::{SocketAddr, TcpListener};
@@ -15,10 +16,11 @@ use base64::engine::general_purpose::STANDARD;
 use hmac::{Hmac, KeyInit, Mac};
 use tokio::runtime::Runtime;
 
-/// The largest body that it accepts. Bytes.
+/// The largest accepted body, in bytes.
 const BODY_MAX: usize = 16 << 20;
 
-/// A receiver on a port of 127.0.0.1. Its threads are its own, so a test may block; it stops when dropped.
+/// A receiver on a port of 127.0.0.1. It has its own threads, so a test may block. It stops when
+/// dropped.
 pub struct Receiver {
     address: SocketAddr,
     shared: Arc<Shared>,
@@ -35,7 +37,7 @@ pub struct Received {
     pub at: Instant,
 }
 
-/// The answer to a request, and the delay before it.
+/// The response to a request, and the delay before it is sent.
 #[derive(Clone, Debug)]
 pub struct Answer {
     status: StatusCode,
@@ -48,13 +50,13 @@ type Chooser = Box<dyn Fn(&Received) -> Answer + Send>;
 
 struct Shared {
     seen: Mutex<Vec<Received>>,
-    /// The answers to the next requests, in order; after them `otherwise` chooses.
+    /// The responses to the next requests, in order. Once they are used up, `otherwise` chooses.
     script: Mutex<VecDeque<Answer>>,
     otherwise: Mutex<Chooser>,
 }
 
 impl Receiver {
-    /// Starts on a free port and answers 200 until told otherwise.
+    /// Starts on a free port. It responds with 200 by default.
     pub fn start() -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a free port of 127.0.0.1");
         let shared = Shared {
@@ -77,12 +79,12 @@ impl Receiver {
         format!("http://{}{path}", self.address)
     }
 
-    /// Sets the answers to the next requests, one each; later requests are answered as before.
+    /// Queues responses for the next requests, one for each. Later requests get the usual response.
     pub fn script(&self, answers: impl IntoIterator<Item = Answer>) {
         lock(&self.shared.script).extend(answers);
     }
 
-    /// Lets `choose` answer every request that has no scripted answer.
+    /// Lets `choose` decide the response to every request that has no scripted one.
     pub fn answer(&self, choose: impl Fn(&Received) -> Answer + Send + 'static) {
         *lock(&self.shared.otherwise) = Box::new(choose);
     }
@@ -114,7 +116,8 @@ impl Receiver {
         self.wait_until(at_most, |received| received.len() >= count).await
     }
 
-    /// Closes the port and every connection, as a killed process would. Requests in progress get no answer.
+    /// Closes the port and every connection, as a killed process would. Requests in progress get no
+    /// response.
     pub fn stop(&mut self) {
         if let Some(runtime) = self.runtime.take() {
             // A thread has to do it: a runtime must not be shut down from within another one.
@@ -178,7 +181,7 @@ async fn receive(State(shared): State<Arc<Shared>>, request: Request) -> Respons
 }
 
 impl Received {
-    /// The header's text, or nothing.
+    /// The header's value, if it is present and is text.
     pub fn header(&self, name: &str) -> Option<&str> {
         self.headers.get(name)?.to_str().ok()
     }
@@ -245,7 +248,7 @@ impl Answer {
         self
     }
 
-    /// Delays the answer; a long delay stands for no answer.
+    /// Delays the response. A long delay simulates a target that hangs.
     pub fn after(mut self, delay: Duration) -> Self {
         self.delay = delay;
         self
@@ -263,7 +266,8 @@ mod tests {
 
     use super::*;
 
-    /// The response to a bare client, or nothing if the port is closed or the connection is cut.
+    /// Posts over a raw socket and returns the response, or `None` if the port is closed or the
+    /// connection is cut.
     fn post(address: SocketAddr, headers: &str, body: &str) -> Option<String> {
         let mut stream = TcpStream::connect(address).ok()?;
         let length = body.len();
@@ -278,7 +282,7 @@ mod tests {
     }
 
     #[test]
-    fn it_records_requests_and_answers_by_the_script() {
+    fn a_receiver_records_requests_and_sends_the_scripted_responses() {
         let receiver = Receiver::start();
         receiver.script([Answer::status(503).header("retry-after", "2").body("busy")]);
 

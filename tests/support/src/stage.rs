@@ -15,18 +15,22 @@ use outboxd_client::{NewMessage, standalone};
 use serde_json::Value;
 use tempfile::TempDir;
 
-/// Longest wait of a test, also on a busy machine. A longer wait is a failure.
+/// The timeout for anything that a test waits for. It is long enough for a busy machine.
 pub const PATIENCE: Duration = Duration::from_secs(60);
 
-/// Ends relays with the tests, also if these are killed.
+/// Makes sure that relays end with the tests, even if the tests are killed.
 static RELAYS: LazyLock<Starter> = LazyLock::new(Starter::new);
 
 static MIGRATED: Template = Template::new(|url| drop(Stage::on(url.into())));
 
+/// The environment of one test: a temporary folder with `outboxd.toml` and a plugins folder, and a
+/// migrated database.
 pub struct Stage {
     dir: TempDir,
     pub database: String,
-    /// The URL of a database that the stage has made. Others may need a relay's settings, such as a list of hosts or a token.
+    /// The database's URL if the stage created it. Only then does the stage publish without the
+    /// binary, since other databases may need a relay's settings, such as a list of hosts or a
+    /// token.
     own_database: Option<String>,
 }
 
@@ -85,7 +89,7 @@ impl Stage {
         std::fs::write(self.config(), text).expect("the configuration is written");
     }
 
-    /// Fixes the relay's total of calls, which also turns pacing off.
+    /// Sets a fixed `relay.concurrency`, which also turns pacing off.
     pub fn concurrency(&self, calls: usize) {
         self.replace_setting("concurrency = \"auto\"", &format!("concurrency = {calls}"));
     }
@@ -168,7 +172,7 @@ impl Stage {
             .to_owned()
     }
 
-    /// Publishes one message and answers its id.
+    /// Publishes one message and returns its ID.
     pub fn publish(&self, topic: &str, payload: &str) -> String {
         self.insert([NewMessage::from_json(topic, payload)]).map_or_else(
             || self.outboxd(&["publish", topic, "--payload", payload]).ok().trim().to_owned(),
@@ -176,7 +180,7 @@ impl Stage {
         )
     }
 
-    /// Publishes one message for each payload, all in one transaction, and answers their ids.
+    /// Publishes one message for each payload, all in one transaction, and returns their IDs.
     pub fn publish_lines(&self, topic: &str, payloads: &[String]) -> Vec<String> {
         self.insert(payloads.iter().map(|payload| NewMessage::from_json(topic, payload)))
             .unwrap_or_else(|| self.publish_each(&["publish", topic, "--lines"], payloads))
@@ -195,6 +199,7 @@ impl Stage {
         Some(published.expect("the messages are published").iter().map(|message| message.id.to_string()).collect())
     }
 
+    /// Runs a `publish --lines` command with the payloads as its input, and returns the IDs.
     pub fn publish_each(&self, args: &[&str], payloads: &[String]) -> Vec<String> {
         use std::io::Write as _;
         let mut command = self.command(args);
@@ -205,11 +210,12 @@ impl Stage {
         String::from_utf8_lossy(&output.stdout).lines().map(str::to_owned).collect()
     }
 
+    /// Returns the message as `messages show --json` prints it.
     pub fn show(&self, id: &str) -> Value {
         serde_json::from_str(&self.outboxd(&["messages", "show", id, "--json"]).ok()).expect("JSON")
     }
 
-    /// Waits until the message is in `state` and answers it.
+    /// Waits until the message is in `state` and returns it.
     pub fn wait_until(&self, id: &str, state: &str) -> Value {
         let hex = id.replace('-', "");
         let id_in_sql = if self.database.starts_with("mysql:") { format!("x'{hex}'") } else { format!("'{id}'") };
@@ -259,19 +265,19 @@ impl Stage {
         self.start(args, &[])
     }
 
-    /// Starts a relay with more in its environment.
+    /// Starts a relay with additional environment variables.
     pub fn relay_in(&self, environment: &[(&str, &str)]) -> RelayProcess {
         self.start(&[], environment)
     }
 
-    /// Starts a relay with more arguments and more in its environment.
+    /// Starts a relay with additional arguments and environment variables.
     pub fn start(&self, args: &[&str], environment: &[(&str, &str)]) -> RelayProcess {
         let mut command = self.command(&["run"]);
         command.args(args).envs(environment.iter().copied());
         self.spawn(command)
     }
 
-    /// Starts a relay by a command that becomes one.
+    /// Starts a relay with a custom command, such as a shell that executes the binary.
     pub fn spawn(&self, mut command: Command) -> RelayProcess {
         let number = std::fs::read_dir(self.path()).expect("the folder").count();
         let log = self.path().join(format!("relay-{number}.log"));
@@ -287,6 +293,7 @@ pub fn cache() -> PathBuf {
     std::env::temp_dir().join(format!("outboxd-test-cache-{}", user_id()))
 }
 
+/// The exit status and the output of a command.
 pub struct Finished {
     pub status: ExitStatus,
     pub stdout: String,
@@ -294,13 +301,13 @@ pub struct Finished {
 }
 
 impl Finished {
-    /// Answers stdout. The command must have succeeded.
+    /// Returns stdout. The command must have succeeded.
     pub fn ok(self) -> String {
         assert!(self.status.success(), "exit {:?}\n{}\n{}", self.status.code(), self.stdout, self.stderr);
         self.stdout
     }
 
-    /// Answers stderr. The command must have failed with `code`.
+    /// Returns stderr. The command must have failed with `code`.
     pub fn fails(self, code: i32) -> String {
         assert_eq!(self.status.code(), Some(code), "{}\n{}", self.stdout, self.stderr);
         self.stderr
@@ -325,13 +332,13 @@ impl RelayProcess {
         assert!(wait_for(PATIENCE, || self.log().contains(text)), "the log never said {text:?}:\n{}", self.log());
     }
 
-    /// Waits until the relay delivers, and answers its admin address.
+    /// Waits until the relay delivers, and returns its admin address.
     pub fn admin(&self) -> String {
         self.wait_for_log("delivering from");
         self.health()
     }
 
-    /// Answers the admin address as soon as health checks are served.
+    /// Returns the admin address as soon as health checks are served.
     pub fn health(&self) -> String {
         const SERVED: &str = "are served at http://";
         self.wait_for_log(SERVED);
@@ -348,7 +355,7 @@ impl RelayProcess {
         send_signal(self.child.id(), signal);
     }
 
-    /// Sends SIGTERM and waits for the end.
+    /// Sends SIGTERM, and returns the exit status and how long the relay took to exit.
     pub fn terminate(mut self) -> (ExitStatus, Duration) {
         let asked = Instant::now();
         self.signal(SIGTERM);

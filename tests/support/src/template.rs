@@ -1,4 +1,5 @@
-//! Empty outboxes that are copies of one that was migrated once, since copying is much cheaper than migrating.
+//! Creates empty outboxes by copying a template database, which is migrated only once. Copying is
+//! much cheaper than migrating.
 
 use std::fs;
 use std::path::Path;
@@ -48,7 +49,8 @@ impl Template {
     }
 }
 
-/// Moves the WAL into the database's file. Connections that close at the same moment each leave that to the other.
+/// Moves the WAL into the database's file. SQLite does that when the last connection closes, but
+/// two that close at the same moment each leave it to the other.
 fn empty_wal(url: &str) {
     let is_busy: bool = block_on_with(|| async {
         let mut connection = SqliteConnection::connect(url).await.expect("the database opens");

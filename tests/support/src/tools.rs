@@ -22,14 +22,15 @@ pub fn program(name: &str, package: &str) -> PathBuf {
     find(name).unwrap_or_else(|| skip(&format!("{name}: install it (Debian: apt install {package})")))
 }
 
-/// Searches the path, and `/usr/sbin`, which only root has on it.
+/// Searches `PATH`, and also `/usr/sbin`, which is only on root's `PATH`.
 pub fn find(name: &str) -> Option<PathBuf> {
     let path = std::env::var_os("PATH").unwrap_or_default();
     let folders = std::env::split_paths(&path).chain([Path::new("/usr/sbin").into()]);
     folders.map(|folder| folder.join(name)).find(|file| file.is_file())
 }
 
-/// Returns `unshare` with `options`, which must create namespaces that this user may have.
+/// Returns an `unshare` command with `options`. Skips the test if this user may not create those
+/// namespaces.
 pub fn unshare(options: &[&str]) -> Command {
     let command = || {
         let mut command = Command::new("unshare");

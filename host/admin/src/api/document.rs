@@ -1,4 +1,5 @@
-//! The parts of the OpenAPI document that belong to no single handler: its head, the filters and the errors.
+//! The parts of the OpenAPI document that belong to no single handler: the title, the security
+//! schemes, the error responses, and the parameters for filters and outboxes.
 
 use serde::Serialize;
 use utoipa::openapi::path::{Parameter, ParameterBuilder, ParameterIn};
@@ -20,11 +21,12 @@ use crate::operations::selected::is_zero;
     components(schemas(Error)),
     security(("bearer" = []), ("basic" = []), ()),
 )]
-struct Head;
+struct BaseDocument;
 
-pub fn head() -> OpenApi {
-    let mut head = <Head as utoipa::OpenApi>::openapi();
-    let components = head.components.get_or_insert_default();
+/// Returns the document without any paths.
+pub fn base() -> OpenApi {
+    let mut document = <BaseDocument as utoipa::OpenApi>::openapi();
+    let components = document.components.get_or_insert_default();
     for (name, scheme, description) in [
         ("bearer", HttpAuthScheme::Bearer, "The admin token, if the relay has one."),
         ("basic", HttpAuthScheme::Basic, "The admin token as the password. The user name is written to the audit log."),
@@ -33,7 +35,7 @@ pub fn head() -> OpenApi {
         http.description = Some(description.into());
         components.add_security_scheme(name, SecurityScheme::Http(http));
     }
-    head
+    document
 }
 
 /// A failed request.
@@ -81,11 +83,11 @@ pub fn with_errors(mut document: OpenApi) -> OpenApi {
 /// The response header with the number of outboxes that are missing from the body.
 pub const UNAVAILABLE_HEADER: &str = "outboxd-unavailable";
 
-/// The schemas that name their outbox in a response that covers several.
-const NAMED: [&str; 6] =
+/// The schemas that get an `outbox` field when a response covers several outboxes.
+const SCHEMAS_WITH_OUTBOX: [&str; 6] =
     ["TopicStats", "MessageSummary", "KeySummary", "Intervention", "FailedAttempt", "ScheduleStatus"];
 
-/// Adds what a relay with `[outboxes]` accepts and returns beyond what the handlers of one outbox do.
+/// Adds the `outbox` parameter and fields, which only a relay with `[outboxes]` has.
 pub fn with_outboxes(mut document: OpenApi) -> OpenApi {
     let description = format!(
         "Only for a relay with `[outboxes]`: the name of an outbox, or of an entry that discovers some. Changes require the name \
@@ -100,7 +102,7 @@ pub fn with_outboxes(mut document: OpenApi) -> OpenApi {
         .schema_type(Type::String)
         .description(Some("Present if the request covers several outboxes."))
         .build();
-    for name in NAMED {
+    for name in SCHEMAS_WITH_OUTBOX {
         if let Some(RefOr::T(Schema::Object(object))) =
             document.components.get_or_insert_default().schemas.get_mut(name)
         {

@@ -1,7 +1,9 @@
-//! The operations of the API on customers' webhook endpoints. The doc comments of the handlers appear in the OpenAPI document.
+//! The API routes for customers' webhook endpoints. The doc comments of the handlers appear in the
+//! OpenAPI document.
 //!
-//! Each operation on one endpoint takes an optional `tenant`, so that an application can pass on an ID that its customer
-//! supplied.
+//! Each route for one endpoint takes an optional `tenant`, and responds with 404 if the endpoint
+//! belongs to another one. An application can therefore safely pass on an endpoint ID that its
+//! customer supplied.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +16,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
 use crate::Admin;
-use crate::error::Problem;
+use crate::error::RequestError;
 use crate::operations::actor::Person;
 use crate::operations::bulk::Done;
 use crate::operations::endpoints::{self, DeliveryPage, EndpointPage, Update, parse_grace};
@@ -26,28 +28,28 @@ type Body<T> = Result<Json<T>, JsonRejection>;
 
 #[derive(Deserialize, IntoParams)]
 #[into_params(parameter_in = Path)]
-pub struct Id {
+pub struct EndpointId {
     /// The ID of the endpoint.
     id: String,
 }
 
 #[derive(Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
-pub struct Owner {
+pub struct TenantCheck {
     /// Responds with 404 unless the endpoint belongs to this tenant.
     tenant: Option<String>,
 }
 
-/// The endpoint that the URL names.
-pub struct Named(Endpoint);
+/// An extractor that loads the endpoint whose ID is in the path, and checks its tenant.
+pub struct RequestedEndpoint(Endpoint);
 
-impl FromRequestParts<Admin> for Named {
-    type Rejection = Problem;
+impl FromRequestParts<Admin> for RequestedEndpoint {
+    type Rejection = RequestError;
 
-    async fn from_request_parts(parts: &mut Parts, admin: &Admin) -> Result<Self, Problem> {
-        let path: Result<Path<Id>, PathRejection> = Path::from_request_parts(parts, admin).await;
-        let (Path(Id { id }), Query(Owner { tenant })) = (path?, Query::<Owner>::try_from_uri(&parts.uri)?);
-        Ok(Named(endpoints::find(&*admin.store, &id, tenant.as_deref()).await?))
+    async fn from_request_parts(parts: &mut Parts, admin: &Admin) -> Result<Self, RequestError> {
+        let path: Result<Path<EndpointId>, PathRejection> = Path::from_request_parts(parts, admin).await;
+        let (Path(EndpointId { id }), Query(TenantCheck { tenant })) = (path?, Query::<TenantCheck>::try_from_uri(&parts.uri)?);
+        Ok(RequestedEndpoint(endpoints::find(&*admin.store, &id, tenant.as_deref()).await?))
     }
 }
 
@@ -68,7 +70,7 @@ impl Paging {
 
 #[derive(Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
-pub struct Filter {
+pub struct ListFilter {
     /// The exact name of a tenant.
     tenant: Option<String>,
     /// `enabled`, `disabled`, or `failing` for enabled endpoints whose last attempt failed.
@@ -76,13 +78,13 @@ pub struct Filter {
 }
 
 /// List endpoints
-#[utoipa::path(get, path = "/endpoints", tag = "endpoints", params(Filter, Paging), responses((status = OK, description = "One page, oldest first.", body = EndpointPage)))]
+#[utoipa::path(get, path = "/endpoints", tag = "endpoints", params(ListFilter, Paging), responses((status = OK, description = "One page, oldest first.", body = EndpointPage)))]
 pub async fn list_endpoints(
     State(admin): State<Admin>,
-    filter: Result<Query<Filter>, QueryRejection>,
+    filter: Result<Query<ListFilter>, QueryRejection>,
     paging: Result<Query<Paging>, QueryRejection>,
-) -> Result<Json<EndpointPage>, Problem> {
-    let (Query(Filter { tenant, state }), Query(paging)) = (filter?, paging?);
+) -> Result<Json<EndpointPage>, RequestError> {
+    let (Query(ListFilter { tenant, state }), Query(paging)) = (filter?, paging?);
     let filter = (tenant.as_deref(), state.as_deref());
     Ok(Json(endpoints::list_by_state(&*admin.store, filter, paging.after.as_deref(), paging.limit()).await?))
 }
@@ -90,18 +92,18 @@ pub async fn list_endpoints(
 /// Get an endpoint
 ///
 /// The response has neither the secret nor the values of the headers, and tokens in the URL are redacted.
-#[utoipa::path(get, path = "/endpoints/{id}", tag = "endpoints", params(Id, Owner), responses((status = OK, description = "The endpoint.", body = Endpoint)))]
-pub async fn get_endpoint(Named(endpoint): Named) -> Json<Endpoint> {
+#[utoipa::path(get, path = "/endpoints/{id}", tag = "endpoints", params(EndpointId, TenantCheck), responses((status = OK, description = "The endpoint.", body = Endpoint)))]
+pub async fn get_endpoint(RequestedEndpoint(endpoint): RequestedEndpoint) -> Json<Endpoint> {
     Json(endpoint)
 }
 
 /// List an endpoint's deliveries
-#[utoipa::path(get, path = "/endpoints/{id}/deliveries", tag = "endpoints", params(Id, Owner, Paging), responses((status = OK, description = "One page, newest first.", body = DeliveryPage)))]
+#[utoipa::path(get, path = "/endpoints/{id}/deliveries", tag = "endpoints", params(EndpointId, TenantCheck, Paging), responses((status = OK, description = "One page, newest first.", body = DeliveryPage)))]
 pub async fn list_deliveries(
     State(admin): State<Admin>,
-    Named(endpoint): Named,
+    RequestedEndpoint(endpoint): RequestedEndpoint,
     paging: Result<Query<Paging>, QueryRejection>,
-) -> Result<Json<DeliveryPage>, Problem> {
+) -> Result<Json<DeliveryPage>, RequestError> {
     let Query(paging) = paging?;
     let after = paging.after.as_deref().map(parse_id).transpose()?;
     Ok(Json(endpoints::deliveries(&*admin.store, &endpoint, after, paging.limit()).await?))
@@ -131,12 +133,12 @@ pub struct EndpointSecret {
 #[utoipa::path(post, path = "/endpoints", tag = "endpoints", request_body = AddEndpointRequest, responses((status = OK, description = "Its ID and secret.", body = EndpointSecret)))]
 pub async fn add_endpoint(
     State(admin): State<Admin>,
-    Extension(person): Extension<Person>,
+    Extension(operator): Extension<Person>,
     request: Body<AddEndpointRequest>,
-) -> Result<Json<EndpointSecret>, Problem> {
+) -> Result<Json<EndpointSecret>, RequestError> {
     let Json(AddEndpointRequest { tenant, url, topics, headers, secret }) = request?;
     let fields = Update { url: Some(url), topics, headers };
-    let (id, secret) = endpoints::add(&*admin.store, &person, &tenant, fields, secret).await?;
+    let (id, secret) = endpoints::add(&*admin.store, &operator, &tenant, fields, secret).await?;
     Ok(Json(EndpointSecret { id, secret }))
 }
 
@@ -152,15 +154,15 @@ pub struct UpdateEndpointRequest {
 }
 
 /// Update an endpoint
-#[utoipa::path(post, path = "/endpoints/{id}/update", tag = "endpoints", params(Id, Owner), request_body = UpdateEndpointRequest, responses((status = OK, description = "The updated endpoint.", body = Endpoint)))]
+#[utoipa::path(post, path = "/endpoints/{id}/update", tag = "endpoints", params(EndpointId, TenantCheck), request_body = UpdateEndpointRequest, responses((status = OK, description = "The updated endpoint.", body = Endpoint)))]
 pub async fn update_endpoint(
     State(admin): State<Admin>,
-    Extension(person): Extension<Person>,
-    Named(endpoint): Named,
+    Extension(operator): Extension<Person>,
+    RequestedEndpoint(endpoint): RequestedEndpoint,
     request: Body<UpdateEndpointRequest>,
-) -> Result<Json<Endpoint>, Problem> {
+) -> Result<Json<Endpoint>, RequestError> {
     let Json(UpdateEndpointRequest { url, topics, headers }) = request?;
-    endpoints::update(&*admin.store, &person, &endpoint, Update { url, topics, headers }).await?;
+    endpoints::update(&*admin.store, &operator, &endpoint, Update { url, topics, headers }).await?;
     Ok(Json(endpoints::find(&*admin.store, &endpoint.id, None).await?))
 }
 
@@ -174,15 +176,15 @@ pub struct RotateEndpointRequest {
 }
 
 /// Rotate an endpoint's secret
-#[utoipa::path(post, path = "/endpoints/{id}/rotate", tag = "endpoints", params(Id, Owner), request_body = RotateEndpointRequest, responses((status = OK, description = "The new secret.", body = EndpointSecret)))]
+#[utoipa::path(post, path = "/endpoints/{id}/rotate", tag = "endpoints", params(EndpointId, TenantCheck), request_body = RotateEndpointRequest, responses((status = OK, description = "The new secret.", body = EndpointSecret)))]
 pub async fn rotate_endpoint(
     State(admin): State<Admin>,
-    Extension(person): Extension<Person>,
-    Named(endpoint): Named,
+    Extension(operator): Extension<Person>,
+    RequestedEndpoint(endpoint): RequestedEndpoint,
     request: Body<RotateEndpointRequest>,
-) -> Result<Json<EndpointSecret>, Problem> {
+) -> Result<Json<EndpointSecret>, RequestError> {
     let Json(RotateEndpointRequest { grace, secret }) = request?;
-    let secret = endpoints::rotate(&*admin.store, &person, &endpoint, secret, parse_grace(grace.as_deref())?).await?;
+    let secret = endpoints::rotate(&*admin.store, &operator, &endpoint, secret, parse_grace(grace.as_deref())?).await?;
     Ok(Json(EndpointSecret { id: endpoint.id, secret }))
 }
 
@@ -196,15 +198,15 @@ pub struct DisableEndpointRequest {
 /// Disable an endpoint
 ///
 /// Its waiting and future deliveries become dead letters, which you can resend when you enable it.
-#[utoipa::path(post, path = "/endpoints/{id}/disable", tag = "endpoints", params(Id, Owner), request_body = DisableEndpointRequest, responses((status = OK, description = "The disabled endpoint.", body = Endpoint)))]
+#[utoipa::path(post, path = "/endpoints/{id}/disable", tag = "endpoints", params(EndpointId, TenantCheck), request_body = DisableEndpointRequest, responses((status = OK, description = "The disabled endpoint.", body = Endpoint)))]
 pub async fn disable_endpoint(
     State(admin): State<Admin>,
-    Extension(person): Extension<Person>,
-    Named(endpoint): Named,
+    Extension(operator): Extension<Person>,
+    RequestedEndpoint(endpoint): RequestedEndpoint,
     request: Body<DisableEndpointRequest>,
-) -> Result<Json<Endpoint>, Problem> {
+) -> Result<Json<Endpoint>, RequestError> {
     let Json(DisableEndpointRequest { reason }) = request?;
-    endpoints::disable(&*admin.store, &person, &endpoint, reason.as_deref()).await?;
+    endpoints::disable(&*admin.store, &operator, &endpoint, reason.as_deref()).await?;
     Ok(Json(endpoints::find(&*admin.store, &endpoint.id, None).await?))
 }
 
@@ -232,18 +234,19 @@ pub struct EnabledEndpoint {
 /// Enable an endpoint
 ///
 /// With `resend`, it also gets what it missed. The request is safe to repeat, and resends for an enabled endpoint too.
-#[utoipa::path(post, path = "/endpoints/{id}/enable", tag = "endpoints", params(Id, Owner), request_body = EnableEndpointRequest, responses((status = OK, description = "The enabled endpoint.", body = EnabledEndpoint)))]
+#[utoipa::path(post, path = "/endpoints/{id}/enable", tag = "endpoints", params(EndpointId, TenantCheck), request_body = EnableEndpointRequest, responses((status = OK, description = "The enabled endpoint.", body = EnabledEndpoint)))]
 pub async fn enable_endpoint(
     State(admin): State<Admin>,
-    Extension(person): Extension<Person>,
-    Named(endpoint): Named,
+    Extension(operator): Extension<Person>,
+    RequestedEndpoint(endpoint): RequestedEndpoint,
     request: Body<EnableEndpointRequest>,
-) -> Result<Json<EnabledEndpoint>, Problem> {
+) -> Result<Json<EnabledEndpoint>, RequestError> {
     let Json(EnableEndpointRequest { resend, rate }) = request?;
     let (store, spacing) = (&*admin.store, parse_rate(rate.as_deref())?);
-    let endpoints::Resent { count: resent, in_doubt_skipped } = match resend {
-        true => endpoints::resend(store, &person, &endpoint, spacing, admin.types()).await?,
-        false => endpoints::enable(store, &person, &endpoint).await.map(|()| Default::default())?,
+    let endpoints::Resent { count: resent, in_doubt_skipped } = if resend {
+        endpoints::resend(store, &operator, &endpoint, spacing, admin.event_types()).await?
+    } else {
+        endpoints::enable(store, &operator, &endpoint).await.map(|()| Default::default())?
     };
     Ok(Json(EnabledEndpoint { endpoint: endpoints::find(store, &endpoint.id, None).await?, resent, in_doubt_skipped }))
 }
@@ -256,15 +259,15 @@ pub struct EmptyRequest {}
 /// Delete an endpoint
 ///
 /// It receives nothing more, and its waiting deliveries become dead letters.
-#[utoipa::path(post, path = "/endpoints/{id}/delete", tag = "endpoints", params(Id, Owner), request_body = EmptyRequest, responses((status = OK, description = "The endpoint is deleted.", body = Done)))]
+#[utoipa::path(post, path = "/endpoints/{id}/delete", tag = "endpoints", params(EndpointId, TenantCheck), request_body = EmptyRequest, responses((status = OK, description = "The endpoint is deleted.", body = Done)))]
 pub async fn delete_endpoint(
     State(admin): State<Admin>,
-    Extension(person): Extension<Person>,
-    Named(endpoint): Named,
+    Extension(operator): Extension<Person>,
+    RequestedEndpoint(endpoint): RequestedEndpoint,
     request: Body<EmptyRequest>,
-) -> Result<Json<Done>, Problem> {
+) -> Result<Json<Done>, RequestError> {
     let Json(EmptyRequest {}) = request?;
-    endpoints::delete(&*admin.store, &person, &endpoint).await?;
+    endpoints::delete(&*admin.store, &operator, &endpoint).await?;
     Ok(Json(Done { changed: 1, more: false }))
 }
 
@@ -275,14 +278,14 @@ pub struct TestEvent {
 }
 
 /// Send a test event to an endpoint
-#[utoipa::path(post, path = "/endpoints/{id}/test", tag = "endpoints", params(Id, Owner), request_body = EmptyRequest, responses((status = OK, description = "The event is published.", body = TestEvent)))]
+#[utoipa::path(post, path = "/endpoints/{id}/test", tag = "endpoints", params(EndpointId, TenantCheck), request_body = EmptyRequest, responses((status = OK, description = "The event is published.", body = TestEvent)))]
 pub async fn test_endpoint(
     State(admin): State<Admin>,
-    Extension(person): Extension<Person>,
-    Named(endpoint): Named,
+    Extension(operator): Extension<Person>,
+    RequestedEndpoint(endpoint): RequestedEndpoint,
     request: Body<EmptyRequest>,
-) -> Result<Json<TestEvent>, Problem> {
+) -> Result<Json<TestEvent>, RequestError> {
     let Json(EmptyRequest {}) = request?;
-    let id = endpoints::send_test_event(&*admin.store, &person, &endpoint).await?;
+    let id = endpoints::send_test_event(&*admin.store, &operator, &endpoint).await?;
     Ok(Json(TestEvent { message_id: id.to_string() }))
 }

@@ -1,4 +1,4 @@
-//! The operation that erases the messages of a topic, a key or a tenant.
+//! The API route that erases the messages of a topic, a key or a tenant.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::Admin;
-use crate::error::Problem;
+use crate::error::RequestError;
 use crate::operations::actor::Person;
 use crate::operations::erase::Erasure;
 use crate::operations::erase_plan::ErasePlan;
@@ -51,7 +51,8 @@ pub struct EraseRequest {
     dry_run: bool,
 }
 
-/// A null is usually an unset variable of a script. Ignoring that filter would erase more than was meant.
+/// Rejects `null`, which usually comes from an unset variable in a script. Ignoring that filter
+/// would erase too much.
 fn not_null<'de, D: serde::Deserializer<'de>>(field: D) -> Result<Option<String>, D::Error> {
     String::deserialize(field).map(Some)
 }
@@ -84,33 +85,34 @@ pub struct EraseResult {
 )]
 pub async fn erase_messages(
     State(admin): State<Admin>,
-    Extension(person): Extension<Person>,
+    Extension(operator): Extension<Person>,
     request: Result<Json<EraseRequest>, JsonRejection>,
-) -> Result<Json<EraseResult>, Problem> {
+) -> Result<Json<EraseResult>, RequestError> {
     let Json(request) = request?;
-    let plan = request.plan(&admin).map_err(Problem::BadRequest)?;
+    let plan = request.plan(&admin).map_err(RequestError::BadRequest)?;
+    // The erasure runs in its own task, so that it continues if the client disconnects.
     let erasure = tokio::spawn(async move {
         let found = plan.select(&*admin.store, &|_| {}).await?;
         let kept_waiting = if plan.includes_waiting { 0 } else { found.waiting };
-        let counted = EraseResult { count: found.count(), kept_waiting, ..EraseResult::default() };
+        let counts = EraseResult { count: found.count(), kept_waiting, ..EraseResult::default() };
         if request.dry_run {
-            return Ok(Json(counted));
+            return Ok(Json(counts));
         }
-        let (done, warnings) = plan.carry_out(&*admin.store, &person, found, &|_| {}).await?;
-        Ok(Json(EraseResult { changed: done.changed, more: done.more, warnings, ..counted }))
+        let (done, warnings) = plan.carry_out(&*admin.store, &operator, found, &|_| {}).await?;
+        Ok(Json(EraseResult { changed: done.changed, more: done.more, warnings, ..counts }))
     });
     erasure.await.map_err(|_| StoreError::Unavailable("the erasure was interrupted; repeat it".into()))?
 }
 
 impl EraseRequest {
     fn plan(&self, admin: &Admin) -> Result<ErasePlan, String> {
-        let values = Vec::from_iter(
+        let filters = Vec::from_iter(
             [&self.topic, &self.key, &self.header, &self.tenant, &self.plugin, &self.endpoint].into_iter().flatten(),
         );
-        if values.is_empty() {
+        if filters.is_empty() {
             return Err("no messages are selected; pass topic, key, header, tenant, plugin or endpoint".into());
         }
-        if values.iter().any(|value| value.is_empty() || value.contains('\0')) {
+        if filters.iter().any(|value| value.is_empty() || value.contains('\0')) {
             return Err("a filter is empty or contains a NUL".into());
         }
         let mut headers = BTreeMap::new();
@@ -124,15 +126,18 @@ impl EraseRequest {
             headers,
             ..Search::default()
         };
-        let tenant = self.tenant.clone().map(|tenant| routing(admin).map(|plugins| (tenant, plugins))).transpose()?;
+        let tenant = self.tenant.clone().map(|tenant| routing_for_tenant_filter(admin).map(|plugins| (tenant, plugins))).transpose()?;
         let recipients =
             ErasePlan::recipients(self.plugin.as_slice(), self.endpoint.as_slice(), &admin.handlers.routing())?;
         Ok(ErasePlan { filter: Erasure { search, tenant }, recipients, includes_waiting: self.include_waiting })
     }
 }
 
-/// A plugin that is not running may read its tenant from elsewhere, and the wrong messages would be erased.
-fn routing(admin: &Admin) -> Result<Vec<Routing>, String> {
+/// Returns the plugins' routing, which says where a message names its tenant.
+///
+/// Fails unless every plugin is live. A plugin that isn't may read the tenant from another place,
+/// and the wrong messages would be erased.
+fn routing_for_tenant_filter(admin: &Admin) -> Result<Vec<Routing>, String> {
     if let Some(plugin) = (admin.plugins)().iter().find(|plugin| !plugin.is_live()) {
         return Err(format!("tenant needs every plugin to be live, but {:?} is not; use header or key", plugin.name));
     }

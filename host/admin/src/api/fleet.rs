@@ -1,5 +1,7 @@
-//! The reading operations of the API for several outboxes at once. Their responses are those of one outbox, with the field
-//! `outbox` in each item.
+//! The read-only API routes for requests that cover several outboxes.
+//!
+//! The responses are the same as for one outbox (see `read.rs`), with the field `outbox` added to
+//! each item. An outbox that doesn't respond is left out, and counted in a response header.
 
 use std::cmp::Reverse;
 use std::sync::Arc;
@@ -19,8 +21,8 @@ use super::document::{self, UNAVAILABLE_HEADER};
 use super::read::{Limit, OutboxList};
 use super::responses::{Broker, FailedAttempt};
 use crate::Admin;
-use crate::error::Problem;
-use crate::fleet::{FleetAdmin, Selection};
+use crate::error::RequestError;
+use crate::fleet::{FleetAdmin, SelectedOutboxes};
 use crate::operations::across::{Across, Named};
 use crate::operations::events::Event;
 use crate::operations::find::{self, Found};
@@ -30,8 +32,7 @@ use crate::problems::RelayProblem;
 use crate::query::{Fields, KeysQuery, parse_id};
 use crate::{schedules, topics};
 
-type Selected = Extension<Selection>;
-type Given<T> = Result<Query<T>, QueryRejection>;
+type QueryResult<T> = Result<Query<T>, QueryRejection>;
 
 /// The most failed attempts in a response, as for one outbox.
 const FAILURES_MAX: usize = 50;
@@ -55,40 +56,42 @@ pub fn router() -> Router<FleetAdmin> {
         ("/keys", get(list_keys)),
         ("/openapi.json", get(super::get_openapi)),
     ];
-    let (documented, mut router) = (super::api().into_openapi().paths, Router::new());
+    let (documented_paths, mut router) = (super::api().into_openapi().paths, Router::new());
     for (path, route) in routes {
-        let mut paths = documented.clone();
-        paths.paths.retain(|full, _| full.strip_prefix("/api") == Some(path));
+        // Each route accepts the query parameters that its single-outbox version documents.
+        let mut paths = documented_paths.clone();
+        paths.paths.retain(|full_path, _| full_path.strip_prefix("/api") == Some(path));
         let allowed: Arc<[String]> = document::query_parameters(&paths).into();
         router = router.route(path, route.route_layer(from_fn_with_state(allowed, super::check_parameters)));
     }
-    let needs_one =
-        || async { Problem::BadRequest("this request applies to one outbox; add ?outbox=NAME to its URL".into()) };
-    router.fallback(needs_one).method_not_allowed_fallback(needs_one).layer(map_response(super::escaped))
+    let outbox_required =
+        || async { RequestError::BadRequest("this request applies to one outbox; add ?outbox=NAME to its URL".into()) };
+    router.fallback(outbox_required).method_not_allowed_fallback(outbox_required).layer(map_response(super::escape_control_characters))
 }
 
-/// Adds the number of outboxes that are missing from the body.
-fn partial(across: &Across<Admin>, body: impl Serialize) -> Response {
+/// Builds a JSON response, with a header that counts the outboxes that are missing from it.
+fn partial_response(across: &Across<Admin>, body: impl Serialize) -> Response {
     ([(UNAVAILABLE_HEADER, across.unavailable.len().to_string())], Json(body)).into_response()
 }
 
 async fn list_outboxes(
-    Extension(selection): Selected,
-    fields: Given<Fields>,
-    limit: Given<Limit>,
-) -> Result<Json<OutboxList>, Problem> {
+    Extension(selection): Extension<SelectedOutboxes>,
+    fields: QueryResult<Fields>,
+    limit: QueryResult<Limit>,
+) -> Result<Json<OutboxList>, RequestError> {
     let (Query(fields), limit) = (fields?, limit?.get().max(1) as usize);
-    let after = fields.one("after").unwrap_or_default();
-    let rest = &selection.outboxes[selection.outboxes.partition_point(|outbox| outbox.name.as_str() <= after)..];
+    let after = fields.get("after").unwrap_or_default();
+    let remaining = &selection.outboxes[selection.outboxes.partition_point(|outbox| outbox.name.as_str() <= after)..];
     Ok(Json(OutboxList {
-        outboxes: rest.iter().take(limit).map(|outbox| outbox.status()).collect(),
-        next: (rest.len() > limit).then(|| rest[limit - 1].name.clone()),
-        discovery_errors: selection.problems.clone(),
+        outboxes: remaining.iter().take(limit).map(|outbox| outbox.status()).collect(),
+        next: (remaining.len() > limit).then(|| remaining[limit - 1].name.clone()),
+        discovery_errors: selection.discovery_errors.clone(),
     }))
 }
 
-/// Lists what this relay knows of each outbox without asking its database.
-fn of_each<T>(selection: &Selection, items: impl Fn(&Admin) -> Vec<T>) -> Vec<Named<T>> {
+/// Calls `items` for each open outbox, and labels the results with the outbox's name. It is for
+/// data that the relay has in memory.
+fn collect_from_each<T>(selection: &SelectedOutboxes, items: impl Fn(&Admin) -> Vec<T>) -> Vec<Named<T>> {
     let mut all = Vec::new();
     for (name, admin) in selection.opened() {
         all.extend(items(admin).into_iter().map(|item| Named { outbox: name.into(), item }));
@@ -96,11 +99,11 @@ fn of_each<T>(selection: &Selection, items: impl Fn(&Admin) -> Vec<T>) -> Vec<Na
     all
 }
 
-async fn list_topics(Extension(selection): Selected) -> Response {
-    partial(&selection.across(), of_each(&selection, topics::by_name))
+async fn list_topics(Extension(selection): Extension<SelectedOutboxes>) -> Response {
+    partial_response(&selection.across(), collect_from_each(&selection, topics::by_name))
 }
 
-async fn list_problems(State(fleet): State<FleetAdmin>, Extension(selection): Selected) -> Json<Vec<RelayProblem>> {
+async fn list_problems(State(fleet): State<FleetAdmin>, Extension(selection): Extension<SelectedOutboxes>) -> Json<Vec<RelayProblem>> {
     Json(fleet.problems(&selection))
 }
 
@@ -108,24 +111,24 @@ async fn list_brokers(State(fleet): State<FleetAdmin>) -> Json<Vec<Broker>> {
     Json(fleet.brokers.list().into_iter().map(Broker::from).collect())
 }
 
-async fn list_failures(Extension(selection): Selected) -> Json<Vec<Named<FailedAttempt>>> {
-    let mut failures = of_each(&selection, |admin| admin.recent.failures());
+async fn list_failures(Extension(selection): Extension<SelectedOutboxes>) -> Json<Vec<Named<FailedAttempt>>> {
+    let mut failures = collect_from_each(&selection, |admin| admin.recent.failures());
     failures.sort_by_key(|failure| Reverse(failure.item.at_ms));
     failures.truncate(FAILURES_MAX);
     Json(failures.into_iter().map(|Named { outbox, item }| Named { outbox, item: item.into() }).collect())
 }
 
-async fn list_schedules(Extension(selection): Selected) -> Result<Response, Problem> {
+async fn list_schedules(Extension(selection): Extension<SelectedOutboxes>) -> Result<Response, RequestError> {
     let mut across = selection.across();
     let found = across.first(usize::MAX, |_| 0, |admin: Admin| async move { schedules::list(&admin).await }).await?;
-    Ok(partial(&across, found))
+    Ok(partial_response(&across, found))
 }
 
 async fn list_messages(
-    Extension(selection): Selected,
-    fields: Given<Fields>,
-    limit: Given<Limit>,
-) -> Result<Response, Problem> {
+    Extension(selection): Extension<SelectedOutboxes>,
+    fields: QueryResult<Fields>,
+    limit: QueryResult<Limit>,
+) -> Result<Response, RequestError> {
     let (Query(fields), limit, mut across) = (fields?, limit?.get() as usize, selection.across());
     let filter = &fields.filter(&selection.routing())?;
     let after = fields.after()?;
@@ -134,15 +137,15 @@ async fn list_messages(
         Ok::<_, StoreError>(Found { messages: admin.store.listed(&ids, Extent::ROWS).await?, ..Found::default() })
     };
     let found = across.search(limit, page).await?;
-    let events = Event::across(&mut across, found.messages, &selection.types()).await?;
-    Ok(partial(&across, events))
+    let events = Event::across(&mut across, found.messages, &selection.event_types()).await?;
+    Ok(partial_response(&across, events))
 }
 
 async fn search_messages(
-    Extension(selection): Selected,
-    fields: Given<Fields>,
-    limit: Given<Limit>,
-) -> Result<Response, Problem> {
+    Extension(selection): Extension<SelectedOutboxes>,
+    fields: QueryResult<Fields>,
+    limit: QueryResult<Limit>,
+) -> Result<Response, RequestError> {
     let (Query(fields), limit, mut across) = (fields?, limit?.get().max(1) as usize, selection.across());
     let filter = &fields.filter(&selection.routing())?;
     let after = fields.after()?;
@@ -151,11 +154,11 @@ async fn search_messages(
             find::page_of(find::Rows::Messages, &*admin.store, filter, after, limit, Duration::ZERO).await
         })
         .await?;
-    let (delivered, undelivered): (Vec<_>, Vec<_>) = Event::across(&mut across, found.older, &selection.types())
+    let (delivered, undelivered): (Vec<_>, Vec<_>) = Event::across(&mut across, found.older, &selection.event_types())
         .await?
         .into_iter()
         .partition(|message| message.item.summary.state == "delivered");
-    let messages = Event::across(&mut across, found.messages, &selection.types()).await?;
+    let messages = Event::across(&mut across, found.messages, &selection.event_types()).await?;
     let body = json!({
         "messages": messages,
         "count": found.count.count,
@@ -165,51 +168,51 @@ async fn search_messages(
         "older_undelivered": undelivered,
         "older_delivered": delivered,
     });
-    Ok(partial(&across, body))
+    Ok(partial_response(&across, body))
 }
 
 async fn get_message(
-    Extension(selection): Selected,
+    Extension(selection): Extension<SelectedOutboxes>,
     id: Result<Path<String>, PathRejection>,
-) -> Result<Response, Problem> {
+) -> Result<Response, RequestError> {
     let id = parse_id(&id?.0)?;
     let outbox = selection.outbox_of(id).await?;
     let id = row_id(&*outbox.handle.store, id).await?;
-    let story = outbox.handle.story(id).await?.ok_or_else(|| Problem::NotFound(format!("there is no message {id}")))?;
+    let story = outbox.handle.load_message(id).await?.ok_or_else(|| RequestError::NotFound(format!("there is no message {id}")))?;
     Ok(Json(Named { outbox: outbox.name, item: story }).into_response())
 }
 
-async fn get_activity(Extension(selection): Selected, fields: Given<Fields>) -> Result<Response, Problem> {
+async fn get_activity(Extension(selection): Extension<SelectedOutboxes>, fields: QueryResult<Fields>) -> Result<Response, RequestError> {
     let (Query(fields), mut across) = (fields?, selection.across());
-    let (period, names) = (fields.period()?, &fields.all("topic"));
+    let (period, names) = (fields.period()?, &fields.get_all("topic"));
     let mut sum = Traffic::empty(period);
     let activity = |admin: Admin| async move { Ok::<_, StoreError>(topics::traffic(&admin, period, names).await) };
     across.each(activity, |_, activity| sum.add(activity)).await?;
-    Ok(partial(&across, sum))
+    Ok(partial_response(&across, sum))
 }
 
-async fn list_causes(Extension(selection): Selected, fields: Given<Fields>) -> Result<Response, Problem> {
+async fn list_causes(Extension(selection): Extension<SelectedOutboxes>, fields: QueryResult<Fields>) -> Result<Response, RequestError> {
     let (Query(fields), mut across) = (fields?, selection.across());
     let period = fields.period()?;
     let filter = &fields.filter(&selection.routing())?;
     let found = across
         .causes(|admin: Admin| async move { topics::causes(&admin, period, filter).await.map(|(causes, _)| causes) })
         .await?;
-    Ok(partial(&across, found))
+    Ok(partial_response(&across, found))
 }
 
-async fn list_changes(Extension(selection): Selected, limit: Given<Limit>) -> Result<Response, Problem> {
+async fn list_changes(Extension(selection): Extension<SelectedOutboxes>, limit: QueryResult<Limit>) -> Result<Response, RequestError> {
     let (limit, mut across) = (limit?.get(), selection.across());
     let found = across.changes(limit).await?;
-    Ok(partial(&across, found))
+    Ok(partial_response(&across, found))
 }
 
 async fn list_keys(
-    Extension(selection): Selected,
-    query: Given<KeysQuery>,
-    limit: Given<Limit>,
-) -> Result<Response, Problem> {
+    Extension(selection): Extension<SelectedOutboxes>,
+    query: QueryResult<KeysQuery>,
+    limit: QueryResult<Limit>,
+) -> Result<Response, RequestError> {
     let (filter, limit, mut across) = (query?.filter()?, limit?.get(), selection.across());
     let found = across.keys(&filter, limit).await?;
-    Ok(partial(&across, found))
+    Ok(partial_response(&across, found))
 }

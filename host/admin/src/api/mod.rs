@@ -1,7 +1,8 @@
-//! The admin API: JSON routes that read and change messages, topics and keys. Changes accept only JSON, which a form on
-//! another site cannot send.
+//! The admin API: JSON routes that read and change messages, topics and keys. Requests that change
+//! something must have a JSON body, which a form on another site cannot send.
 //!
-//! Each handler is registered once, which gives both its route and its entry in the OpenAPI document.
+//! Each handler is registered once, in `api`. That creates both its route and its entry in the
+//! OpenAPI document.
 
 mod document;
 mod endpoints;
@@ -26,7 +27,7 @@ use utoipa_axum::router::{OpenApiRouter, UtoipaMethodRouter};
 use utoipa_axum::routes;
 
 use crate::Admin;
-use crate::error::Problem;
+use crate::error::RequestError;
 use crate::query::Fields;
 
 pub fn router() -> Router<Admin> {
@@ -69,9 +70,9 @@ fn api() -> OpenApiRouter<Admin> {
         routes!(endpoints::test_endpoint),
         routes!(get_openapi),
     ];
-    let api = routes.into_iter().map(strict).fold(OpenApiRouter::new(), OpenApiRouter::routes);
-    let api = api.fallback(|| async { Problem::NotFound("the API has no such path".into()) });
-    OpenApiRouter::with_openapi(document::head()).nest("/api", api.layer(map_response(escaped)))
+    let api = routes.into_iter().map(with_parameter_check).fold(OpenApiRouter::new(), OpenApiRouter::routes);
+    let api = api.fallback(|| async { RequestError::NotFound("the API has no such path".into()) });
+    OpenApiRouter::with_openapi(document::base()).nest("/api", api.layer(map_response(escape_control_characters)))
 }
 
 /// Get this OpenAPI document
@@ -83,7 +84,7 @@ async fn get_openapi() -> Json<&'static OpenApi> {
 }
 
 /// Makes a route reject query parameters that it does not document, so that no filter is silently ignored.
-fn strict((schemas, paths, route): UtoipaMethodRouter<Admin>) -> UtoipaMethodRouter<Admin> {
+fn with_parameter_check((schemas, paths, route): UtoipaMethodRouter<Admin>) -> UtoipaMethodRouter<Admin> {
     let allowed: Arc<[String]> = document::query_parameters(&paths).into();
     (schemas, paths, route.route_layer(from_fn_with_state(allowed, check_parameters)))
 }
@@ -92,19 +93,19 @@ async fn check_parameters(
     State(allowed): State<Arc<[String]>>,
     request: Request,
     next: Next,
-) -> Result<Response, Problem> {
-    Query::<Fields>::try_from_uri(request.uri())?.only(&[&Vec::from_iter(allowed.iter().map(String::as_str))])?;
+) -> Result<Response, RequestError> {
+    Query::<Fields>::try_from_uri(request.uri())?.reject_unknown(&[&Vec::from_iter(allowed.iter().map(String::as_str))])?;
     Ok(next.run(request).await)
 }
 
 /// Escapes the control characters that JSON permits in strings, since responses are often printed by `curl`.
-async fn escaped(response: Response) -> Response {
+async fn escape_control_characters(response: Response) -> Response {
     let (head, body) = response.into_parts();
     let Ok(json) = to_bytes(body, usize::MAX).await else { return StatusCode::INTERNAL_SERVER_ERROR.into_response() };
     Response::from_parts(head, outboxd_base::escape::json(&String::from_utf8_lossy(&json)).into_owned().into())
 }
 
-impl IntoResponse for Problem {
+impl IntoResponse for RequestError {
     fn into_response(self) -> Response {
         (self.status(), Json(document::Error { error: self.text(), changed: self.changed() })).into_response()
     }

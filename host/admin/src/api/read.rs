@@ -1,4 +1,5 @@
-//! The operations of the API that change nothing. The doc comments of the handlers appear in the OpenAPI document.
+//! The read-only routes of the API. The doc comments of the handlers appear in the OpenAPI
+//! document.
 
 use std::time::Duration;
 
@@ -12,7 +13,7 @@ use utoipa::{IntoParams, ToSchema};
 
 use super::document::Filters;
 use super::responses::{Broker, FailedAttempt};
-use crate::error::Problem;
+use crate::error::RequestError;
 use crate::fleet::OutboxStatus;
 use crate::operations::attempts::FullStory;
 use crate::operations::causes::Causes;
@@ -89,7 +90,7 @@ pub async fn list_brokers(State(admin): State<Admin>) -> Json<Vec<Broker>> {
 
 /// List schedules
 #[utoipa::path(get, path = "/schedules", tag = "relay", responses((status = OK, description = "The schedules of this relay's plugins.", body = Vec<ScheduleStatus>)))]
-pub async fn list_schedules(State(admin): State<Admin>) -> Result<Json<Vec<ScheduleStatus>>, Problem> {
+pub async fn list_schedules(State(admin): State<Admin>) -> Result<Json<Vec<ScheduleStatus>>, RequestError> {
     Ok(Json(schedules::list(&admin).await?))
 }
 
@@ -125,20 +126,21 @@ pub async fn list_messages(
     State(admin): State<Admin>,
     fields: Result<Query<Fields>, QueryRejection>,
     limit: Result<Query<Limit>, QueryRejection>,
-) -> Result<Json<Vec<Event>>, Problem> {
+) -> Result<Json<Vec<Event>>, RequestError> {
     let (Query(fields), limit) = (fields?, limit?.get());
     let filter = fields.filter(&admin.handlers.routing())?;
     let after = fields.after()?;
     if let Some(filter) = as_list_filter(&filter) {
         let page = admin.store.list(&filter, after, limit).await?.into_iter();
         let listed = page.map(|summary| Listed { summary, last: None, payload_start: String::new() }).collect();
-        return Ok(Json(Event::all(&*admin.store, listed, &admin.types()).await?));
+        return Ok(Json(Event::all(&*admin.store, listed, &admin.event_types()).await?));
     }
     let ids = find::all_of(&*admin.store, &filter, after, limit as usize).await?;
-    Ok(Json(Event::all(&*admin.store, admin.store.listed(&ids, Extent::ROWS).await?, &admin.types()).await?))
+    Ok(Json(Event::all(&*admin.store, admin.store.listed(&ids, Extent::ROWS).await?, &admin.event_types()).await?))
 }
 
-/// The same filter for the store's plain listing, which reads one page instead of a whole window.
+/// Converts a filter that has at most one state and no other condition. The store can list such
+/// messages directly, which reads fewer rows than a search.
 fn as_list_filter(Filter { query, recipients, in_doubt }: &Filter) -> Option<MessageFilter> {
     let state = query.search.states.first().copied();
     let plain = Search { states: Vec::from_iter(state), ..Search::default() };
@@ -183,18 +185,18 @@ pub async fn search_messages(
     State(admin): State<Admin>,
     fields: Result<Query<Fields>, QueryRejection>,
     limit: Result<Query<Limit>, QueryRejection>,
-) -> Result<Json<SearchResult>, Problem> {
+) -> Result<Json<SearchResult>, RequestError> {
     let (Query(fields), limit) = (fields?, limit?.get().max(1));
     let filter = fields.filter(&admin.handlers.routing())?;
     let found =
         find::page_of(Rows::Messages, &*admin.store, &filter, fields.after()?, limit as usize, Duration::ZERO).await?;
     Ok(Json(SearchResult {
-        messages: Event::all(&*admin.store, found.messages, &admin.types()).await?,
+        messages: Event::all(&*admin.store, found.messages, &admin.event_types()).await?,
         count: found.count.count,
         more: found.count.more,
         next: found.next.map(|id| id.to_string()),
         searched: found.searched,
-        older_undelivered: Event::all(&*admin.store, found.older_undelivered, &admin.types()).await?,
+        older_undelivered: Event::all(&*admin.store, found.older_undelivered, &admin.event_types()).await?,
         older_delivered: None,
     }))
 }
@@ -210,10 +212,10 @@ pub async fn search_messages(
 pub async fn get_message(
     State(admin): State<Admin>,
     id: Result<Path<String>, PathRejection>,
-) -> Result<Json<FullStory>, Problem> {
+) -> Result<Json<FullStory>, RequestError> {
     let Path(id) = id?;
-    let message = admin.story(row_id(&*admin.store, parse_id(&id)?).await?).await?;
-    message.map(Json).ok_or_else(|| Problem::NotFound(format!("there is no message {id}")))
+    let message = admin.load_message(row_id(&*admin.store, parse_id(&id)?).await?).await?;
+    message.map(Json).ok_or_else(|| RequestError::NotFound(format!("there is no message {id}")))
 }
 
 /// Get deliveries, failures and waits over time
@@ -230,9 +232,9 @@ pub async fn get_message(
 pub async fn get_activity(
     State(admin): State<Admin>,
     fields: Result<Query<Fields>, QueryRejection>,
-) -> Result<Json<Traffic>, Problem> {
+) -> Result<Json<Traffic>, RequestError> {
     let Query(fields) = fields?;
-    Ok(Json(topics::traffic(&admin, fields.period()?, &fields.all("topic")).await))
+    Ok(Json(topics::traffic(&admin, fields.period()?, &fields.get_all("topic")).await))
 }
 
 /// Group failures by cause
@@ -251,7 +253,7 @@ pub async fn get_activity(
 pub async fn list_causes(
     State(admin): State<Admin>,
     fields: Result<Query<Fields>, QueryRejection>,
-) -> Result<Json<Causes>, Problem> {
+) -> Result<Json<Causes>, RequestError> {
     let Query(fields) = fields?;
     let filter = fields.filter(&admin.handlers.routing())?;
     Ok(Json(topics::causes(&admin, fields.period()?, &filter).await?.0))
@@ -268,7 +270,7 @@ pub async fn list_causes(
 pub async fn list_changes(
     State(admin): State<Admin>,
     limit: Result<Query<Limit>, QueryRejection>,
-) -> Result<Json<Vec<Intervention>>, Problem> {
+) -> Result<Json<Vec<Intervention>>, RequestError> {
     Ok(Json(admin.store.interventions(limit?.get()).await?))
 }
 
@@ -286,7 +288,7 @@ pub async fn list_keys(
     State(admin): State<Admin>,
     query: Result<Query<KeysQuery>, QueryRejection>,
     limit: Result<Query<Limit>, QueryRejection>,
-) -> Result<Json<Vec<KeySummary>>, Problem> {
+) -> Result<Json<Vec<KeySummary>>, RequestError> {
     let (filter, limit) = (query?.filter()?, limit?.get());
     Ok(Json(admin.store.keys(&filter, limit).await?))
 }

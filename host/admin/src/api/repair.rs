@@ -1,4 +1,4 @@
-//! The operation that corrects a dead letter.
+//! The API route that corrects a dead letter's payload.
 
 use axum::extract::State;
 use axum::extract::rejection::JsonRejection;
@@ -7,7 +7,7 @@ use outboxd_core::binary;
 use serde::Deserialize;
 
 use crate::Admin;
-use crate::error::Problem;
+use crate::error::RequestError;
 use crate::operations::actor::Person;
 use crate::operations::repair::{Repaired, repair};
 use crate::query::parse_id;
@@ -37,14 +37,14 @@ pub struct RepairRequest {
 )]
 pub async fn repair_message(
     State(admin): State<Admin>,
-    Extension(person): Extension<Person>,
+    Extension(operator): Extension<Person>,
     request: Result<Json<RepairRequest>, JsonRejection>,
-) -> Result<Json<Repaired>, Problem> {
+) -> Result<Json<Repaired>, RequestError> {
     let Json(request) = request?;
     let payload = match (request.payload, request.payload_base64) {
         (Some(text), None) => text.into_bytes(),
-        (None, Some(digits)) => binary::from_base64(&digits).map_err(Problem::BadRequest)?,
-        _ => return Err(Problem::BadRequest("pass either payload or payload_base64".into())),
+        (None, Some(encoded)) => binary::from_base64(&encoded).map_err(RequestError::BadRequest)?,
+        _ => return Err(RequestError::BadRequest("pass either payload or payload_base64".into())),
     };
-    Ok(Json(repair(&*admin.store, &person, parse_id(&request.id)?, &payload).await?))
+    Ok(Json(repair(&*admin.store, &operator, parse_id(&request.id)?, &payload).await?))
 }

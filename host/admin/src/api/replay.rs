@@ -1,4 +1,5 @@
-//! The replay operation of the API. The doc comments of the handler appear in the OpenAPI document.
+//! The API route that replays delivered messages. The doc comments of the handler appear in the
+//! OpenAPI document.
 
 use axum::extract::State;
 use axum::extract::rejection::JsonRejection;
@@ -7,7 +8,7 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use crate::Admin;
-use crate::error::Problem;
+use crate::error::RequestError;
 use crate::operations::actor::Person;
 use crate::operations::replay::{Counts, oldest_delivery};
 use crate::operations::selected::is_zero;
@@ -51,16 +52,16 @@ pub struct ReplayResult {
 )]
 pub async fn replay_messages(
     State(admin): State<Admin>,
-    Extension(person): Extension<Person>,
+    Extension(operator): Extension<Person>,
     request: Result<Json<ReplayRequest>, JsonRejection>,
-) -> Result<Json<ReplayResult>, Problem> {
+) -> Result<Json<ReplayResult>, RequestError> {
     let Json(request) = request?;
     let (dry_run, with_selection) = (request.dry_run, request.with_selection);
     let prepared = request.prepare(&admin).await?;
     let oldest_delivery_ms = oldest_delivery(&*admin.store).await?;
-    let changed = if dry_run { 0 } else { prepared.carry_out(&admin, &person).await?.changed };
+    let changed = if dry_run { 0 } else { prepared.carry_out(&admin, &operator).await?.changed };
     Ok(Json(ReplayResult {
-        count: prepared.counted,
+        count: prepared.previewed_count,
         changed,
         more: prepared.selection.more,
         counts: prepared.selection.counts(),

@@ -1,5 +1,5 @@
-//! Responses for types of the relay and egress crates, which do not depend on OpenAPI. The conversions name every field,
-//! so a new one cannot be left out of the API by mistake.
+//! Response types that mirror types of the relay and brokers crates, which do not depend on utoipa.
+//! The conversions name every field, so a new field cannot be left out of the API by mistake.
 
 use outboxd_brokers::{BrokerInfo, Protocol};
 use outboxd_relay::metrics::Failure;

@@ -1,4 +1,5 @@
-//! The operations of the API that change the outbox. The doc comments of the handlers appear in the OpenAPI document.
+//! The API routes for actions on messages, topics, plugins and keys. The doc comments of the
+//! handlers appear in the OpenAPI document.
 
 use std::collections::BTreeSet;
 
@@ -10,7 +11,7 @@ use utoipa::ToSchema;
 
 use crate::Admin;
 use crate::actions::{self, ActionRequest, ActionResult, KeyAction, TopicAction};
-use crate::error::Problem;
+use crate::error::RequestError;
 use crate::operations::act::Action;
 use crate::operations::actor::Person;
 use crate::operations::bulk::Done;
@@ -59,14 +60,14 @@ pub enum ActionResponse {
 )]
 pub async fn act_on_messages(
     State(admin): State<Admin>,
-    Extension(person): Extension<Person>,
+    Extension(operator): Extension<Person>,
     action: Result<Path<Action>, PathRejection>,
     request: Result<Json<ActionRequest>, JsonRejection>,
-) -> Result<Json<ActionResponse>, Problem> {
+) -> Result<Json<ActionResponse>, RequestError> {
     let (Path(action), Json(request)) = (action?, request?);
     let prepared = request.prepare(&admin, action).await?;
     if !request.dry_run {
-        return Ok(Json(ActionResponse::Changed(prepared.carry_out(&admin, &person).await?)));
+        return Ok(Json(ActionResponse::Changed(prepared.carry_out(&admin, &operator).await?)));
     }
     let selected = prepared.selected;
     Ok(Json(ActionResponse::DryRun(DryRunResult {
@@ -97,12 +98,12 @@ pub struct TopicRequest {
 )]
 pub async fn act_on_topic(
     State(admin): State<Admin>,
-    Extension(person): Extension<Person>,
+    Extension(operator): Extension<Person>,
     action: Result<Path<TopicAction>, PathRejection>,
     request: Result<Json<TopicRequest>, JsonRejection>,
-) -> Result<Json<Done>, Problem> {
+) -> Result<Json<Done>, RequestError> {
     let (Path(action), Json(request)) = (action?, request?);
-    actions::act_on_topic(&admin, &person, action, &request.topic).await.map(Json)
+    actions::act_on_topic(&admin, &operator, action, &request.topic).await.map(Json)
 }
 
 #[derive(Deserialize, ToSchema)]
@@ -125,12 +126,12 @@ pub struct PluginRequest {
 )]
 pub async fn act_on_plugin(
     State(admin): State<Admin>,
-    Extension(person): Extension<Person>,
+    Extension(operator): Extension<Person>,
     action: Result<Path<TopicAction>, PathRejection>,
     request: Result<Json<PluginRequest>, JsonRejection>,
-) -> Result<Json<Done>, Problem> {
+) -> Result<Json<Done>, RequestError> {
     let (Path(action), Json(request)) = (action?, request?);
-    actions::act_on_plugin(&admin, &person, action, &request.plugin).await.map(Json)
+    actions::act_on_plugin(&admin, &operator, action, &request.plugin).await.map(Json)
 }
 
 #[derive(Deserialize, ToSchema)]
@@ -153,10 +154,10 @@ pub struct KeyRequest {
 )]
 pub async fn act_on_key(
     State(admin): State<Admin>,
-    Extension(person): Extension<Person>,
+    Extension(operator): Extension<Person>,
     action: Result<Path<KeyAction>, PathRejection>,
     request: Result<Json<KeyRequest>, JsonRejection>,
-) -> Result<Json<Done>, Problem> {
+) -> Result<Json<Done>, RequestError> {
     let (Path(action), Json(request)) = (action?, request?);
-    actions::act_on_key(&admin, &person, action, &request.topic, &request.key).await.map(Json)
+    actions::act_on_key(&admin, &operator, action, &request.topic, &request.key).await.map(Json)
 }

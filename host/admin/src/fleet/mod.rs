@@ -1,4 +1,5 @@
-//! The state of the admin address on a relay with `[outboxes]`.
+//! The state of the admin server on a relay with several outboxes (`[outboxes]`), which the code
+//! calls a fleet.
 
 mod outboxes;
 
@@ -12,12 +13,12 @@ use outboxd_plugin::PluginInfo;
 use secrecy::SecretString;
 
 pub use self::outboxes::{Outbox, Outboxes};
-pub(crate) use self::outboxes::{OutboxStatus, Selection};
+pub(crate) use self::outboxes::{OutboxStatus, SelectedOutboxes};
 use crate::RelayInfo;
 use crate::operations::format::sentence;
 use crate::problems::{self, RelayProblem};
 
-/// What all outboxes share. The fields are those of [`crate::Admin`].
+/// The state that all outboxes share. Most fields mean the same as in [`crate::Admin`].
 #[derive(Clone)]
 pub struct FleetAdmin {
     pub token: Arc<ArcSwapOption<SecretString>>,
@@ -33,8 +34,8 @@ pub struct FleetAdmin {
 
 impl FleetAdmin {
     /// Lists the problems of the selected outboxes, and those of the relay.
-    pub(crate) fn problems(&self, selection: &Selection) -> Vec<RelayProblem> {
-        let discovery = selection.problems.iter().map(|line| RelayProblem::new("discovery", sentence(line) + "."));
+    pub(crate) fn problems(&self, selection: &SelectedOutboxes) -> Vec<RelayProblem> {
+        let discovery = selection.discovery_errors.iter().map(|line| RelayProblem::new("discovery", sentence(line) + "."));
         let mut problems = Vec::from_iter(discovery);
         if selection.outboxes.is_empty() {
             problems.push(RelayProblem::new("discovery", "No outbox has been discovered yet."));
@@ -44,6 +45,7 @@ impl FleetAdmin {
         problems
     }
 
+    /// Describes the relay without a database or table, since each outbox has its own.
     pub(crate) fn relay(&self) -> RelayInfo {
         RelayInfo {
             version: self.version,
@@ -54,10 +56,12 @@ impl FleetAdmin {
     }
 }
 
-/// What `outbox=` selected. It is an extension of each request.
+/// What a request's `outbox=` parameter selected. The router adds it to the request's extensions.
 #[derive(Clone, Default)]
-pub(crate) struct Scope {
-    /// The name of an outbox or of an entry that discovers some. `None` selects all.
+pub(crate) struct OutboxScope {
+    /// The name of an outbox, or of an entry of `[outboxes]` that discovers outboxes. `None`
+    /// selects all.
     pub name: Option<String>,
+    /// The outbox, if `name` is that of a single one.
     pub outbox: Option<Arc<Outbox>>,
 }

@@ -1,4 +1,7 @@
-//! The outboxes of a running relay, and how each is doing.
+//! The registry of a running relay's outboxes, and the status of each.
+//!
+//! An *entry* is an item of `[outboxes]` in the configuration. It is either one outbox, or it
+//! discovers several, which are named `ENTRY/NAME`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,17 +14,17 @@ use serde::Serialize;
 use tokio::time::Instant;
 
 use crate::Admin;
-use crate::error::Problem;
+use crate::error::RequestError;
 use crate::operations::across::{Across, Target, Unavailable};
 use crate::operations::filter::IdPart;
 use crate::operations::merged::HasStore;
 use crate::problems::{self, RelayProblem};
 use crate::topics;
 
-/// The longest wait for one outbox in a request to several.
-const PATIENCE: Duration = Duration::from_secs(5);
-/// The time after which a request asks no further outbox.
-const ASKS_FOR: Duration = Duration::from_secs(20);
+/// How long a request that covers several outboxes waits for each of them.
+const OUTBOX_TIMEOUT: Duration = Duration::from_secs(5);
+/// After this time, such a request queries no more outboxes.
+const REQUEST_TIME_MAX: Duration = Duration::from_secs(20);
 
 pub struct Outbox {
     pub name: String,
@@ -30,23 +33,23 @@ pub struct Outbox {
     pub table: String,
     /// Equal for the outboxes of one server. Empty for SQLite.
     pub server: String,
-    /// The sources of this outbox's pages, or why it is not open.
+    /// The state for this outbox's request handlers, or the reason why it is not open.
     pub admin: Result<Admin, String>,
 }
 
-/// The current outboxes. Clones share them.
+/// The current outboxes. Clones share the same registry.
 #[derive(Clone, Default)]
 pub struct Outboxes(Arc<Mutex<Registry>>);
 
 #[derive(Default)]
 struct Registry {
     outboxes: BTreeMap<String, Arc<Outbox>>,
-    /// By entry of `[outboxes]`.
-    problems: BTreeMap<String, Vec<String>>,
+    /// By the name of the entry.
+    discovery_errors: BTreeMap<String, Vec<String>>,
 }
 
 impl Outboxes {
-    /// Adds an outbox, or replaces the one of its name.
+    /// Adds an outbox, or replaces the one with the same name.
     pub fn set(&self, outbox: Outbox) {
         self.0.lock().outboxes.insert(outbox.name.clone(), Arc::new(outbox));
     }
@@ -57,7 +60,7 @@ impl Outboxes {
 
     /// Replaces the errors of an entry's discovery.
     pub fn set_problems(&self, entry: &str, problems: Vec<String>) {
-        self.0.lock().problems.insert(entry.into(), problems);
+        self.0.lock().discovery_errors.insert(entry.into(), problems);
     }
 
     pub(crate) fn get(&self, name: &str) -> Option<Arc<Outbox>> {
@@ -65,12 +68,12 @@ impl Outboxes {
     }
 
     /// Returns the outboxes that `entry` has discovered, or all.
-    pub(crate) fn select(&self, entry: Option<&str>) -> Selection {
-        let Registry { outboxes, problems } = &*self.0.lock();
+    pub(crate) fn select(&self, entry: Option<&str>) -> SelectedOutboxes {
+        let Registry { outboxes, discovery_errors } = &*self.0.lock();
         let is_selected = |name: &str| entry.is_none() || name.split('/').next() == entry;
-        Selection {
+        SelectedOutboxes {
             outboxes: outboxes.values().filter(|outbox| is_selected(&outbox.name)).cloned().collect(),
-            problems: problems
+            discovery_errors: discovery_errors
                 .iter()
                 .filter(|(name, _)| is_selected(name))
                 .flat_map(|(_, lines)| lines.clone())
@@ -79,39 +82,40 @@ impl Outboxes {
     }
 }
 
-/// The outboxes that a request covers, by name.
+/// The outboxes that a request covers, sorted by name.
 #[derive(Clone)]
-pub(crate) struct Selection {
+pub(crate) struct SelectedOutboxes {
     pub outboxes: Vec<Arc<Outbox>>,
-    /// Errors of their discovery.
-    pub problems: Vec<String>,
+    /// The discovery errors of the selected entries.
+    pub discovery_errors: Vec<String>,
 }
 
-impl Selection {
+impl SelectedOutboxes {
     /// The outboxes that have been opened, even if they are down now.
     pub fn opened(&self) -> impl Iterator<Item = (&str, &Admin)> {
         self.outboxes.iter().filter_map(|outbox| Some((outbox.name.as_str(), outbox.admin.as_ref().ok()?)))
     }
 
-    /// The outboxes share their plugins.
+    /// Returns the plugins' routing. All outboxes share the same plugins, so any open one has it.
     pub(crate) fn routing(&self) -> Vec<outboxd_core::Routing> {
         self.opened().next().map(|(_, admin)| admin.handlers.routing()).unwrap_or_default()
     }
 
-    pub(crate) fn types(&self) -> crate::operations::event_types::PluginTypes {
-        self.opened().next().map(|(_, admin)| admin.types()).unwrap_or_default()
+    pub(crate) fn event_types(&self) -> crate::operations::event_types::PluginTypes {
+        self.opened().next().map(|(_, admin)| admin.event_types()).unwrap_or_default()
     }
 
-    /// Prepares questions to the databases. Those that are known to be down are not asked.
+    /// Prepares to query the outboxes concurrently. Those that are known to be down are marked as
+    /// unavailable instead.
     pub fn across(&self) -> Across<Admin> {
         let mut across = Across {
-            patience: Some(PATIENCE),
-            deadline: Some(Instant::now() + ASKS_FOR),
+            patience: Some(OUTBOX_TIMEOUT),
+            deadline: Some(Instant::now() + REQUEST_TIME_MAX),
             ..Across::new(vec![], vec![])
         };
         for outbox in &self.outboxes {
             let name = outbox.name.clone();
-            match outbox.responding() {
+            match outbox.admin_if_available() {
                 Ok(admin) => across.targets.push(Target { name, server: outbox.server.clone(), handle: admin.clone() }),
                 Err(error) => across.unavailable.push(Unavailable { outbox: name, error }),
             }
@@ -120,16 +124,16 @@ impl Selection {
     }
 
     /// Finds the one outbox that has a message.
-    pub async fn outbox_of(&self, id: MessageId) -> Result<Target<Admin>, Problem> {
-        let (mut across, part) = (self.across(), id.to_string().parse::<IdPart>().map_err(Problem::BadRequest)?);
-        let found = across.locate(&part).await?;
+    pub async fn outbox_of(&self, id: MessageId) -> Result<Target<Admin>, RequestError> {
+        let (mut across, id_filter) = (self.across(), id.to_string().parse::<IdPart>().map_err(RequestError::BadRequest)?);
+        let found = across.locate(&id_filter).await?;
         match (&found[..], across.unavailable.first()) {
             ([(outbox, _)], _) => Ok(outbox.clone()),
-            ([(one, _), (other, _), ..], _) => Err(Problem::BadRequest(format!(
+            ([(first, _), (second, _), ..], _) => Err(RequestError::BadRequest(format!(
                 "message {id} is in several outboxes, among them {} and {}; add ?outbox=NAME",
-                one.name, other.name
+                first.name, second.name
             ))),
-            ([], None) => Err(Problem::NotFound(format!("there is no message {id}"))),
+            ([], None) => Err(RequestError::NotFound(format!("there is no message {id}"))),
             ([], Some(Unavailable { outbox, error })) => {
                 Err(StoreError::Unavailable(format!("message {id} is in no outbox that responds; {outbox}: {error}"))
                     .into())
@@ -168,17 +172,19 @@ pub struct OutboxStatus {
 }
 
 impl Outbox {
-    fn responding(&self) -> Result<&Admin, String> {
+    /// Fails if the outbox is not open, its database doesn't respond, or it belongs to another
+    /// environment.
+    fn admin_if_available(&self) -> Result<&Admin, String> {
         let admin = self.admin.as_ref()?;
         if !admin.snapshot.load().answers() {
             return Err("the database does not respond, or is read-only".into());
         }
-        admin.recent.refusal.environment.borrow().clone().map_or(Ok(admin), Err)
+        admin.recent.stop_reasons.environment.borrow().clone().map_or(Ok(admin), Err)
     }
 
     /// Why this relay can't deliver from the outbox.
     pub(crate) fn error(&self) -> Option<String> {
-        self.responding().map_or_else(Some, |admin| admin.recent.why_stopped())
+        self.admin_if_available().map_or_else(Some, |admin| admin.recent.why_stopped())
     }
 
     pub(super) fn problems(&self) -> Vec<RelayProblem> {

@@ -31,11 +31,11 @@ use crate::token_rate_limit::TokenRateLimit;
 const BODY_BYTES_MAX: usize = 256 << 10;
 
 /// Longest time in which a request body must arrive.
-const BODY_WITHIN: Duration = Duration::from_secs(10);
+const BODY_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Headers that allow only the UI's own files, no inline script or style, and no frames. The referrer policy
 /// `same-origin` lets browsers send Origin with forms.
-const SAFE_HEADERS: [(&str, &str); 5] = [
+const SECURITY_HEADERS: [(&str, &str); 5] = [
     (
         "content-security-policy",
         "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; form-action 'self'; \
@@ -47,7 +47,7 @@ const SAFE_HEADERS: [(&str, &str); 5] = [
     ("cache-control", "no-store"),
 ];
 
-/// The state of the [`guarded`] middleware.
+/// The state of the [`check_request`] middleware.
 #[derive(Clone)]
 pub struct Guard {
     pub token: Arc<ArcSwapOption<SecretString>>,
@@ -63,46 +63,49 @@ pub struct Session {
     pub csrf_token: Option<String>,
 }
 
-pub async fn guarded(State(guard): State<Guard>, request: Request, next: Next) -> Response {
+/// The middleware that rejects a request or passes it on, and adds the security headers to the
+/// response.
+pub async fn check_request(State(guard): State<Guard>, request: Request, next: Next) -> Response {
     let via = if request.uri().path().starts_with("/api/") { Via::Api } else { Via::Page };
     let mut response = match guard.admit(request, via).await {
         Ok(request) => next.run(request).await,
         Err(refusal) => refusal.response(via),
     };
-    for (name, value) in SAFE_HEADERS {
+    for (name, value) in SECURITY_HEADERS {
         response.headers_mut().insert(HeaderName::from_static(name), HeaderValue::from_static(value));
     }
     response
 }
 
 impl Guard {
-    /// Checks a request and reads its body, so that no handler waits for a slow client.
+    /// Checks a request, and adds the operator and the [`Session`] to its extensions. It also reads
+    /// the whole body, so that no handler waits for a slow client.
     async fn admit(&self, request: Request, via: Via) -> Result<Request, Refusal> {
         let peer = request.extensions().get().map_or(IpAddr::V4(Ipv4Addr::UNSPECIFIED), |Peer(peer)| *peer);
         let (mut head, body) = request.into_parts();
-        let (token, credentials) = (self.token.load_full(), Credentials::of(&head.headers));
+        let (token, credentials) = (self.token.load_full(), Credentials::from_headers(&head.headers));
         let site = site::check(&head.method, &head.headers, token.is_some())?;
         let session = match &token {
-            Some(token) => self.log_in(token, &credentials, &head.headers, peer)?,
+            Some(token) => self.authenticate(token, &credentials, &head.headers, peer)?,
             None => Session::default(),
         };
         if session.access == Access::ReadOnly && !matches!(head.method, Method::GET | Method::HEAD) {
             return Err(Refusal::ReadOnly);
         }
-        let body = timeout(BODY_WITHIN, to_bytes(body, BODY_BYTES_MAX)).await.map_err(|_| Refusal::TooSlow)?;
+        let body = timeout(BODY_TIMEOUT, to_bytes(body, BODY_BYTES_MAX)).await.map_err(|_| Refusal::TooSlow)?;
         let (csrf_token, body) = token::split_csrf_token(body.map_err(|_| Refusal::TooLarge)?);
-        let is_own_form = csrf_token
+        let has_valid_csrf_token = csrf_token
             .zip(session.csrf_token.as_ref())
-            .is_some_and(|(sent, own)| token::is_same(&sent, own.as_bytes()));
-        if site == Site::Unknown && !is_own_form {
+            .is_some_and(|(sent, expected)| token::secrets_match(&sent, expected.as_bytes()));
+        if site == Site::Unknown && !has_valid_csrf_token {
             return Err(Refusal::ForeignOrigin);
         }
-        head.extensions.insert(Person { who: credentials.who(peer, token.is_some()), via });
+        head.extensions.insert(Person { who: credentials.audit_name(peer, token.is_some()), via });
         head.extensions.insert(session);
         Ok(Request::from_parts(head, Body::from(body)))
     }
 
-    fn log_in(
+    fn authenticate(
         &self,
         token: &SecretString,
         credentials: &Credentials,
@@ -112,11 +115,11 @@ impl Guard {
         if !headers.contains_key(AUTHORIZATION) {
             return Err(Refusal::Unauthorized);
         }
-        if !self.rate_limit.may(peer) {
+        if !self.rate_limit.allows(peer) {
             return Err(Refusal::TooManyWrongTokens);
         }
         let Some(access) = credentials.access(token, self.read_only_token.load().as_deref()) else {
-            self.rate_limit.wrong(peer, headers[AUTHORIZATION].as_bytes());
+            self.rate_limit.record_wrong_token(peer, headers[AUTHORIZATION].as_bytes());
             return Err(Refusal::Unauthorized);
         };
         Ok(Session { access, csrf_token: credentials.csrf_token().filter(|_| access == Access::Full) })

@@ -7,7 +7,7 @@ use axum::response::{AppendHeaders, IntoResponse, Response};
 use serde_json::json;
 
 use crate::operations::actor::Via;
-use crate::token_rate_limit::WITHIN;
+use crate::token_rate_limit::WINDOW;
 
 #[derive(Debug, PartialEq, Eq)]
 pub enum Refusal {
@@ -27,7 +27,7 @@ pub enum Refusal {
 
 impl Refusal {
     pub fn response(self, via: Via) -> Response {
-        let (status, text) = self.described();
+        let (status, text) = self.status_and_text();
         let line = format!("{text}\n");
         match self {
             Refusal::Unauthorized => {
@@ -35,13 +35,13 @@ impl Refusal {
                 let challenges = ["Basic realm=\"outboxd\"", "Bearer"].map(|challenge| (WWW_AUTHENTICATE, challenge));
                 (status, AppendHeaders(challenges), line).into_response()
             }
-            Refusal::TooManyWrongTokens => (status, [(RETRY_AFTER, WITHIN.as_secs())], line).into_response(),
+            Refusal::TooManyWrongTokens => (status, [(RETRY_AFTER, WINDOW.as_secs())], line).into_response(),
             Refusal::ReadOnly if matches!(via, Via::Api) => (status, Json(json!({ "error": text }))).into_response(),
             _ => (status, line).into_response(),
         }
     }
 
-    fn described(&self) -> (StatusCode, &'static str) {
+    fn status_and_text(&self) -> (StatusCode, &'static str) {
         match self {
             Refusal::ForeignHost => (
                 StatusCode::FORBIDDEN,

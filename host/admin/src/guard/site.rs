@@ -1,11 +1,13 @@
 //! Protects against cross-site requests and DNS rebinding.
 //!
-//! A browser sends Basic credentials on its own, and needs none on loopback, so a page of another site could act as the
-//! operator. The checks use headers that no page can set: Host, Origin and Sec-Fetch-Site. `X-Forwarded-*` is ignored,
-//! because a page that uses DNS rebinding can set it.
+//! A browser sends Basic credentials automatically, and on loopback no credentials are needed. So
+//! without these checks, a page on another site could act as the operator. They only use headers
+//! that a page cannot set: Host, Origin and Sec-Fetch-Site. `X-Forwarded-*` is ignored, because a
+//! page that uses DNS rebinding can set it.
 //!
-//! A proxy may replace Host. Browsers omit Sec-Fetch-Site over plain HTTP; there, a form proves its origin with a CSRF
-//! token derived from the login.
+//! A proxy may replace Host, so that it no longer matches Origin. Sec-Fetch-Site then shows where
+//! the request came from, but browsers omit it over plain HTTP. In that case, a form must have a
+//! CSRF token, which is derived from the operator's credentials.
 
 use std::net::IpAddr;
 
@@ -24,24 +26,27 @@ pub enum Site {
     Unknown,
 }
 
+/// Decides from the headers where a request comes from. `has_token` says whether the relay requires
+/// an admin token.
 pub fn check(method: &Method, headers: &HeaderMap, has_token: bool) -> Result<Site, Refusal> {
-    let text = |name: &str| headers.get(name).map(|value| value.to_str().unwrap_or_default());
-    let host = text(HOST.as_str()).filter(|host| has_token || is_loopback(host)).ok_or(Refusal::ForeignHost)?;
-    let fetch_site = text("sec-fetch-site");
+    let header = |name: &str| headers.get(name).map(|value| value.to_str().unwrap_or_default());
+    let host = header(HOST.as_str()).filter(|host| has_token || is_loopback(host)).ok_or(Refusal::ForeignHost)?;
+    let fetch_site = header("sec-fetch-site");
     // Links may lead here, for example from a chat. The linking page cannot read the response, and a GET changes nothing.
     let is_link = method == Method::GET
-        && text("sec-fetch-mode") == Some("navigate")
-        && text("sec-fetch-dest") == Some("document");
+        && header("sec-fetch-mode") == Some("navigate")
+        && header("sec-fetch-dest") == Some("document");
     if !matches!(fetch_site, None | Some("same-origin" | "none")) && !is_link {
         return Err(Refusal::CrossSite);
     }
-    let Some(origin) = text(ORIGIN.as_str()) else { return Ok(Site::Own) };
+    let Some(origin) = header(ORIGIN.as_str()) else { return Ok(Site::Own) };
     let plain_http = origin.strip_prefix("http://");
     if plain_http.or(origin.strip_prefix("https://")) == Some(host) {
         return Ok(Site::Own);
     }
-    // A proxy has replaced Host if the browser calls the request same-origin. So is a request by DNS rebinding, but that
-    // has no token, and no certificate for HTTPS.
+    // Origin differs from Host. If the browser still calls the request same-origin, a proxy has
+    // replaced Host. A DNS rebinding attack is same-origin too, but the attacker has neither the
+    // token nor a certificate for HTTPS. So only plain HTTP without a token is unsafe.
     let may_be_rebound = !has_token && plain_http.is_some_and(|name| !is_loopback(name));
     match fetch_site {
         Some("same-origin") if !may_be_rebound => Ok(Site::Own),
@@ -50,7 +55,8 @@ pub fn check(method: &Method, headers: &HeaderMap, has_token: bool) -> Result<Si
     }
 }
 
-/// The port does not matter: an SSH tunnel or a container maps it, and DNS rebinding needs a foreign name.
+/// Whether a Host header names this machine. The port is ignored, because an SSH tunnel or a
+/// container may map it, and DNS rebinding always needs a foreign name.
 fn is_loopback(host: &str) -> bool {
     let name = match host.rsplit_once(':') {
         Some((name, port)) if port.parse::<u16>().is_ok() => name,
@@ -67,7 +73,7 @@ mod tests {
     const HOST: (&str, &str) = ("host", "127.0.0.1:8787");
     const SAME_ORIGIN: (&str, &str) = ("sec-fetch-site", "same-origin");
 
-    fn checked(method: Method, headers: &[(&str, &str)], has_token: bool) -> Result<Site, Refusal> {
+    fn check_headers(method: Method, headers: &[(&str, &str)], has_token: bool) -> Result<Site, Refusal> {
         let headers = headers.iter().map(|(name, value)| (name.parse().unwrap(), value.parse().unwrap()));
         check(&method, &headers.collect(), has_token)
     }
@@ -75,15 +81,15 @@ mod tests {
     #[test]
     fn loopback_names_are_served_on_any_port() {
         for host in ["127.0.0.1:8787", "localhost:9999", "LocalHost", "[::1]:1", "[::1]"] {
-            assert_eq!(checked(Method::GET, &[("host", host)], false), Ok(Site::Own), "{host}");
+            assert_eq!(check_headers(Method::GET, &[("host", host)], false), Ok(Site::Own), "{host}");
         }
     }
 
     #[test]
     fn other_names_require_a_token() {
         for host in ["evil.example:8787", "127.0.0.1.evil.example:8787", "localhost:evil.example", "0.0.0.0:8787", ""] {
-            assert_eq!(checked(Method::GET, &[("host", host)], false), Err(Refusal::ForeignHost), "{host}");
-            assert_eq!(checked(Method::GET, &[("host", host)], true), Ok(Site::Own), "{host}");
+            assert_eq!(check_headers(Method::GET, &[("host", host)], false), Err(Refusal::ForeignHost), "{host}");
+            assert_eq!(check_headers(Method::GET, &[("host", host)], true), Ok(Site::Own), "{host}");
         }
     }
 
@@ -92,7 +98,7 @@ mod tests {
         for site in ["cross-site", "same-site", "unknown"] {
             let headers = [HOST, ("sec-fetch-site", site), ("origin", "http://127.0.0.1:8787")];
 
-            assert_eq!(checked(Method::POST, &headers, true), Err(Refusal::CrossSite), "{site}");
+            assert_eq!(check_headers(Method::POST, &headers, true), Err(Refusal::CrossSite), "{site}");
         }
     }
 
@@ -102,9 +108,9 @@ mod tests {
             [HOST, ("sec-fetch-site", "cross-site"), ("sec-fetch-mode", "navigate"), ("sec-fetch-dest", "document")];
         let framed = [link[0], link[1], link[2], ("sec-fetch-dest", "iframe")];
 
-        assert_eq!(checked(Method::GET, &link, false), Ok(Site::Own));
-        assert_eq!(checked(Method::POST, &link, false), Err(Refusal::CrossSite));
-        assert_eq!(checked(Method::GET, &framed, false), Err(Refusal::CrossSite));
+        assert_eq!(check_headers(Method::GET, &link, false), Ok(Site::Own));
+        assert_eq!(check_headers(Method::POST, &link, false), Err(Refusal::CrossSite));
+        assert_eq!(check_headers(Method::GET, &framed, false), Err(Refusal::CrossSite));
     }
 
     #[test]
@@ -112,7 +118,7 @@ mod tests {
         // `Referrer-Policy: no-referrer`, which many proxies add, makes the Origin null.
         for origin in ["https://outbox.example", "http://localhost:8080", "null"] {
             assert_eq!(
-                checked(Method::POST, &[HOST, SAME_ORIGIN, ("origin", origin)], false),
+                check_headers(Method::POST, &[HOST, SAME_ORIGIN, ("origin", origin)], false),
                 Ok(Site::Own),
                 "{origin}"
             );
@@ -123,9 +129,9 @@ mod tests {
     fn a_plain_http_proxy_requires_a_token_because_its_name_may_be_rebound() {
         let form = [HOST, ("origin", "http://evil.example"), ("x-forwarded-host", "evil.example")];
 
-        assert_eq!(checked(Method::POST, &form, false), Err(Refusal::ForeignOrigin));
-        assert_eq!(checked(Method::POST, &[form[0], form[1], SAME_ORIGIN], false), Err(Refusal::ForeignOrigin));
-        assert_eq!(checked(Method::POST, &form, true), Ok(Site::Unknown));
-        assert_eq!(checked(Method::GET, &form, true), Err(Refusal::ForeignOrigin));
+        assert_eq!(check_headers(Method::POST, &form, false), Err(Refusal::ForeignOrigin));
+        assert_eq!(check_headers(Method::POST, &[form[0], form[1], SAME_ORIGIN], false), Err(Refusal::ForeignOrigin));
+        assert_eq!(check_headers(Method::POST, &form, true), Ok(Site::Unknown));
+        assert_eq!(check_headers(Method::GET, &form, true), Err(Refusal::ForeignOrigin));
     }
 }

@@ -32,7 +32,7 @@ pub enum Credentials {
 }
 
 impl Credentials {
-    pub fn of(headers: &HeaderMap) -> Credentials {
+    pub fn from_headers(headers: &HeaderMap) -> Credentials {
         let basic = |encoded: &str| {
             let pair = String::from_utf8(BASE64_STANDARD.decode(encoded).ok()?).ok()?;
             pair.split_once(':')
@@ -50,22 +50,26 @@ impl Credentials {
     /// Returns what these credentials permit, or `None` if they match neither token.
     pub fn access(&self, token: &SecretString, read_only_token: Option<&SecretString>) -> Option<Access> {
         let (Credentials::Bearer(given) | Credentials::Basic { password: given, .. }) = self else { return None };
-        let matches = |token: &SecretString| is_same(given.as_bytes(), token.expose_secret().as_bytes());
-        match read_only_token.is_some_and(matches) {
-            true => Some(Access::ReadOnly),
-            false => matches(token).then_some(Access::Full),
+        let matches = |token: &SecretString| secrets_match(given.as_bytes(), token.expose_secret().as_bytes());
+        if read_only_token.is_some_and(matches) {
+            Some(Access::ReadOnly)
+        } else {
+            matches(token).then_some(Access::Full)
         }
     }
 
-    /// Returns a value that only the holder of the password can know. It is the same on every relay, so a load balancer
-    /// needs no sticky sessions. A Bearer token has none: a proxy may add that to any request, a rebound one included.
+    /// Derives the CSRF token from the password. It is the same on every relay, so a load balancer
+    /// needs no sticky sessions.
+    ///
+    /// A Bearer token gets no CSRF token, because a proxy may add it to every request, including
+    /// those of a DNS rebinding attack.
     pub fn csrf_token(&self) -> Option<String> {
         let Credentials::Basic { password, .. } = self else { return None };
         Some(BASE64_URL_SAFE_NO_PAD.encode(Sha256::digest(format!("outboxd CSRF token\0{password}"))))
     }
 
     /// Names the sender for the audit log. The user name is not verified, since all operators share one token.
-    pub fn who(&self, peer: IpAddr, has_token: bool) -> String {
+    pub fn audit_name(&self, peer: IpAddr, has_token: bool) -> String {
         match self {
             // An operator may paste the token into both fields, and it must not be stored.
             Credentials::Basic { user, password }
@@ -80,7 +84,7 @@ impl Credentials {
 }
 
 /// Compares digests, so that the time taken reveals nothing about the secret.
-pub fn is_same(given: &[u8], secret: &[u8]) -> bool {
+pub fn secrets_match(given: &[u8], secret: &[u8]) -> bool {
     Sha256::digest(given) == Sha256::digest(secret)
 }
 
@@ -100,12 +104,12 @@ mod tests {
 
     fn access(authorization: &str) -> Option<Access> {
         let headers = HeaderMap::from_iter([(AUTHORIZATION, authorization.parse().unwrap())]);
-        Credentials::of(&headers).access(&"s3cret".into(), Some(&"look".into()))
+        Credentials::from_headers(&headers).access(&"s3cret".into(), Some(&"viewer".into()))
     }
 
     #[test]
     fn each_token_is_accepted_as_bearer_and_as_basic_password() {
-        for (token, expected) in [("s3cret", Some(Access::Full)), ("look", Some(Access::ReadOnly)), ("wrong", None)] {
+        for (token, expected) in [("s3cret", Some(Access::Full)), ("viewer", Some(Access::ReadOnly)), ("wrong", None)] {
             let basic = format!("Basic {}", BASE64_STANDARD.encode(format!("anyone:{token}")));
 
             assert_eq!([access(&format!("Bearer {token}")), access(&basic)], [expected; 2], "{token}");
@@ -115,10 +119,10 @@ mod tests {
 
     #[test]
     fn the_csrf_token_is_removed_from_a_form() {
-        for (body, token, rest) in
+        for (body, token, other_fields) in
             [("csrf=a&id=1", Some("a"), "id=1"), ("csrf=", Some(""), ""), ("csrf", None, "csrf"), ("{}", None, "{}")]
         {
-            assert_eq!(split_csrf_token(body.into()), (token.map(Bytes::from), rest.into()), "{body}");
+            assert_eq!(split_csrf_token(body.into()), (token.map(Bytes::from), other_fields.into()), "{body}");
         }
     }
 }

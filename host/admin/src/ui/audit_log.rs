@@ -1,20 +1,20 @@
-//! The audit log: who changed what, and when.
+//! The page of the audit log: who changed what, and when.
 
 use axum::extract::State;
 use maud::{Markup, html};
 use outboxd_store::{Intervention, StoreError};
 
 use super::context::url;
-use super::frame::{Page, Shown};
-use super::layout::{moment, text};
+use super::frame::{Page, PageResult};
+use super::layout::{timestamp, text};
 use crate::Admin;
 use crate::operations::format::number;
 
 /// Most changes on the page.
 const LIMIT: usize = 200;
 
-pub async fn show(State(admin): State<Admin>) -> Shown {
-    let (changes, instead) = match admin.store.interventions(LIMIT as u32 + 1).await {
+pub async fn show(State(admin): State<Admin>) -> PageResult {
+    let (changes, empty_text) = match admin.store.interventions(LIMIT as u32 + 1).await {
         Err(StoreError::Broken(why)) => {
             (vec![], format!("Changes are written to the log, but the audit log table cannot be read: {why}"))
         }
@@ -23,7 +23,7 @@ pub async fn show(State(admin): State<Admin>) -> Shown {
     let body = html! {
         div.head { h1 { "Audit log" } a.button href=(url("/confirm/stop-redrive")) { "Stop a redrive…" } }
         p.hint { "Changes made by operators in the admin UI, the API and the CLI, newest first." }
-        @if changes.is_empty() { p.panel.empty { (text(&instead, 1000)) } } @else {
+        @if changes.is_empty() { p.panel.empty { (text(&empty_text, 1000)) } } @else {
             ol.rows.panel {
                 @for change in changes.iter().take(LIMIT) { (row(change, None)) }
             }
@@ -33,6 +33,7 @@ pub async fn show(State(admin): State<Admin>) -> Shown {
     Ok(Page::new("Audit log", body))
 }
 
+/// Shows one change. `outbox` is set in a list that covers several outboxes.
 pub fn row(change: &Intervention, outbox: Option<&str>) -> Markup {
     html! {
         li {
@@ -44,7 +45,7 @@ pub fn row(change: &Intervention, outbox: Option<&str>) -> Markup {
                     (change.changed.map_or("result unknown".into(), |count| number(count) + " changed"))
                 }
             }
-            div.side { (moment(change.at_ms)) }
+            div.side { (timestamp(change.at_ms)) }
         }
     }
 }

@@ -1,4 +1,8 @@
-//! The chart of a period, and small curves. Both are SVG without a script.
+//! The bar chart of deliveries and failures, and the sparklines in tables. Both are SVG and need no
+//! script.
+//!
+//! A *slot* here is a time bucket: a minute in the chart of an hour, and half an hour in that of a
+//! day.
 
 use maud::{Markup, html};
 use outboxd_base::times::{minute, moment};
@@ -10,9 +14,10 @@ use super::layout::link;
 use crate::operations::activity::Activity;
 use crate::operations::format::{counted, number};
 
-/// Draws a curve beside a number that says the same in text. `class` is its colour.
-pub fn curve(values: &[i64], class: &str) -> Markup {
-    let points = heights(values, 18).enumerate().map(|(x, height)| format!("{x},{} ", 19 - height));
+/// Draws a small curve. It is hidden from screen readers, since a number next to it says the same.
+/// `class` is the CSS class for its colour.
+pub fn sparkline(values: &[i64], class: &str) -> Markup {
+    let points = scaled_heights(values, 18).enumerate().map(|(x, height)| format!("{x},{} ", 19 - height));
     let (points, last) = (points.collect::<String>(), values.len().saturating_sub(1));
     html! {
         @if values.iter().any(|value| *value > 0) {
@@ -24,24 +29,26 @@ pub fn curve(values: &[i64], class: &str) -> Markup {
     }
 }
 
-/// Scales values so that the greatest is `full`. A value above zero stays visible.
-fn heights(values: &[i64], full: i64) -> impl Iterator<Item = i64> {
-    let most = values.iter().copied().max().unwrap_or(0).max(1);
-    values.iter().map(move |value| if *value > 0 { (value.saturating_mul(full) / most).max(2) } else { 0 })
+/// Scales values so that the greatest becomes `height_max`. A value above zero stays visible.
+fn scaled_heights(values: &[i64], height_max: i64) -> impl Iterator<Item = i64> {
+    let peak = values.iter().copied().max().unwrap_or(0).max(1);
+    values.iter().map(move |value| if *value > 0 { (value.saturating_mul(height_max) / peak).max(2) } else { 0 })
 }
 
-/// Draws deliveries and failed attempts, each at its own scale: a few failures would vanish beside many deliveries. Each
-/// bar is a link, and a table has the same links for keyboards and screen readers.
+/// Draws deliveries and failed attempts as two charts with separate scales, since a few failures
+/// would be invisible next to many deliveries. Each bar is a link. A table has the same links for
+/// keyboards and screen readers.
 pub fn chart(activity: &Activity, period: Period) -> Markup {
     let total = &activity.total;
     let time = |slot: usize| minute(activity.start_ms(slot));
-    let delivered = |slot: usize| {
-        // A delivery is counted when its relay shares its sums, which may be in the next slot.
+    let delivered_link = |slot: usize| {
+        // A delivery is counted when its relay next writes its counts, which may be in the
+        // following slot. So the search starts one such interval earlier.
         let since = moment(activity.start_ms(slot) - SHARE_EVERY.as_millis() as i64);
         let until = moment(activity.start_ms(slot + 1));
         link("/messages", &[("state", Some("delivered")), ("since", Some(&since)), ("until", Some(&until))])
     };
-    let failed = |slot: usize| {
+    let failed_link = |slot: usize| {
         link("/failures", &[("period", Some(period.as_str())), ("at", Some(&moment(activity.start_ms(slot))))])
     };
     let bars = |values: &[i64], class: &str, noun: &str, link_to: &dyn Fn(usize) -> String| {
@@ -54,7 +61,7 @@ pub fn chart(activity: &Activity, period: Period) -> Markup {
                 }
             }
             svg class={ "bars " (class) } aria-hidden="true" viewBox={ "0 0 " (values.len() * 10) " 60" } preserveAspectRatio="none" {
-                @for (slot, height) in heights(values, 60).enumerate().filter(|(_, height)| *height > 0) {
+                @for (slot, height) in scaled_heights(values, 60).enumerate().filter(|(_, height)| *height > 0) {
                     a href=(url(link_to(slot))) tabindex="-1" {
                         title { (time(slot)) " UTC: " (counted(values[slot], noun)) }
                         rect.reach x=(slot * 10) width="10" height="60" {}
@@ -66,8 +73,8 @@ pub fn chart(activity: &Activity, period: Period) -> Markup {
     };
     let slots = total.failed.len();
     html! {
-        (bars(&total.delivered, "good", "delivered message", &delivered))
-        (bars(&total.failed, "bad", "failed attempt", &failed))
+        (bars(&total.delivered, "good", "delivered message", &delivered_link))
+        (bars(&total.failed, "bad", "failed attempt", &failed_link))
         p.axis.hint aria-hidden="true" {
             @for slot in (0..slots).step_by(slots / 4) { span { (time(slot).rsplit(' ').next().unwrap_or_default()) } }
             span { "now" }
@@ -80,8 +87,8 @@ pub fn chart(activity: &Activity, period: Period) -> Markup {
                     @for slot in (0..slots).rev().filter(|slot| total.delivered[*slot] + total.failed[*slot] > 0) {
                         tr {
                             th scope="row" { (time(slot)) }
-                            td { a href=(url(delivered(slot))) { (number(total.delivered[slot])) } }
-                            td { a href=(url(failed(slot))) { (number(total.failed[slot])) } }
+                            td { a href=(url(delivered_link(slot))) { (number(total.delivered[slot])) } }
+                            td { a href=(url(failed_link(slot))) { (number(total.failed[slot])) } }
                         }
                     }
                 }
@@ -90,8 +97,8 @@ pub fn chart(activity: &Activity, period: Period) -> Markup {
     }
 }
 
-/// Says whose attempts are counted.
-pub fn source(activity: &Activity) -> Markup {
+/// Says whether the chart covers all relays or only this one.
+pub fn source_note(activity: &Activity) -> Markup {
     html! {
         @if activity.is_of_fleet { "Attempts on all relays. Times are UTC." } @else {
             "Attempts on this relay only: the shared rollup table cannot be read."

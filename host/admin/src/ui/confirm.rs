@@ -1,4 +1,7 @@
-//! The confirmation of an action on all matches of a search. Its form carries the IDs that it counted.
+//! The page that confirms an action on all matches of a search.
+//!
+//! Its form includes the IDs that it counted, in the field `selection`. Messages that start to
+//! match after the page was shown are therefore not changed.
 
 use axum::extract::rejection::{PathRejection, QueryRejection};
 use axum::extract::{Path, Query, State};
@@ -7,31 +10,32 @@ use outboxd_base::times::{clock, span};
 use outboxd_core::State as MessageState;
 
 use super::context::{csrf_field, url};
-use super::forms::TERM;
-use super::frame::{Page, Shown};
+use super::forms::FILTER_PREFIX;
+use super::frame::{Page, PageResult};
 use super::layout::{hidden, link_with, text};
 use crate::Admin;
-use crate::actions::{ActionRequest, FilterValue, Prepared};
+use crate::actions::{ActionRequest, FilterValue, PreparedAction};
 use crate::operations::act::{Action, RATE_DEFAULT, spacing};
 use crate::operations::filter::Terms;
 use crate::operations::format::{describe_in_doubt_skipped, sentence};
 use crate::operations::selected::Caveats;
 use crate::query::Fields;
 
+/// The rates that an operator can choose for a redrive or a replay.
 pub const RATES: [&str; 5] = ["10/m", "1/s", "10/s", RATE_DEFAULT, "1000/s"];
 
 pub async fn show(
     State(admin): State<Admin>,
     action: Result<Path<Action>, PathRejection>,
     fields: Result<Query<Fields>, QueryRejection>,
-) -> Shown {
+) -> PageResult {
     let (Path(action), Query(fields)) = (action?, fields?);
-    fields.only(&[&Terms::ALL_NAMES, &["include_expired"]])?;
-    let (terms, include_expired) = (fields.terms(), fields.one("include_expired") == Some("true"));
+    fields.reject_unknown(&[&Terms::ALL_NAMES, &["include_expired"]])?;
+    let (terms, include_expired) = (fields.terms(), fields.get("include_expired") == Some("true"));
     let filters = terms.pairs().map(|(name, value)| (name.to_owned(), FilterValue::One(value.into()))).collect();
     let request =
         ActionRequest { all: true, filters, include_expired, include_recipients: true, ..ActionRequest::default() };
-    let Prepared { plan, selected, in_doubt_skipped, .. } = request.prepare(&admin, action).await?;
+    let PreparedAction { plan, selected, in_doubt_skipped, .. } = request.prepare(&admin, action).await?;
     let search = plan.query().map(|query| query.search.clone()).unwrap_or_default();
     let (question, count) = (sentence(&plan.describe(&selected)), selected.ids.len() as u64);
     let consequence = match action {
@@ -40,8 +44,9 @@ pub async fn show(
         Action::RetryNow => "They become due now, without waiting for their next attempt.",
         Action::Discard => "They are not delivered unless you redrive them. Keys that wait for them continue.",
     };
-    // A delivered message has no cause or reason, and the next page should show that it was delivered.
-    let afterwards = ["state", "cause", "reason", "failed", "in_doubt"]
+    // The search that is shown after the action. It drops the filters that a message stops matching
+    // once it is delivered, so that the operator sees the deliveries.
+    let result_terms = ["state", "cause", "reason", "failed", "in_doubt"]
         .iter()
         .fold(terms.clone(), |terms, name| terms.with(name, &[]));
     let body = html! {
@@ -61,7 +66,7 @@ pub async fn show(
                 }
             }
             (caveats(&selected.caveats, &terms))
-            (in_doubt(in_doubt_skipped, "/confirm/redrive", &terms, &[]))
+            (in_doubt_caveat(in_doubt_skipped, "/confirm/redrive", &terms, &[]))
             @if action == Action::Discard && !search.takes(MessageState::Dead) {
                 p.hint {
                     "Dead letters are not included. "
@@ -70,16 +75,16 @@ pub async fn show(
             }
             @if count > 0 {
                 p { (consequence) @if selected.more { " More messages match; repeat the action for them." } }
-                @for (name, value) in terms.pairs() { (hidden(&format!("{TERM}{name}"), value)) }
+                @for (name, value) in terms.pairs() { (hidden(&format!("{FILTER_PREFIX}{name}"), value)) }
                 @if include_expired { (hidden("include_expired", "true")) }
                 (hidden("all", "true"))
                 (hidden("selection", &selected.token()))
-                (hidden("back", &link_with("/messages", &afterwards, &[])))
+                (hidden("back", &link_with("/messages", &result_terms, &[])))
                 @if action == Action::Redrive {
                     label { "Rate " select name="rate" {
                         @for rate in RATES {
-                            @let takes = spacing(rate).unwrap_or_default().as_millis() as u64 * count;
-                            option value=(rate) selected[rate == RATE_DEFAULT] { (rate) ", takes " (span(takes)) }
+                            @let duration_ms = spacing(rate).unwrap_or_default().as_millis() as u64 * count;
+                            option value=(rate) selected[rate == RATE_DEFAULT] { (rate) ", takes " (span(duration_ms)) }
                         }
                     } }
                 }
@@ -94,7 +99,7 @@ pub async fn show(
 }
 
 /// Says how many messages in doubt are skipped, and links to the same confirmation for only those.
-pub fn in_doubt(skipped: u64, path: &str, terms: &Terms, options: &[(&str, Option<&str>)]) -> Markup {
+pub fn in_doubt_caveat(skipped: u64, path: &str, terms: &Terms, options: &[(&str, Option<&str>)]) -> Markup {
     html! {
         @if let Some(caveat) = describe_in_doubt_skipped(skipped) {
             p.caveat {
@@ -105,6 +110,7 @@ pub fn in_doubt(skipped: u64, path: &str, terms: &Terms, options: &[(&str, Optio
     }
 }
 
+/// Warns about expired and scheduled messages, with links that include or exclude them.
 fn caveats(caveats: &Caveats, terms: &Terms) -> Markup {
     html! {
         @if let Some(caveat) = caveats.describe_expired() { p.caveat { (caveat) "." } }

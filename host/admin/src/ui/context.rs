@@ -1,6 +1,8 @@
-//! What a page's links and forms need to know about its request: the way to the root, the selected outbox and the CSRF token.
+//! What the links and forms of a page need to know about the request: the relative URL of the root,
+//! the selected outbox and the CSRF token.
 //!
-//! The context belongs to the request's task, since nearly every template would otherwise need it as an argument.
+//! The context is a task-local variable, because nearly every template would otherwise need it as
+//! an argument.
 
 use maud::{Markup, html};
 
@@ -12,7 +14,8 @@ tokio::task_local! {
 }
 
 pub struct Context {
-    /// The relative URL of the root, which is right under any path prefix that a proxy adds.
+    /// The relative URL of the root, such as `../`. Relative URLs work under any path prefix that a
+    /// proxy adds.
     root: String,
     outbox: Option<String>,
     csrf_token: Option<String>,
@@ -28,34 +31,37 @@ impl Context {
         Context { root, outbox: outbox.map(Into::into), csrf_token }
     }
 
-    /// Runs the code that renders the response.
-    pub async fn around<T>(self, render: impl Future<Output = T>) -> T {
+    /// Runs `render` with this context.
+    pub async fn scope<T>(self, render: impl Future<Output = T>) -> T {
         CONTEXT.scope(self, render).await
     }
 }
 
-/// Makes a URL that starts at the root relative to the page. For files, and for the actions of GET forms.
+/// Turns a URL such as `/keys` into one that is relative to the current page. Use it for assets and
+/// for the actions of GET forms, and [`url`] for everything else.
 pub fn relative(url: &str) -> String {
     let from_root = |context: &Context| Some(format!("{}{}", context.root, url.strip_prefix('/')?));
     CONTEXT.try_with(from_root).ok().flatten().unwrap_or_else(|| url.into())
 }
 
-/// Like [`relative`], and stays in the selected outbox unless the URL names one.
+/// Like [`relative`], but also adds the selected `outbox=` parameter, unless the URL has one.
 pub fn url(url: impl AsRef<str>) -> String {
     let url = url.as_ref();
     let (address, fragment) = url.split_at(url.find('#').unwrap_or(url.len()));
     let names_outbox = address.contains("?outbox=") || address.contains("&outbox=");
     let Some(outbox) = outbox().filter(|_| !names_outbox) else { return relative(url) };
-    let (mark, parameter) = (if address.contains('?') { '&' } else { '?' }, link("", &[("outbox", Some(&outbox))]));
-    relative(&format!("{address}{mark}{}{fragment}", &parameter[1..]))
+    let (separator, parameter) = (if address.contains('?') { '&' } else { '?' }, link("", &[("outbox", Some(&outbox))]));
+    // `link` starts the parameter with `?`, which the separator replaces.
+    relative(&format!("{address}{separator}{}{fragment}", &parameter[1..]))
 }
 
-/// Keeps a GET form in the selected outbox. A browser replaces the query of its action with the fields.
+/// Returns the hidden field that keeps a GET form in the selected outbox. A parameter in the form's
+/// action would be lost, because browsers replace the query with the fields.
 pub fn outbox_field() -> Markup {
     html! { @if let Some(outbox) = outbox() { (hidden("outbox", &outbox)) } }
 }
 
-/// The first field of each POST form.
+/// Returns the hidden field with the CSRF token. It must be the first field of every POST form.
 pub fn csrf_field() -> Markup {
     let token = CONTEXT.try_with(|context| context.csrf_token.clone()).ok().flatten();
     html! { @if let Some(token) = token { (hidden(CSRF_FIELD, &token)) } }

@@ -1,4 +1,4 @@
-//! The log of an endpoint's webhooks, each with its latest request and response.
+//! The delivery log on an endpoint's page: its webhooks, each with its latest request and response.
 
 use std::time::Duration;
 
@@ -6,11 +6,11 @@ use maud::{Markup, html};
 use outboxd_core::MessageId;
 use outboxd_store::{Endpoint, EndpointDelivery, EndpointState, MessageDetail};
 
-use super::attempts::{attempt, block};
+use super::attempts::{attempt, preformatted_fact};
 use super::context::{csrf_field, outbox_field, relative, url};
-use super::layout::{hidden, link_with, moment, state, text};
+use super::layout::{hidden, link_with, timestamp, state_tag, text};
 use crate::Admin;
-use crate::error::Problem;
+use crate::error::RequestError;
 use crate::operations::attempts::AttemptRecord;
 use crate::operations::copy_info::CopyInfo;
 use crate::operations::endpoints;
@@ -19,75 +19,78 @@ use crate::operations::format::{counted, fate, number, sentence};
 use crate::operations::shown_once::ShownOnce;
 use crate::query::{Fields, parse_id};
 
+/// The query parameters that filter the log.
 pub const FILTERS: [&str; 7] = ["text", "topic", "header", "key", "state", "failed", "since"];
 
 /// Most webhooks on one page.
-const PAGE: usize = 25;
+const PAGE_SIZE: usize = 25;
 
-/// The success rate covers this many of the newest.
-const RATED_MAX: u32 = 1000;
+/// The success rate is computed from this many of the newest webhooks.
+const SUCCESS_RATE_SAMPLE: u32 = 1000;
 
-/// How long a filter searches for a full page.
-const PATIENCE: Duration = Duration::from_millis(500);
+/// How long a filtered search may continue in order to fill a page.
+const SEARCH_TIME_MAX: Duration = Duration::from_millis(500);
 
-/// Returns the success rate and the log, for the page at `path`.
-pub async fn log(admin: &Admin, endpoint: &Endpoint, path: &str, fields: &Fields) -> Result<(Markup, Markup), Problem> {
+/// Renders the success rate and the log. `path` is that of the page, for its links and forms.
+pub async fn success_rate_and_log(admin: &Admin, endpoint: &Endpoint, path: &str, fields: &Fields) -> Result<(Markup, Markup), RequestError> {
     let store = &*admin.store;
     let terms = fields.terms();
     let after = fields.after()?;
-    let rate = success_rate(&endpoints::deliveries(store, endpoint, None, RATED_MAX).await?.deliveries);
+    let rate = success_rate(&endpoints::deliveries(store, endpoint, None, SUCCESS_RATE_SAMPLE).await?.deliveries);
     let (ids, next, searched): (Vec<String>, _, _) = if terms.is_empty() {
-        let page = endpoints::deliveries(store, endpoint, after, PAGE as u32).await?;
+        let page = endpoints::deliveries(store, endpoint, after, PAGE_SIZE as u32).await?;
         (page.deliveries.into_iter().map(|delivery| delivery.id).collect(), page.next, None)
     } else {
-        let own = terms.with("endpoint", &[&endpoint.id]).with("tenant", &[&endpoint.tenant]);
+        let endpoint_terms = terms.with("endpoint", &[&endpoint.id]).with("tenant", &[&endpoint.tenant]);
         let found =
-            find::page_of(Rows::Messages, store, &own.filter(&[]).map_err(Problem::BadRequest)?, after, PAGE, PATIENCE)
+            find::page_of(Rows::Messages, store, &endpoint_terms.filter(&[]).map_err(RequestError::BadRequest)?, after, PAGE_SIZE, SEARCH_TIME_MAX)
                 .await?;
-        let searched = found.searched.map(|searched| find::how_far(searched, after, found.next));
+        let searched = found.searched.map(|searched| find::describe_search_extent(searched, after, found.next));
         let ids = found.messages.into_iter().map(|listed| listed.summary.id).collect();
         (ids, found.next.map(|id| id.to_string()), searched)
     };
-    let page = |after: Option<&str>| link_with(path, &terms, &[("after", after)]);
-    let types = admin.types();
+    let page_link = |after: Option<&str>| link_with(path, &terms, &[("after", after)]);
+    let types = admin.event_types();
     let mut rows = Vec::new();
-    let mut is_live = ids.is_empty() || fields.one("done").is_some();
+    // The list refreshes itself while it may change: if it is empty, if an action was just done, or
+    // if a webhook is unfinished.
+    let mut needs_refresh = ids.is_empty() || fields.get("done").is_some();
     for id in &ids {
         let id = parse_id(id)?;
         if let Some(message) = store.show(id).await? {
-            is_live |= !matches!(message.summary.state.as_str(), "delivered" | "dead");
+            needs_refresh |= !matches!(message.summary.state.as_str(), "delivered" | "dead");
             rows.push(row(
                 id,
                 &message,
                 types.of_message(&message),
                 &AttemptRecord::load(store, id, &message).await?,
                 endpoint,
-                &page(fields.one("after")),
+                &page_link(fields.get("after")),
             ));
         }
     }
     let log = html! {
         h2 { "Webhooks, newest first" }
-        (filter(path, fields))
+        (filter_form(path, fields))
         @if let Some(searched) = searched { p.caveat { (sentence(&searched)) ". Continue with the older webhooks below." } }
-        div #live-deliveries .panel data-live[is_live] {
+        div #live-deliveries .panel data-live[needs_refresh] {
             @if !rows.is_empty() { ol.rows.log { @for row in rows { (row) } } }
             @else if terms.is_empty() { p.empty { "No webhooks, or retention has deleted them." } }
             @else { p.empty { "No webhooks match." } }
         }
         nav.actions aria-label="Pages of the list" {
-            @if after.is_some() { a.button href=(url(page(None))) { "First page" } }
-            @if let Some(next) = &next { a.button rel="next" href=(url(page(Some(next)))) { "Older webhooks" } }
+            @if after.is_some() { a.button href=(url(page_link(None))) { "First page" } }
+            @if let Some(next) = &next { a.button rel="next" href=(url(page_link(Some(next)))) { "Older webhooks" } }
         }
     };
     Ok((rate, log))
 }
 
-/// Those that wait for their first result count neither way.
+/// Shows the share of webhooks that were delivered. Those without a first result yet are ignored.
 fn success_rate(newest: &[EndpointDelivery]) -> Markup {
-    let delivered = newest.iter().filter(|one| one.status == "delivered").count() as u64;
+    let delivered = newest.iter().filter(|delivery| delivery.status == "delivered").count() as u64;
     let failed =
-        newest.iter().filter(|one| one.status == "dead" || one.status != "delivered" && one.reason.is_some()).count()
+        newest.iter().filter(|delivery| delivery.status == "dead" || delivery.status != "delivered" && delivery.reason.is_some()).count()
             as u64;
     html! {
         @match (100 * delivered).checked_div(delivered + failed) {
@@ -100,9 +103,9 @@ fn success_rate(newest: &[EndpointDelivery]) -> Markup {
     }
 }
 
-fn filter(path: &str, fields: &Fields) -> Markup {
+fn filter_form(path: &str, fields: &Fields) -> Markup {
     let input = |label: &str, name: &str, example: &str| {
-        html! { label { (label) input name=(name) value=(fields.one(name).unwrap_or_default()) placeholder=(example); } }
+        html! { label { (label) input name=(name) value=(fields.get(name).unwrap_or_default()) placeholder=(example); } }
     };
     let states = [("delivered", "delivered"), ("pending,processing,held", "waiting"), ("dead", "dead")];
     html! {
@@ -115,14 +118,15 @@ fn filter(path: &str, fields: &Fields) -> Markup {
             (input("Since", "since", "2h or 2026-11-30"))
             label { "State" select name="state" {
                 option value="" { "any" }
-                @for (value, word) in states { option value=(value) selected[fields.one("state") == Some(value)] { (word) } }
+                @for (value, word) in states { option value=(value) selected[fields.get("state") == Some(value)] { (word) } }
             } }
-            label.check { input type="checkbox" name="failed" value="true" checked[fields.one("failed").is_some()]; "Only failed" }
+            label.check { input type="checkbox" name="failed" value="true" checked[fields.get("failed").is_some()]; "Only failed" }
             button { "Show" }
         }
     }
 }
 
+/// Shows one webhook. `back` is the URL that its "Resend" button returns to.
 fn row(
     id: MessageId,
     message: &MessageDetail,
@@ -144,7 +148,7 @@ fn row(
             details id={ "webhook-" (id) } {
                 summary {
                     b { (text(event_type.as_ref().unwrap_or(copy.as_ref().map_or(&summary.topic, |copy| &copy.topic)), 200)) } " "
-                    (state(&summary.state)) " "
+                    (state_tag(&summary.state)) " "
                     @if let Some(status) = last.and_then(|last| last.http_status) { code.bad[status >= 300] { (status) } " " }
                     span.hint {
                         @let key = copy.as_ref().and_then(|copy| copy.key.as_ref());
@@ -154,13 +158,13 @@ fn row(
                 }
                 @if let Some(record) = records.last() { ol.rows { (attempt(message, records.len() - 1, record, &mut ShownOnce::default())) } }
                 @if let Some(payload) = message.payload.as_ref().filter(|_| !has_body) {
-                    dl.facts { (block("payload", payload)) }
+                    dl.facts { (preformatted_fact("payload", payload)) }
                     p.hint { "To keep the headers and the body as they were sent, set " code { "record = \"full\"" } " in the manifest." }
                 }
                 p { a href=(url(format!("/messages/{id}"))) { "All attempts and details" } }
             }
             div.side {
-                (moment(last.map_or(summary.created_at_ms, |last| last.at_ms)))
+                (timestamp(last.map_or(summary.created_at_ms, |last| last.at_ms)))
                 @if can_resend {
                     form method="post" action=(url("/do/endpoints/resend-one")) {
                         (csrf_field())

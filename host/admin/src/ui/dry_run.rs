@@ -1,4 +1,7 @@
-//! The page that tries a plugin on dead letters. Nothing is sent or changed.
+//! The page for a dry run, which tries a plugin on dead letters. Nothing is sent or changed.
+//!
+//! The plugin's requests get simulated responses. The operator chooses between the recorded ones, a
+//! custom one, and one that a delivered message of the same topic received.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -9,12 +12,12 @@ use maud::{Markup, html};
 use tokio::time::Instant;
 
 use super::context::{csrf_field, url};
-use super::forms::Submitted;
-use super::frame::{Page, Shown};
+use super::forms::SubmittedForm;
+use super::frame::{Page, PageResult};
 use super::layout::{hidden, link_with, text};
 use crate::Admin;
-use crate::error::Problem;
-use crate::operations::dry_run::{Answers, DryRun, choose_by, summary, try_with_record};
+use crate::error::RequestError;
+use crate::operations::dry_run::{ResponseSource, DryRun, choose_by, summary, try_with_record};
 use crate::operations::filter::Terms;
 use crate::operations::format::short_id;
 use crate::operations::responses::{Body, Sample, Simulated};
@@ -25,85 +28,89 @@ const MESSAGES_MAX: usize = 50;
 /// No further message is tried after this time.
 const TIME_MAX: Duration = Duration::from_secs(10);
 
-/// The choices of the field `accepts`.
-const RESPONSES: [(&str, &str); 3] = [
+/// The values and labels of the form's field `accepts`, which chooses the simulated responses.
+const RESPONSE_MODES: [(&str, &str); 3] = [
     ("", "as recorded; 200 for new requests"),
     ("all", "200 or the custom response, for every request"),
     ("delivered", "as for a delivered message of the topic"),
 ];
-const STATUS: &str = "response_status";
-const HEADERS: &str = "response_headers";
-const BODY: &str = "response_body";
-const CUSTOM: [&str; 3] = [STATUS, HEADERS, BODY];
+const STATUS_FIELD: &str = "response_status";
+const HEADERS_FIELD: &str = "response_headers";
+const BODY_FIELD: &str = "response_body";
+const CUSTOM_RESPONSE_FIELDS: [&str; 3] = [STATUS_FIELD, HEADERS_FIELD, BODY_FIELD];
 
-pub async fn show(State(admin): State<Admin>, fields: Result<Query<Fields>, QueryRejection>) -> Shown {
+pub async fn show(State(admin): State<Admin>, fields: Result<Query<Fields>, QueryRejection>) -> PageResult {
     let Query(fields) = fields?;
-    fields.only(&[&Terms::ALL_NAMES, &["file", "accepts"], &CUSTOM])?;
-    Ok(page(&admin, &fields, html! {}).await)
+    fields.reject_unknown(&[&Terms::ALL_NAMES, &["file", "accepts"], &CUSTOM_RESPONSE_FIELDS])?;
+    Ok(render_page(&admin, &fields, html! {}).await)
 }
 
-pub async fn run(State(admin): State<Admin>, Submitted { fields, .. }: Submitted) -> Shown {
-    let (filter, file) = (fields.filter(&admin.handlers.routing())?, fields.one("file").unwrap_or_default());
-    let mut answers = answers(&fields).map_err(Problem::BadRequest)?;
+pub async fn run(State(admin): State<Admin>, SubmittedForm { fields, .. }: SubmittedForm) -> PageResult {
+    let (filter, file) = (fields.filter(&admin.handlers.routing())?, fields.get("file").unwrap_or_default());
+    let mut responses = parse_responses(&fields).map_err(RequestError::BadRequest)?;
     let loaded = admin.candidates.load(file).await;
-    let (_turn, plugin) = loaded.map_err(|why| Problem::BadRequest(format!("cannot try {file:?}: {why}")))?;
+    let (_sandbox_lock, plugin) = loaded.map_err(|why| RequestError::BadRequest(format!("cannot try {file:?}: {why}")))?;
     let ids = choose_by(&*admin.store, &plugin, filter, MESSAGES_MAX + 1).await?;
     let started = Instant::now();
     let mut runs = Vec::new();
     while runs.len() < ids.len().min(MESSAGES_MAX) && started.elapsed() < TIME_MAX {
-        runs.push(try_with_record(&*admin.store, &plugin, ids[runs.len()], &mut answers).await?);
+        runs.push(try_with_record(&*admin.store, &plugin, ids[runs.len()], &mut responses).await?);
     }
-    let tried = Vec::from_iter(runs.iter().map(|run| run.tried.clone()));
-    let serves = (admin.plugins)().iter().any(|serving| serving.digest.as_ref() == Some(&plugin.digest));
-    // The dry run says nothing about other topics.
-    let topics: BTreeSet<&str> = tried.iter().map(|tried| tried.topic.as_str()).collect();
-    let proved = fields.terms().with("state", &[]).with("topic", &Vec::from_iter(topics));
-    let sample = match tried.iter().find(|tried| tried.may_need_a_body) {
-        Some(tried) => Some(Sample::of_topic(&*admin.store, &tried.topic).await?.ok()),
+    let outcomes = Vec::from_iter(runs.iter().map(|run| run.tried.clone()));
+    let is_deployed = (admin.plugins)().iter().any(|deployed| deployed.digest.as_ref() == Some(&plugin.digest));
+    // Offer a redrive only for the topics that were tried.
+    let topics: BTreeSet<&str> = outcomes.iter().map(|outcome| outcome.topic.as_str()).collect();
+    let redrive_terms = fields.terms().with("state", &[]).with("topic", &Vec::from_iter(topics));
+    // If the plugin may have needed a response body, look for a real response to offer.
+    let sample = match outcomes.iter().find(|outcome| outcome.may_need_a_body) {
+        Some(outcome) => Some(Sample::of_topic(&*admin.store, &outcome.topic).await?.ok()),
         None => None,
     };
     let results = html! {
-        @if tried.is_empty() { p.panel.empty { "No message of this plugin's topics matches." } } @else {
+        @if outcomes.is_empty() { p.panel.empty { "No message of this plugin's topics matches." } } @else {
             div.head {
-                h2 { (summary(&tried)) }
-                a.button href=(url(link_with("/confirm/redrive", &proved, &[]))) { "Redrive…" }
+                h2 { (summary(&outcomes)) }
+                a.button href=(url(link_with("/confirm/redrive", &redrive_terms, &[]))) { "Redrive…" }
             }
-            @if !serves { p.caveat { "This version is not deployed yet. Move it into the plugins folder of each relay before you redrive." } }
-            @if let Some(sample) = sample { (offer(sample)) }
-            @if tried.len() < ids.len() { p.caveat { "More messages match. " code { "outboxd plugin try" } " tries any number." } }
+            @if !is_deployed { p.caveat { "This version is not deployed yet. Move it into the plugins folder of each relay before you redrive." } }
+            @if let Some(sample) = sample { (sample_response_offer(sample)) }
+            @if outcomes.len() < ids.len() { p.caveat { "More messages match. " code { "outboxd plugin try" } " tries any number." } }
             ul.rows.panel { @for run in &runs { (row(run)) } }
         }
     };
-    Ok(page(&admin, &fields, results).await)
+    Ok(render_page(&admin, &fields, results).await)
 }
 
-/// Returns the value of [`RESPONSES`] that applies. The button of an offer and a custom response override the selection.
-fn responses(fields: &Fields) -> &str {
-    match fields.one("offered").or(fields.one("accepts")) {
-        Some("delivered") if fields.one(BODY).is_none() => "delivered",
-        None if CUSTOM.iter().all(|name| fields.one(name).is_none()) => "",
+/// Returns the value of [`RESPONSE_MODES`] that applies. A custom response overrides the field
+/// `accepts`, and so does the button in [`sample_response_offer`], which sends `offered`.
+fn response_mode(fields: &Fields) -> &str {
+    match fields.get("offered").or(fields.get("accepts")) {
+        Some("delivered") if fields.get(BODY_FIELD).is_none() => "delivered",
+        None if CUSTOM_RESPONSE_FIELDS.iter().all(|name| fields.get(name).is_none()) => "",
         _ => "all",
     }
 }
 
-fn answers(fields: &Fields) -> Result<Answers, String> {
-    let body = match (responses(fields), fields.one(BODY)) {
-        ("", _) => return Ok(Answers::Recorded),
+fn parse_responses(fields: &Fields) -> Result<ResponseSource, String> {
+    let body = match (response_mode(fields), fields.get(BODY_FIELD)) {
+        ("", _) => return Ok(ResponseSource::Recorded),
         ("delivered", _) => Body::OfDelivered,
         // Browsers send each line break of a text area as CRLF.
         (_, Some(body)) => Body::Given(vec![body.replace("\r\n", "\n")]),
         (_, None) => Body::Empty,
     };
-    let status = fields.one(STATUS).map(|text| text.parse().map_err(|_| format!("{text:?} is not an HTTP status")));
-    let lines = fields.one(HEADERS).unwrap_or_default().lines().filter(|line| !line.trim().is_empty());
+    let status = fields.get(STATUS_FIELD).map(|text| text.parse().map_err(|_| format!("{text:?} is not an HTTP status")));
+    let lines = fields.get(HEADERS_FIELD).unwrap_or_default().lines().filter(|line| !line.trim().is_empty());
     let headers = lines.map(|line| match line.split_once(':') {
         Some((name, value)) => Ok((name.trim().to_owned(), value.trim().to_owned())),
         None => Err(format!("the response header {line:?} has no colon; write one \"Name: value\" per line")),
     });
-    Simulated::new(status.transpose()?, &headers.collect::<Result<Vec<_>, _>>()?, body).map(Answers::Assumed)
+    Simulated::new(status.transpose()?, &headers.collect::<Result<Vec<_>, _>>()?, body).map(ResponseSource::Assumed)
 }
 
-fn offer(sample: Option<Sample>) -> Markup {
+/// Says that the plugin may need a response body, and offers to try again with that of a delivered
+/// message, if there is one.
+fn sample_response_offer(sample: Option<Sample>) -> Markup {
     html! {
         div.caveat {
             p { "The body of the simulated response was missing or truncated. If the plugin reads its response, enter one under “Custom response”." }
@@ -115,7 +122,7 @@ fn offer(sample: Option<Sample>) -> Markup {
     }
 }
 
-async fn page(admin: &Admin, fields: &Fields, results: Markup) -> Page {
+async fn render_page(admin: &Admin, fields: &Fields, results: Markup) -> Page {
     let (files, terms) = (admin.candidates.files().await, fields.terms());
     let body = html! {
         h1 { "Try a plugin" }
@@ -128,18 +135,18 @@ async fn page(admin: &Admin, fields: &Fields, results: Markup) -> Page {
             (csrf_field())
             @for (name, value) in terms.pairs() { (hidden(name, value)) }
             label.wide { "Plugin" select name="file" required {
-                @for file in &files { option value=(file) selected[fields.one("file") == Some(file)] { (file) } }
+                @for file in &files { option value=(file) selected[fields.get("file") == Some(file)] { (file) } }
             } }
             label.wide { "Responses" select name="accepts" {
-                @for (value, name) in RESPONSES { option value=(value) selected[value == responses(fields)] { (name) } }
+                @for (value, name) in RESPONSE_MODES { option value=(value) selected[value == response_mode(fields)] { (name) } }
             } }
             button.primary { "Try" }
-            details open[CUSTOM.iter().any(|name| fields.one(name).is_some())] {
+            details open[CUSTOM_RESPONSE_FIELDS.iter().any(|name| fields.get(name).is_some())] {
                 summary { "Custom response" }
                 div.filter {
-                    label { "Status" input name=(STATUS) type="number" min="200" max="599" placeholder="200" value=[fields.one(STATUS)]; }
-                    label.wide { "Headers" textarea name=(HEADERS) rows="4" placeholder="Location: /charges/ch_1" { (fields.one(HEADERS).unwrap_or_default()) } }
-                    label.wide { "Body" textarea name=(BODY) rows="4" placeholder=r#"{"id": "ch_1"}"# { (fields.one(BODY).unwrap_or_default()) } }
+                    label { "Status" input name=(STATUS_FIELD) type="number" min="200" max="599" placeholder="200" value=[fields.get(STATUS_FIELD)]; }
+                    label.wide { "Headers" textarea name=(HEADERS_FIELD) rows="4" placeholder="Location: /charges/ch_1" { (fields.get(HEADERS_FIELD).unwrap_or_default()) } }
+                    label.wide { "Body" textarea name=(BODY_FIELD) rows="4" placeholder=r#"{"id": "ch_1"}"# { (fields.get(BODY_FIELD).unwrap_or_default()) } }
                 }
             }
         }

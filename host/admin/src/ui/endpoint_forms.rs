@@ -1,5 +1,5 @@
-//! Carries out the forms that change endpoints. A new secret is shown in the response itself, because a redirect would put
-//! it into a URL.
+//! Handles the forms that add and change endpoints. A new secret is shown in the response itself,
+//! because a redirect would put it into a URL.
 
 use std::collections::BTreeMap;
 
@@ -13,11 +13,11 @@ use serde::Deserialize;
 
 use super::context::url;
 use super::endpoint::path;
-use super::forms::Submitted;
-use super::frame::{Page, ProblemPage};
+use super::forms::SubmittedForm;
+use super::frame::{Page, ErrorPage};
 use super::layout::text;
 use crate::Admin;
-use crate::error::Problem;
+use crate::error::RequestError;
 use crate::operations::actor::Person;
 use crate::operations::bulk::Done;
 use crate::operations::endpoints::{self, Update, parse_grace};
@@ -42,68 +42,70 @@ pub enum Action {
 
 pub async fn add(
     State(admin): State<Admin>,
-    Extension(person): Extension<Person>,
-    form: Submitted,
-) -> Result<Page, ProblemPage> {
+    Extension(operator): Extension<Person>,
+    form: SubmittedForm,
+) -> Result<Page, ErrorPage> {
     let fields = &form.fields;
-    fields.only(&[&["tenant", "url", "topics", "headers", "secret"]])?;
-    let (tenant, secret) = (fields.one("tenant").unwrap_or_default(), fields.one("secret").map(Into::into));
-    let (id, secret) = endpoints::add(&*admin.store, &person, tenant, update(fields)?, secret).await?;
+    fields.reject_unknown(&[&["tenant", "url", "topics", "headers", "secret"]])?;
+    let (tenant, secret) = (fields.get("tenant").unwrap_or_default(), fields.get("secret").map(Into::into));
+    let (id, secret) = endpoints::add(&*admin.store, &operator, tenant, parse_update(fields)?, secret).await?;
     Ok(secret_page("The endpoint was added", &id, &secret))
 }
 
 pub async fn act(
     State(admin): State<Admin>,
-    Extension(person): Extension<Person>,
+    Extension(operator): Extension<Person>,
     action: Result<Path<Action>, PathRejection>,
-    form: Submitted,
-) -> Result<Response, ProblemPage> {
+    form: SubmittedForm,
+) -> Result<Response, ErrorPage> {
     let (Path(action), fields, store) = (action?, &form.fields, &*admin.store);
-    fields.only(&[&["id", "back", "url", "topics", "headers", "no_headers", "grace", "secret", "message"]])?;
-    let endpoint = endpoints::find(store, fields.one("id").unwrap_or_default(), None).await?;
+    fields.reject_unknown(&[&["id", "back", "url", "topics", "headers", "no_headers", "grace", "secret", "message"]])?;
+    let endpoint = endpoints::find(store, fields.get("id").unwrap_or_default(), None).await?;
     let mut changed = 1;
     let mut in_doubt_skipped = 0;
     match action {
-        Action::Update => endpoints::update(store, &person, &endpoint, update(fields)?).await?,
+        Action::Update => endpoints::update(store, &operator, &endpoint, parse_update(fields)?).await?,
         Action::Rotate => {
-            let (secret, grace) = (fields.one("secret").map(Into::into), parse_grace(fields.one("grace"))?);
-            let secret = endpoints::rotate(store, &person, &endpoint, secret, grace).await?;
+            let (secret, grace) = (fields.get("secret").map(Into::into), parse_grace(fields.get("grace"))?);
+            let secret = endpoints::rotate(store, &operator, &endpoint, secret, grace).await?;
             return Ok(secret_page("The secret was rotated", &endpoint.id, &secret).into_response());
         }
-        Action::Disable => endpoints::disable(store, &person, &endpoint, None).await?,
-        Action::Enable => endpoints::enable(store, &person, &endpoint).await?,
+        Action::Disable => endpoints::disable(store, &operator, &endpoint, None).await?,
+        Action::Enable => endpoints::enable(store, &operator, &endpoint).await?,
         Action::Resend => {
-            let resent = endpoints::resend(store, &person, &endpoint, parse_rate(None)?, admin.types()).await?;
+            let resent = endpoints::resend(store, &operator, &endpoint, parse_rate(None)?, admin.event_types()).await?;
             changed = resent.count;
             in_doubt_skipped = resent.in_doubt_skipped;
         }
         Action::ResendOne => {
-            let ids = vec![parse_id(fields.one("message").unwrap_or_default())?];
+            let ids = vec![parse_id(fields.get("message").unwrap_or_default())?];
             let request = Request { ids, endpoint: Some(endpoint.id), ..Request::default() };
             let replay =
-                Replay::new(store, request, admin.handlers.routing(), now_ms()).await?.with_types(admin.types());
-            changed = replay.carry_out(store, &replay.select(store, 1).await?, &person, &|_| {}).await?.changed;
+                Replay::new(store, request, admin.handlers.routing(), now_ms()).await?.with_types(admin.event_types());
+            changed = replay.carry_out(store, &replay.select(store, 1).await?, &operator, &|_| {}).await?.changed;
         }
-        Action::Delete => endpoints::delete(store, &person, &endpoint).await?,
-        Action::Test => endpoints::send_test_event(store, &person, &endpoint).await.map(|_| ())?,
+        Action::Delete => endpoints::delete(store, &operator, &endpoint).await?,
+        Action::Test => endpoints::send_test_event(store, &operator, &endpoint).await.map(|_| ())?,
     }
-    let back = form.back(Done { changed, more: false }) + &super::notice::in_doubt_skipped(in_doubt_skipped);
+    let back = form.redirect_url(Done { changed, more: false }) + &super::notice::in_doubt_parameter(in_doubt_skipped);
     Ok(Redirect::to(&back).into_response())
 }
 
-fn update(fields: &Fields) -> Result<Update, Problem> {
-    let lines = |name: &str| fields.one(name).map(|text| text.lines().map(str::trim).filter(|line| !line.is_empty()));
+/// Reads the URL, topics and headers from a form. An empty field changes nothing, and `no_headers`
+/// removes all headers.
+fn parse_update(fields: &Fields) -> Result<Update, RequestError> {
+    let lines = |name: &str| fields.get(name).map(|text| text.lines().map(str::trim).filter(|line| !line.is_empty()));
     // The error does not quote the line, which may be a credential.
     let header = |line: &str| match line.split_once('=') {
         Some((name, value)) => Ok((name.trim().to_owned(), value.trim().to_owned())),
-        None => Err(Problem::BadRequest("write each header on its own line, as NAME=VALUE".into())),
+        None => Err(RequestError::BadRequest("write each header on its own line, as NAME=VALUE".into())),
     };
     let headers: Option<BTreeMap<String, String>> =
         lines("headers").map(|lines| lines.map(header).collect::<Result<_, _>>()).transpose()?;
     Ok(Update {
-        url: fields.one("url").map(|url| url.trim().into()),
+        url: fields.get("url").map(|url| url.trim().into()),
         topics: lines("topics").map(endpoints::split_topics),
-        headers: match fields.one("no_headers") {
+        headers: match fields.get("no_headers") {
             Some(_) => Some(BTreeMap::new()),
             None => headers.filter(|headers| !headers.is_empty()),
         },

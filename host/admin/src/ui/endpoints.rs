@@ -6,9 +6,9 @@ use maud::{Markup, html};
 use outboxd_store::Endpoint;
 
 use super::context::{csrf_field, outbox_field, relative, url};
-use super::endpoint::{health, path};
-use super::frame::{Page, Shown};
-use super::layout::{link, moment, text};
+use super::endpoint::{health_tag, path};
+use super::frame::{Page, PageResult};
+use super::layout::{link, timestamp, text};
 use super::notice;
 use crate::Admin;
 use crate::operations::format::sentence;
@@ -16,17 +16,17 @@ use crate::operations::{OperationError, endpoints};
 use crate::query::Fields;
 
 /// Most endpoints on one page.
-const PAGE: u32 = 50;
+const PAGE_SIZE: u32 = 50;
 
-pub async fn show(State(admin): State<Admin>, fields: Result<Query<Fields>, QueryRejection>) -> Shown {
+pub async fn show(State(admin): State<Admin>, fields: Result<Query<Fields>, QueryRejection>) -> PageResult {
     let Query(fields) = fields?;
-    fields.only(&[&["tenant", "state", "after"], notice::PARAMETERS])?;
+    fields.reject_unknown(&[&["tenant", "state", "after"], notice::PARAMETERS])?;
     if let Err(OperationError::Invalid(why)) = endpoints::require_enabled(&*admin.store).await {
         return Ok(Page::new("Endpoints", html! { h1 { "Endpoints" } p.panel.empty { (sentence(&why)) "." } }));
     }
-    let (tenant, state, after) = (fields.one("tenant"), fields.one("state"), fields.one("after"));
-    let found = endpoints::list_by_state(&*admin.store, (tenant, state), after, PAGE).await?;
-    let page = |after: Option<&str>| link("/endpoints", &[("tenant", tenant), ("state", state), ("after", after)]);
+    let (tenant, state, after) = (fields.get("tenant"), fields.get("state"), fields.get("after"));
+    let found = endpoints::list_by_state(&*admin.store, (tenant, state), after, PAGE_SIZE).await?;
+    let page_link = |after: Option<&str>| link("/endpoints", &[("tenant", tenant), ("state", state), ("after", after)]);
     let body = html! {
         h1 { "Endpoints" }
         p.hint { "Your customers' webhook endpoints, oldest first." }
@@ -35,8 +35,8 @@ pub async fn show(State(admin): State<Admin>, fields: Result<Query<Fields>, Quer
             label { "Tenant" input name="tenant" value=(tenant.unwrap_or_default()); }
             label { "State" select name="state" {
                 option value="" { "any" }
-                @for one in ["enabled", endpoints::FAILING, "disabled"] {
-                    option selected[state == Some(one)] { (one) }
+                @for choice in ["enabled", endpoints::FAILING, "disabled"] {
+                    option selected[state == Some(choice)] { (choice) }
                 }
             } }
             button { "Show" }
@@ -46,8 +46,8 @@ pub async fn show(State(admin): State<Admin>, fields: Result<Query<Fields>, Quer
             @else { ul.rows { @for endpoint in &found.endpoints { (row(endpoint)) } } }
         }
         nav.actions aria-label="Pages of the list" {
-            @if after.is_some() { a.button href=(url(page(None))) { "First page" } }
-            @if let Some(next) = &found.next { a.button rel="next" href=(url(page(Some(next)))) { "Next page" } }
+            @if after.is_some() { a.button href=(url(page_link(None))) { "First page" } }
+            @if let Some(next) = &found.next { a.button rel="next" href=(url(page_link(Some(next)))) { "Next page" } }
         }
         div.changes {
             h2 { "Add an endpoint" }
@@ -65,10 +65,11 @@ pub async fn show(State(admin): State<Admin>, fields: Result<Query<Fields>, Quer
     Ok(Page::new("Endpoints", body))
 }
 
-/// Lists a customer's endpoints above the results of a search for their name. Any other text finds none.
+/// Lists the endpoints of the tenant `name`, for the top of a search's results. It shows nothing if
+/// no tenant has that name.
 pub async fn of_tenant(admin: &Admin, name: Option<&str>) -> Markup {
     let found = match name {
-        Some(name) => endpoints::list_by_state(&*admin.store, (Some(name), None), None, PAGE).await.ok(),
+        Some(name) => endpoints::list_by_state(&*admin.store, (Some(name), None), None, PAGE_SIZE).await.ok(),
         None => None,
     };
     html! {
@@ -79,17 +80,17 @@ pub async fn of_tenant(admin: &Admin, name: Option<&str>) -> Markup {
     }
 }
 
-/// A customer's URL is never a link.
+/// Shows one endpoint. Its URL is deliberately not a link, since a customer chose it.
 fn row(endpoint: &Endpoint) -> Markup {
     html! {
         li {
             div {
                 a.title href=(url(path(&endpoint.id))) { (text(&endpoint.tenant, 255)) " " code { (text(&endpoint.id, 255)) } }
-                " " (health(endpoint))
+                " " (health_tag(endpoint))
                 p.clip { code { (text(&endpoint.url, 300)) } }
                 p.clip.hint { @if endpoint.topics == ["*"] { "all topics" } @else { (text(&endpoint.topics.join(", "), 300)) } }
             }
-            div.side { (moment(endpoint.created_at_ms)) }
+            div.side { (timestamp(endpoint.created_at_ms)) }
         }
     }
 }

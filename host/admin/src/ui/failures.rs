@@ -6,13 +6,13 @@ use maud::{Markup, html};
 use outboxd_base::times::{minute, now_ms, parse_moment};
 use outboxd_core::CopyTopic;
 
-use super::chart::{curve, source};
+use super::chart::{sparkline, source_note};
 use super::context::url;
-use super::frame::{Page, Shown};
-use super::layout::{link_with, periods, text};
+use super::frame::{Page, PageResult};
+use super::layout::{link_with, period_switch, text};
 use super::notice;
 use crate::Admin;
-use crate::error::Problem;
+use crate::error::RequestError;
 use crate::operations::activity::Activity;
 use crate::operations::causes::{Causes, Group};
 use crate::operations::filter::Terms;
@@ -23,14 +23,14 @@ use crate::topics::causes;
 /// Most groups on the page.
 const GROUPS_MAX: usize = 100;
 
-pub async fn show(State(admin): State<Admin>, fields: Result<Query<Fields>, QueryRejection>) -> Shown {
+pub async fn show(State(admin): State<Admin>, fields: Result<Query<Fields>, QueryRejection>) -> PageResult {
     let Query(fields) = fields?;
-    fields.only(&[&["topic", "plugin", "cause", "period", "at"], notice::PARAMETERS])?;
+    fields.reject_unknown(&[&["topic", "plugin", "cause", "period", "at"], notice::PARAMETERS])?;
     let period = fields.period()?;
-    let at = moment_of(&fields)?;
+    let at = selected_time(&fields)?;
     let (Causes { mut groups, more }, activity) =
         causes(&admin, period, &fields.filter(&admin.handlers.routing())?).await?;
-    keep_at(&mut groups, &activity, at);
+    retain_failed_at(&mut groups, &activity, at);
     let terms = fields.terms().with("cause", &[]);
     let names = Vec::from_iter(terms.pairs().map(|(_, name)| name));
     let body = html! {
@@ -40,10 +40,10 @@ pub async fn show(State(admin): State<Admin>, fields: Result<Query<Fields>, Quer
                 @if !names.is_empty() { " of " (text(&names.join(", "), 300)) }
                 @if let Some(at) = at { " at " (minute(at)) " UTC" }
             }
-            (periods(period, |period| link_with("/failures", &fields.terms(), &[("period", Some(period))])))
+            (period_switch(period, |period| link_with("/failures", &fields.terms(), &[("period", Some(period))])))
         }
         p.hint {
-            (source(&activity)) " Dead and waiting messages are counted regardless of age. "
+            (source_note(&activity)) " Dead and waiting messages are counted regardless of age. "
             @if at.is_some() || !fields.terms().is_empty() { a href=(url("/failures")) { "Show all failures" } }
         }
         @if more { p.caveat { "Only the newest undelivered messages were grouped, so these counts are too low. A redrive counts its messages again." } }
@@ -55,14 +55,14 @@ pub async fn show(State(admin): State<Admin>, fields: Result<Query<Fields>, Quer
     Ok(Page::new("Failures", body))
 }
 
-/// Reads the time that a click on a chart selects.
-pub fn moment_of(fields: &Fields) -> Result<Option<i64>, Problem> {
-    let parse = |at| parse_moment(at, now_ms()).ok_or(Problem::BadRequest(format!("at {at:?} is not a time")));
-    fields.one("at").map(parse).transpose()
+/// Parses the parameter `at`, which a click on a bar of the chart sets.
+pub fn selected_time(fields: &Fields) -> Result<Option<i64>, RequestError> {
+    let parse = |at| parse_moment(at, now_ms()).ok_or(RequestError::BadRequest(format!("at {at:?} is not a time")));
+    fields.get("at").map(parse).transpose()
 }
 
-/// Keeps the groups with attempts at that time, if there is one.
-pub fn keep_at(groups: &mut Vec<Group>, activity: &Activity, at: Option<i64>) {
+/// If `at` is set, keeps only the groups that had failed attempts in its time slot.
+pub fn retain_failed_at(groups: &mut Vec<Group>, activity: &Activity, at: Option<i64>) {
     let Some(at) = at else { return };
     let slot = usize::try_from(at.saturating_sub(activity.since_ms).div_euclid(activity.slot_ms)).unwrap_or(usize::MAX);
     groups.retain(|group| group.curve.get(slot) > Some(&0));
@@ -75,13 +75,14 @@ fn topic_title(topic: &str) -> String {
     }
 }
 
+/// Shows the failures with one cause, and the actions for them.
 fn row(group: &Group, terms: &Terms) -> Markup {
     let terms = terms.with("cause", &[&group.cause]);
-    let page = |path: &str, state: Option<&str>| link_with(path, &terms, &[("state", state)]);
+    let page_link = |path: &str, state: Option<&str>| link_with(path, &terms, &[("state", state)]);
     html! {
         li.group {
             div {
-                h2 { a.title href=(url(page("/messages", None))) { (text(&cause_title(&group.cause), 500)) } }
+                h2 { a.title href=(url(page_link("/messages", None))) { (text(&cause_title(&group.cause), 500)) } }
                 p.hint {
                     (group.how_often().unwrap_or("No attempts in this period".into()))
                     @if !group.topics.is_empty() { " · " (text(&Vec::from_iter(group.topics.iter().map(|topic| topic_title(topic))).join(", "), 300)) }
@@ -93,23 +94,23 @@ fn row(group: &Group, terms: &Terms) -> Markup {
                 }
                 div.actions {
                     @if group.dead > 0 {
-                        // A redrive would only fail again.
+                        // A redrive to a disabled endpoint would only fail again.
                         @if is_disabled_endpoint(&group.cause) {
                             a.button.primary href=(url("/endpoints?state=disabled")) { "Enable…" }
                         } @else {
-                            a.button.primary href=(url(page("/confirm/redrive", None))) { "Redrive…" }
-                            a.button href=(url(page("/try", Some("dead")))) { "Try a plugin…" }
+                            a.button.primary href=(url(page_link("/confirm/redrive", None))) { "Redrive…" }
+                            a.button href=(url(page_link("/try", Some("dead")))) { "Try a plugin…" }
                         }
-                        a.button href=(url(page("/confirm/discard", Some("dead")))) { "Discard…" }
+                        a.button href=(url(page_link("/confirm/discard", Some("dead")))) { "Discard…" }
                     }
-                    @if group.waiting > 0 { a.button href=(url(page("/confirm/retry-now", None))) { "Retry now…" } }
+                    @if group.waiting > 0 { a.button href=(url(page_link("/confirm/retry-now", None))) { "Retry now…" } }
                 }
             }
             div.side {
-                (curve(&group.curve, "bad"))
-                @if group.dead > 0 { a.tag.bad href=(url(page("/messages", Some("dead")))) { (counted(group.dead, "dead letter")) } " " }
+                (sparkline(&group.curve, "bad"))
+                @if group.dead > 0 { a.tag.bad href=(url(page_link("/messages", Some("dead")))) { (counted(group.dead, "dead letter")) } " " }
                 @if group.waiting > 0 {
-                    a.tag.warn href=(url(page("/messages", Some("pending,processing,held")))) { (number(group.waiting)) " waiting" }
+                    a.tag.warn href=(url(page_link("/messages", Some("pending,processing,held")))) { (number(group.waiting)) " waiting" }
                 }
             }
         }

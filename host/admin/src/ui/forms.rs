@@ -1,4 +1,7 @@
-//! Carries out the forms of the page, and leads back to the page that sent them.
+//! Handles the forms that act on messages, topics, plugins and keys.
+//!
+//! Each handler redirects to the page in the form's field `back`. It adds the result to that URL,
+//! and `notice.rs` shows it there.
 
 use axum::Extension;
 use axum::extract::rejection::PathRejection;
@@ -6,134 +9,139 @@ use axum::extract::{Form, FromRequest, Path, Request, State};
 use axum::http::header::ORIGIN;
 use axum::response::Redirect;
 
-use super::frame::ProblemPage;
+use super::frame::ErrorPage;
 use crate::Admin;
 use crate::actions::{self, ActionRequest, FilterValue, KeyAction, TopicAction};
-use crate::error::Problem;
+use crate::error::RequestError;
 use crate::operations::act::{Action, RATE_DEFAULT};
 use crate::operations::actor::Person;
 use crate::operations::bulk::Done;
 use crate::operations::filter::Terms;
 use crate::query::Fields;
 
-/// The terms of a search carry this before their names, since `id` is a selected message.
-pub const TERM: &str = "where.";
+/// The prefix of the form fields that are search filters. Without it, the filter `id` could not be
+/// told from the `id` of a selected message.
+pub const FILTER_PREFIX: &str = "where.";
 
-/// A form that names the site that it comes from. Every browser names it, and `guard` has checked the name; any other
-/// form could come from another site.
-pub struct Submitted {
+/// An extractor for a form that a browser has posted.
+///
+/// It requires the header Origin or Sec-Fetch-Site, whose value `guard` has checked. Browsers send
+/// at least one of them. A request with neither could come from another site.
+pub struct SubmittedForm {
     pub fields: Fields,
-    /// The last part of the path.
+    /// The last segment of the request's path, such as `redrive`.
     action: String,
 }
 
-impl FromRequest<Admin> for Submitted {
-    type Rejection = ProblemPage;
+impl FromRequest<Admin> for SubmittedForm {
+    type Rejection = ErrorPage;
 
-    async fn from_request(request: Request, admin: &Admin) -> Result<Self, ProblemPage> {
+    async fn from_request(request: Request, admin: &Admin) -> Result<Self, ErrorPage> {
         if !request.headers().contains_key(ORIGIN) && !request.headers().contains_key("sec-fetch-site") {
             let why = "the request has no Origin, as forms of a browser have; programs use /api";
-            return Err(Problem::BadRequest(why.into()).into());
+            return Err(RequestError::BadRequest(why.into()).into());
         }
         let action = request.uri().path().rsplit('/').next().unwrap_or_default().into();
         let Form(fields) = Form::from_request(request, admin).await?;
-        Ok(Submitted { fields, action })
+        Ok(SubmittedForm { fields, action })
     }
 }
 
-impl Submitted {
-    /// The page that the form names, with a notice. Only paths of this server are accepted.
-    pub fn back(&self, done: Done) -> String {
-        self.back_after(&self.action, done)
+impl SubmittedForm {
+    /// Returns the URL from the field `back`, with the result as parameters. Anything but a path on
+    /// this server is replaced by `/`.
+    pub fn redirect_url(&self, done: Done) -> String {
+        self.redirect_url_for(&self.action, done)
     }
 
-    fn back_after(&self, action: &str, done: Done) -> String {
-        let own = |path: &&str| {
+    fn redirect_url_for(&self, action: &str, done: Done) -> String {
+        let is_local_path = |path: &&str| {
             let rest = path.strip_prefix('/');
             rest.is_some_and(|rest| !rest.starts_with('/'))
                 && path.bytes().all(|byte| byte.is_ascii_graphic() && byte != b'\\')
         };
-        let path = self.fields.one("back").filter(own).unwrap_or("/");
+        let path = self.fields.get("back").filter(is_local_path).unwrap_or("/");
         let separator = if path.contains('?') { '&' } else { '?' };
         format!("{path}{separator}done={action}&changed={}&more={}", done.changed, done.more)
     }
 }
 
-pub async fn act(
+pub async fn act_on_messages(
     State(admin): State<Admin>,
-    Extension(person): Extension<Person>,
+    Extension(operator): Extension<Person>,
     action: Result<Path<Action>, PathRejection>,
-    form: Submitted,
-) -> Result<Redirect, ProblemPage> {
+    form: SubmittedForm,
+) -> Result<Redirect, ErrorPage> {
     let (Path(action), fields) = (action?, &form.fields);
-    let one = |name: &str| fields.one(name).map(str::to_owned);
-    let filters = Terms::ALL_NAMES.map(|name| format!("{TERM}{name}"));
-    let own = ["id", "topic", "reason", "all", "rate", "include_expired", "selection", "back"];
-    fields.only(&[&own, &filters.each_ref().map(String::as_str)])?;
+    let field = |name: &str| fields.get(name).map(str::to_owned);
+    let filter_names = Terms::ALL_NAMES.map(|name| format!("{FILTER_PREFIX}{name}"));
+    let option_names = ["id", "topic", "reason", "all", "rate", "include_expired", "selection", "back"];
+    fields.reject_unknown(&[&option_names, &filter_names.each_ref().map(String::as_str)])?;
     let filters = fields.pairs().filter_map(|(name, value)| {
-        let name = name.strip_prefix(TERM).or(matches!(name, "topic" | "reason").then_some(name))?;
+        let name = name.strip_prefix(FILTER_PREFIX).or(matches!(name, "topic" | "reason").then_some(name))?;
         Some((name.to_owned(), FilterValue::One(value.into())))
     });
     let request = ActionRequest {
-        ids: fields.all("id").iter().flat_map(|ids| ids.split(' ')).map(Into::into).collect(),
-        all: one("all").is_some(),
+        ids: fields.get_all("id").iter().flat_map(|ids| ids.split(' ')).map(Into::into).collect(),
+        all: field("all").is_some(),
         filters: filters.collect(),
-        rate: one("rate").filter(|rate| rate != RATE_DEFAULT),
-        include_expired: one("include_expired").is_some(),
+        rate: field("rate").filter(|rate| rate != RATE_DEFAULT),
+        include_expired: field("include_expired").is_some(),
         include_recipients: true,
-        selection: one("selection"),
+        selection: field("selection"),
         ..ActionRequest::default()
     };
     let prepared = request.prepare(&admin, action).await?;
-    let result = prepared.carry_out(&admin, &person).await?;
+    let result = prepared.carry_out(&admin, &operator).await?;
     let spacing_ms = u64::try_from(prepared.plan.spacing.as_millis()).unwrap_or(u64::MAX);
-    let details = [
+    let notice_parameters = [
         request.rate.map(|_| format!("&spacing_ms={spacing_ms}")),
         (result.skipped > 0).then(|| format!("&skipped={}", result.skipped)),
         (result.caveats.expired > 0).then(|| format!("&expired={}", result.caveats.expired)),
-        Some(super::notice::in_doubt_skipped(result.in_doubt_skipped)),
+        Some(super::notice::in_doubt_parameter(result.in_doubt_skipped)),
     ];
-    Ok(Redirect::to(&details.into_iter().flatten().fold(form.back(result.done), |url, detail| url + &detail)))
+    Ok(Redirect::to(&notice_parameters.into_iter().flatten().fold(form.redirect_url(result.done), |url, parameter| url + &parameter)))
 }
 
 pub async fn act_on_topic(
     State(admin): State<Admin>,
-    Extension(person): Extension<Person>,
+    Extension(operator): Extension<Person>,
     action: Result<Path<TopicAction>, PathRejection>,
-    form: Submitted,
-) -> Result<Redirect, ProblemPage> {
-    let done = actions::act_on_topic(&admin, &person, action?.0, form.fields.one("topic").unwrap_or_default()).await?;
-    Ok(Redirect::to(&form.back(done)))
+    form: SubmittedForm,
+) -> Result<Redirect, ErrorPage> {
+    let done = actions::act_on_topic(&admin, &operator, action?.0, form.fields.get("topic").unwrap_or_default()).await?;
+    Ok(Redirect::to(&form.redirect_url(done)))
 }
 
 pub async fn act_on_plugin(
     State(admin): State<Admin>,
-    Extension(person): Extension<Person>,
+    Extension(operator): Extension<Person>,
     action: Result<Path<TopicAction>, PathRejection>,
-    form: Submitted,
-) -> Result<Redirect, ProblemPage> {
+    form: SubmittedForm,
+) -> Result<Redirect, ErrorPage> {
     let done =
-        actions::act_on_plugin(&admin, &person, action?.0, form.fields.one("plugin").unwrap_or_default()).await?;
-    Ok(Redirect::to(&form.back_after(&format!("{}-plugin", form.action), done)))
+        actions::act_on_plugin(&admin, &operator, action?.0, form.fields.get("plugin").unwrap_or_default()).await?;
+    Ok(Redirect::to(&form.redirect_url_for(&format!("{}-plugin", form.action), done)))
 }
 
-/// Takes one `topic` and `key`, or several `chosen` pairs of both.
+/// Acts on the key in the fields `topic` and `key`, and on those in `chosen`. Each value of
+/// `chosen` is a JSON array of a topic and a key.
 pub async fn act_on_key(
     State(admin): State<Admin>,
-    Extension(person): Extension<Person>,
+    Extension(operator): Extension<Person>,
     action: Result<Path<KeyAction>, PathRejection>,
-    form: Submitted,
-) -> Result<Redirect, ProblemPage> {
+    form: SubmittedForm,
+) -> Result<Redirect, ErrorPage> {
     let (Path(action), fields) = (action?, &form.fields);
     let mut keys: Vec<(String, String)> =
-        fields.all("chosen").iter().filter_map(|pair| serde_json::from_str(pair).ok()).collect();
-    keys.extend(fields.one("topic").map(|topic| (topic.into(), fields.one("key").unwrap_or_default().into())));
+        fields.get_all("chosen").iter().filter_map(|pair| serde_json::from_str(pair).ok()).collect();
+    keys.extend(fields.get("topic").map(|topic| (topic.into(), fields.get("key").unwrap_or_default().into())));
     if keys.is_empty() {
-        return Err(Problem::BadRequest("select a key, or name a topic and a key".into()).into());
+        return Err(RequestError::BadRequest("select a key, or name a topic and a key".into()).into());
     }
     let mut changed = 0;
     for (topic, key) in &keys {
-        changed += actions::act_on_key(&admin, &person, action, topic, key).await?.changed;
+        changed += actions::act_on_key(&admin, &operator, action, topic, key).await?.changed;
     }
-    Ok(Redirect::to(&form.back(Done { changed, more: false })))
+    Ok(Redirect::to(&form.redirect_url(Done { changed, more: false })))
 }

@@ -1,4 +1,8 @@
-//! The frame around every page, also around an error: the links, the search, and the name of this outbox.
+//! The frame around every page, including error pages: the navigation, the search field and the
+//! name of the outbox.
+//!
+//! A handler returns a [`Page`], which travels in the extensions of an empty response. The
+//! middleware [`render_in_frame`] takes it out, and renders the whole HTML document.
 
 use axum::Extension;
 use axum::extract::{Query, Request, State};
@@ -11,11 +15,11 @@ use super::context::{Context, outbox_field, relative, url};
 use super::layout::text;
 use super::notice::Notice;
 use crate::RelayInfo;
-use crate::error::Problem;
-use crate::fleet::Scope;
+use crate::error::RequestError;
+use crate::fleet::OutboxScope;
 use crate::guard::{Access, Session};
 
-const LINKS: [(&str, &str); 7] = [
+const NAVIGATION: [(&str, &str); 7] = [
     ("Overview", "/"),
     ("Failures", "/failures"),
     ("Dead letters", "/messages?state=dead"),
@@ -25,7 +29,7 @@ const LINKS: [(&str, &str); 7] = [
     ("Audit log", "/changes"),
 ];
 
-pub type Shown = Result<Page, ProblemPage>;
+pub type PageResult = Result<Page, ErrorPage>;
 
 /// A page without its frame.
 #[derive(Clone)]
@@ -55,31 +59,32 @@ impl IntoResponse for Page {
     }
 }
 
-/// Shows a [`Problem`] as a page.
-pub struct ProblemPage(Problem);
+/// Shows a [`RequestError`] as a page.
+pub struct ErrorPage(RequestError);
 
-impl<E: Into<Problem>> From<E> for ProblemPage {
+impl<E: Into<RequestError>> From<E> for ErrorPage {
     fn from(error: E) -> Self {
-        ProblemPage(error.into())
+        ErrorPage(error.into())
     }
 }
 
-impl IntoResponse for ProblemPage {
+impl IntoResponse for ErrorPage {
     fn into_response(self) -> Response {
         (self.0.status(), Page::of_error(&self.0.text())).into_response()
     }
 }
 
-/// Runs a handler within its [`Context`], and frames the response if it is a [`Page`].
-pub async fn around(State(relay): State<RelayInfo>, request: Request, next: Next) -> Response {
+/// Runs a handler within the request's [`Context`]. If it returns a [`Page`], this renders the page
+/// in the frame. If it redirects, this makes the location relative.
+pub async fn render_in_frame(State(relay): State<RelayInfo>, request: Request, next: Next) -> Response {
     let Session { access, csrf_token, .. } = request.extensions().get::<Session>().cloned().unwrap_or_default();
-    let scope = request.extensions().get::<Scope>().cloned();
+    let scope = request.extensions().get::<OutboxScope>().cloned();
     let context =
         Context::new(request.uri().path(), scope.as_ref().and_then(|scope| scope.name.as_deref()), csrf_token);
     let respond = async {
         let (notice, mut response) = match Query::<Notice>::try_from_uri(request.uri()) {
-            Ok(Query(notice)) => (notice.shown(), next.run(request).await),
-            Err(wrong) => (html! {}, ProblemPage::from(wrong).into_response()),
+            Ok(Query(notice)) => (notice.render(), next.run(request).await),
+            Err(rejection) => (html! {}, ErrorPage::from(rejection).into_response()),
         };
         if let Some(location) = response.headers_mut().get_mut(LOCATION)
             && let Some(relative) = location.to_str().ok().and_then(|path| url(path).parse().ok())
@@ -87,12 +92,12 @@ pub async fn around(State(relay): State<RelayInfo>, request: Request, next: Next
             *location = relative;
         }
         let Some(page) = response.extensions_mut().remove::<Page>() else { return response };
-        (response.status(), Html(framed(&relay, scope.as_ref(), access, notice, page).into_string())).into_response()
+        (response.status(), Html(document(&relay, scope.as_ref(), access, notice, page).into_string())).into_response()
     };
-    context.around(respond).await
+    context.scope(respond).await
 }
 
-fn framed(relay: &RelayInfo, scope: Option<&Scope>, access: Access, notice: Markup, page: Page) -> Markup {
+fn document(relay: &RelayInfo, scope: Option<&OutboxScope>, access: Access, notice: Markup, page: Page) -> Markup {
     let outbox = scope.and_then(|scope| scope.name.as_deref());
     let location = match scope {
         Some(scope) => scope.outbox.as_ref().map(|outbox| (&outbox.database, &outbox.table)),
@@ -108,7 +113,8 @@ fn framed(relay: &RelayInfo, scope: Option<&Scope>, access: Access, notice: Mark
                 title { (page.title) " · " @if let Some(name) = outbox { (name) " · " } @if let Some(name) = &relay.environment { (name) " · " } "outboxd" }
                 link rel="icon" href=(relative("/assets/icon.svg"));
                 link rel="stylesheet" href=(relative("/assets/style.css"));
-                // A module would be requested with an Origin, which a proxy makes look foreign.
+                // This is not a module script. Browsers request those with an Origin header, which
+                // would look like another site's behind a proxy.
                 script src=(relative("/assets/page.js")) defer {}
             }
             body.read-only[access == Access::ReadOnly] {
@@ -120,7 +126,7 @@ fn framed(relay: &RelayInfo, scope: Option<&Scope>, access: Access, notice: Mark
                         @if let Some(name) = outbox { span.tag #outbox { (text(name, 200)) } a.hint href=(url("/?outbox=")) { "All outboxes" } }
                         @if access == Access::ReadOnly { span.tag { "Read-only" } }
                         nav aria-label="Pages" {
-                            @for (name, path) in LINKS {
+                            @for (name, path) in NAVIGATION {
                                 a href=(url(path)) aria-current=[(name == page.title).then_some("page")] { (name) }
                             }
                         }

@@ -7,12 +7,12 @@ use outboxd_base::times::span;
 use outboxd_store::{KeyState, KeySummary};
 
 use super::context::{csrf_field, outbox_field, relative, url};
-use super::frame::{Page, Shown};
-use super::layout::{hidden, link, moment, text};
+use super::frame::{Page, PageResult};
+use super::layout::{hidden, link, timestamp, text};
 use super::notice;
 use crate::Admin;
 use crate::operations::endpoints::tenants_of_keys;
-use crate::operations::format::explained;
+use crate::operations::format::error_with_reason;
 use crate::query::{Fields, KeysQuery};
 
 /// Most keys on the page.
@@ -22,8 +22,8 @@ pub async fn show(
     State(admin): State<Admin>,
     fields: Result<Query<Fields>, QueryRejection>,
     query: Result<Query<KeysQuery>, QueryRejection>,
-) -> Shown {
-    fields?.only(&[&["topic", "state"], notice::PARAMETERS])?;
+) -> PageResult {
+    fields?.reject_unknown(&[&["topic", "state"], notice::PARAMETERS])?;
     let Query(query) = query?;
     let keys = admin.store.keys(&query.filter()?, LIMIT + 1).await?;
     let tenants = tenants_of_keys(&*admin.store, &keys).await;
@@ -31,7 +31,7 @@ pub async fn show(
     let body = html! {
         h1 { "Keys" }
         p.hint { "Keys with waiting messages, in topics that are ordered or limited by key. The longest wait comes first." }
-        (filter(&query))
+        (filter_form(&query))
         @if keys.is_empty() { p.panel.empty { "No keys match." } } @else {
             div.panel {
                 form #chosen .bar .changes method="post" {
@@ -50,7 +50,7 @@ pub async fn show(
     Ok(Page::new("Keys", body))
 }
 
-pub fn filter(query: &KeysQuery) -> Markup {
+pub fn filter_form(query: &KeysQuery) -> Markup {
     html! {
         form.filter.panel method="get" action=(relative("/keys")) {
             (outbox_field())
@@ -66,9 +66,9 @@ pub fn filter(query: &KeysQuery) -> Markup {
     }
 }
 
-/// `tenant` is that of an endpoint, whose ID is the key.
+/// Shows one key. If the key is the ID of an endpoint, `tenant` is the endpoint's tenant.
 fn row(key: &KeySummary, tenant: Option<&String>, back: &str) -> Markup {
-    let blocked = key.state == KeyState::Blocked.as_str();
+    let is_blocked = key.state == KeyState::Blocked.as_str();
     html! {
         li {
             input type="checkbox" form="chosen" name="chosen" value=(serde_json::json!([key.topic, key.key]))
@@ -77,29 +77,29 @@ fn row(key: &KeySummary, tenant: Option<&String>, back: &str) -> Markup {
                 a.title href=(url(link("/messages", &[("topic", Some(&key.topic)), ("key", Some(&key.key))]))) {
                     @if let Some(tenant) = tenant { (text(tenant, 255)) " " code { (text(&key.key, 200)) } } @else { (text(&key.key, 200)) }
                 } " "
-                span.tag.bad[blocked] { (key.state) } " "
+                span.tag.bad[is_blocked] { (key.state) } " "
                 span.hint {
-                    (text(&key.topic, 200)) ", since " (moment(key.since_ms))
+                    (text(&key.topic, 200)) ", since " (timestamp(key.since_ms))
                     @if let Some(due_in_ms) = key.due_in_ms { ", due in " (span(due_in_ms)) }
                     ", queued behind the head: " (key.depth)
                 }
                 @if let Some(head) = &key.head { " " a href=(url(format!("/messages/{head}"))) { "head of the queue" } }
                 @if let Some(reason) = &key.reason {
-                    div.error { (text(&key.error.as_ref().map_or(reason.clone(), |error| explained(Some(reason), error)), 400)) }
+                    div.error { (text(&key.error.as_ref().map_or(reason.clone(), |error| error_with_reason(Some(reason), error)), 400)) }
                 }
-                @if blocked || key.due_in_ms.is_some() {
+                @if is_blocked || key.due_in_ms.is_some() {
                     form method="post" {
                         (csrf_field())
                         input type="hidden" name="topic" value=(key.topic);
                         input type="hidden" name="key" value=(key.key);
                         input type="hidden" name="back" value=(back);
-                        @if blocked {
+                        @if is_blocked {
                             button formaction=(url("/do/keys/skip")) { "Skip the dead letter" }
                         } @else {
                             button formaction=(url("/do/keys/resume-key")) { "Deliver now" }
                         }
                     }
-                    @if let Some(head) = key.head.as_ref().filter(|_| blocked) {
+                    @if let Some(head) = key.head.as_ref().filter(|_| is_blocked) {
                         form method="post" {
                             (csrf_field())
                             input type="hidden" name="id" value=(head);

@@ -1,4 +1,4 @@
-//! The parts that several pages use.
+//! Small HTML components and URL builders that several pages use.
 
 use maud::{Markup, html};
 use outboxd_base::times;
@@ -7,20 +7,21 @@ use outboxd_store::{MessageSummary, Period};
 
 use super::context::url;
 use crate::operations::filter::Terms;
-use crate::operations::format::explained;
+use crate::operations::format::error_with_reason;
 
-/// Shows a text from outside, cut at `bytes_max`. `bdi` keeps right-to-left text from turning its surroundings.
+/// Shows untrusted text, truncated to `bytes_max`. The `bdi` element keeps right-to-left text from
+/// reordering what surrounds it.
 pub fn text(text: &str, bytes_max: usize) -> Markup {
     html! { bdi { (safe_text(text, bytes_max)) } }
 }
 
-/// Shows a time by the clock, and its distance from now.
-pub fn moment(ms: i64) -> Markup {
+/// Shows a time in UTC, and how long ago or how far ahead it is.
+pub fn timestamp(ms: i64) -> Markup {
     html! { time datetime=(times::moment(ms)) { (times::clock(ms)) " UTC " span.hint { "(" (times::relative(ms)) ")" } } }
 }
 
 /// Shows a message's state, or the result of an attempt.
-pub fn state(word: &str) -> Markup {
+pub fn state_tag(word: &str) -> Markup {
     html! { span.tag.bad[word == "dead"].good[word == "delivered"].warn[word == "retry"] { (text(word, 40)) } }
 }
 
@@ -29,7 +30,7 @@ pub fn hidden(name: &str, value: &str) -> Markup {
 }
 
 /// Links that switch between the last hour and the last day.
-pub fn periods(current: Period, link_to: impl Fn(&str) -> String) -> Markup {
+pub fn period_switch(current: Period, link_to: impl Fn(&str) -> String) -> Markup {
     html! {
         nav.switch aria-label="Period" {
             @for period in Period::ALL {
@@ -39,13 +40,14 @@ pub fn periods(current: Period, link_to: impl Fn(&str) -> String) -> Markup {
     }
 }
 
-/// Joins a path, the terms of a search and further values.
+/// Builds a URL from a path, the filters of a search and further parameters.
 pub fn link_with(path: &str, terms: &Terms, more: &[(&str, Option<&str>)]) -> String {
     let terms = terms.pairs().map(|(name, value)| (name, Some(value)));
     link(path, &terms.chain(more.iter().copied()).collect::<Vec<_>>())
 }
 
-/// Joins a path and its query, with escaped values.
+/// Builds a URL from a path and parameters. It escapes the values, and leaves out those that are
+/// `None`.
 pub fn link(path: &str, query: &[(&str, Option<&str>)]) -> String {
     let pairs: Vec<(&str, &str)> = query.iter().filter_map(|(name, value)| Some((*name, (*value)?))).collect();
     let mut link = path.to_owned();
@@ -64,7 +66,7 @@ pub fn link(path: &str, query: &[(&str, Option<&str>)]) -> String {
 }
 
 /// Escapes a name or an ID for a path.
-pub fn segment(name: &str) -> String {
+pub fn escape_path_segment(name: &str) -> String {
     let escaped = |byte: u8| match byte {
         b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' | b'-' | b'_' => char::from(byte).to_string(),
         _ => format!("%{byte:02X}"),
@@ -74,11 +76,11 @@ pub fn segment(name: &str) -> String {
 
 /// Shows a message's last error on one line.
 pub fn last_error(message: &MessageSummary) -> Markup {
-    html! { @if let Some(error) = &message.last_error { p.error.clip { (text(&explained(message.reason.as_deref(), error), 300)) } } }
+    html! { @if let Some(error) = &message.last_error { p.error.clip { (text(&error_with_reason(message.reason.as_deref(), error), 300)) } } }
 }
 
-/// Shows an entry of a list of facts, if it has a value.
-pub fn optional(name: &str, value: Option<&str>) -> Markup {
+/// Shows an item of a `dl.facts` list, or nothing if there is no value.
+pub fn optional_fact(name: &str, value: Option<&str>) -> Markup {
     html! { @if let Some(value) = value { dt { (name) } dd { code.error[name == "error"] { (text(value, 8 << 10)) } } } }
 }
 

@@ -1,4 +1,7 @@
-//! The page of a single message.
+//! The page of a single message: its state, details, payload, related messages and attempts.
+//!
+//! A message that was fanned out is called an *event*. Its page shows the progress of its
+//! *recipients*, which are the subscribers and endpoints that got a copy.
 
 use axum::extract::rejection::PathRejection;
 use axum::extract::{Path, State};
@@ -10,34 +13,35 @@ use outboxd_core::{MessageId, binary};
 use outboxd_store::{EndpointState, MessageSummary};
 
 use super::context::{csrf_field, url};
-use super::frame::{Page, ProblemPage};
-use super::layout::{hidden, link, moment, optional, state, text};
+use super::frame::{Page, ErrorPage};
+use super::layout::{hidden, link, timestamp, optional_fact, state_tag, text};
 use super::{attempts, endpoint, plugins, recipients, related, waits};
 use crate::Admin;
-use crate::error::Problem;
+use crate::error::RequestError;
 use crate::operations::copy_info::CopyInfo;
 use crate::operations::events::Recipients;
 use crate::operations::format::{describe_reason, number, pretty_json, sentence, shown_reason};
 use crate::operations::shown_once::ShownOnce;
 use crate::operations::stable_ids::row_id;
-use crate::operations::story::{Children, Story};
+use crate::operations::message_context::{Children, Story};
 use crate::query::parse_id;
 
-/// Most bytes of an indented payload or checkpoint.
-const SHOWN_BYTES_MAX: usize = 256 << 10;
+/// A pretty-printed payload or checkpoint is truncated at this size.
+const JSON_BYTES_MAX: usize = 256 << 10;
 /// Most bytes of a binary payload in its hex dump.
-const DUMPED_BYTES_MAX: usize = 4 << 10;
+const HEX_DUMP_BYTES_MAX: usize = 4 << 10;
 
 pub async fn show(
     State(admin): State<Admin>,
     id: Result<Path<String>, PathRejection>,
-) -> Result<Response, ProblemPage> {
+) -> Result<Response, ErrorPage> {
     let id = row_id(&*admin.store, parse_id(&id?.0)?).await?;
-    let Some(full) = admin.story(id).await? else { return deleted(&admin, id).await };
+    let Some(full) = admin.load_message(id).await? else { return deleted_message_page(&admin, id).await };
     let story = &full.story;
     let (message, summary) = (&story.message, &story.message.summary);
-    // Each refresh searches for related messages, so a page that can no longer change is left alone.
-    let mut all = full
+    // Each refresh searches for related messages. So the page only refreshes itself while it shows
+    // a message that has not been delivered.
+    let mut messages_on_page = full
         .recipients
         .iter()
         .flat_map(|recipients| &recipients.copies)
@@ -45,41 +49,43 @@ pub async fn show(
         .chain(&story.children.copies)
         .chain(&story.children.follow_ups)
         .chain([summary]);
-    let is_live = all.any(|message| message.state != "delivered");
+    let needs_refresh = messages_on_page.any(|message| message.state != "delivered");
     let (progress, children) = match &full.recipients {
         Some(recipients) => (related::progress(recipients), recipients::list(&admin, recipients).await?),
-        None => (state(&summary.state), related::children(&story.children)),
+        None => (state_tag(&summary.state), related::children(&story.children)),
     };
-    let waits = waits::of(&admin, id, message).await?;
+    let waits = waits::section(&admin, id, message).await?;
     let copy = CopyInfo::of(message);
-    // An event is about an endpoint if that has its only dead letter.
-    let only_dead = full
+    // The page offers to enable an endpoint if this message is a copy for it, or if this is an
+    // event whose only dead copy is for it.
+    let only_dead_copy = full
         .recipients
         .iter()
-        .filter(|all| all.dead == 1)
-        .flat_map(|all| &all.copies)
+        .filter(|recipients| recipients.dead == 1)
+        .flat_map(|recipients| &recipients.copies)
         .find(|copy| copy.summary.state == "dead");
-    let endpoint = match copy.as_ref().or(only_dead.map(|copy| &copy.info)).and_then(|copy| copy.endpoint.as_ref()) {
+    let endpoint = match copy.as_ref().or(only_dead_copy.map(|copy| &copy.info)).and_then(|copy| copy.endpoint.as_ref()) {
         Some(id) => admin.store.endpoint(id).await?,
         None => None,
     };
-    let disabled = endpoint.filter(|endpoint| endpoint.state == EndpointState::Disabled).map(|endpoint| endpoint.id);
+    let disabled_endpoint = endpoint.filter(|endpoint| endpoint.state == EndpointState::Disabled).map(|endpoint| endpoint.id);
     let body = html! {
         div.head {
             h1 { (related::name(copy.as_ref().map_or(&summary.topic, |copy| &copy.topic), copy.as_ref(), &summary.id)) }
-            (actions(summary, full.recipients.as_ref(), disabled.as_deref()))
+            (actions(summary, full.recipients.as_ref(), disabled_endpoint.as_deref()))
         }
-        p #live-state data-live[is_live] { (progress) " " (sentence(&full.headline())) "." }
-        div #live-waits data-live[is_live] { (waits) }
+        p #live-state data-live[needs_refresh] { (progress) " " (sentence(&full.headline())) "." }
+        div #live-waits data-live[needs_refresh] { (waits) }
         div.split.even {
-            section #live-facts .panel.pad data-live[is_live] aria-label="Details" { (facts(story, full.event_type.as_deref(), copy.as_ref(), if full.recipients.is_some() { "routed" } else { "delivered" })) }
-            section #live-content .panel.pad data-live[is_live] aria-label="Content" { (content(story)) }
+            section #live-facts .panel.pad data-live[needs_refresh] aria-label="Details" { (facts(story, full.event_type.as_deref(), copy.as_ref(), if full.recipients.is_some() { "routed" } else { "delivered" })) }
+            section #live-content .panel.pad data-live[needs_refresh] aria-label="Content" { (content(story)) }
         }
-        div #live-related data-live[is_live] { (related::parents(story)) (children) }
-        // Routing that has worked at once is of no interest.
+        div #live-related data-live[needs_refresh] { (related::parents(story)) (children) }
+        // An event's own attempts only make its copies, so they are shown only if there was more
+        // than one.
         @if full.recipients.is_none() || message.history.len() > 1 {
             h2 { @if full.recipients.is_some() { "Routing" } @else { "Attempts, newest first" } }
-            div #live-attempts .panel data-live[is_live] { (attempts::list(message, &full.records, &mut ShownOnce::default())) }
+            div #live-attempts .panel data-live[needs_refresh] { (attempts::list(message, &full.records, &mut ShownOnce::default())) }
         }
         @if full.recipients.is_none() {
             p.hint { "To save this message as a test case, run " code { "outboxd messages record " (summary.id) " --redact" } }
@@ -88,11 +94,12 @@ pub async fn show(
     Ok(Page::new("Message", body).into_response())
 }
 
-/// A message that was deleted on delivery may have left copies or follow-ups that were not delivered.
-async fn deleted(admin: &Admin, id: MessageId) -> Result<Response, ProblemPage> {
+/// Shows the undelivered copies and follow-ups of a message that was deleted on delivery. Without
+/// any, the message is not found.
+async fn deleted_message_page(admin: &Admin, id: MessageId) -> Result<Response, ErrorPage> {
     let children = Children::of_deleted(&*admin.store, id).await?;
     if children.is_empty() {
-        return Err(Problem::NotFound(format!("there is no message {id}")).into());
+        return Err(RequestError::NotFound(format!("there is no message {id}")).into());
     }
     let body = html! {
         h1 { "Message " code { (id) } }
@@ -102,7 +109,8 @@ async fn deleted(admin: &Admin, id: MessageId) -> Result<Response, ProblemPage> 
     Ok((StatusCode::NOT_FOUND, Page::new("Message", body)).into_response())
 }
 
-/// A redrive to a disabled endpoint would only fail again.
+/// Shows the buttons for the message's state. If its endpoint is disabled, it offers to enable that
+/// instead of a redrive, which would only fail again.
 fn actions(summary: &MessageSummary, recipients: Option<&Recipients>, disabled_endpoint: Option<&str>) -> Markup {
     html! {
         form.actions method="post" {
@@ -120,10 +128,10 @@ fn actions(summary: &MessageSummary, recipients: Option<&Recipients>, disabled_e
                     @if summary.reason.as_deref() != Some("discarded") { button.harsh formaction=(url("/do/messages/discard")) { "Discard" } }
                 },
                 "delivered" => {
-                    a.button href=(url(super::replay::of_message(&summary.id))) { "Replay…" }
-                    @if recipients.is_some_and(|all| all.failing > 0) { button formaction=(url("/do/messages/retry-now")) { "Retry the failing recipients now" } }
+                    a.button href=(url(super::replay::link_for_message(&summary.id))) { "Replay…" }
+                    @if recipients.is_some_and(|recipients| recipients.failing > 0) { button formaction=(url("/do/messages/retry-now")) { "Retry the failing recipients now" } }
                     @if let Some(id) = disabled_endpoint.filter(|_| recipients.is_some()) { a.button.primary href=(url(endpoint::path(id))) { "Enable the endpoint…" } }
-                    @else if recipients.is_some_and(|all| all.dead > 0) { button.primary formaction=(url("/do/messages/redrive")) { "Redrive the dead letters" } }
+                    @else if recipients.is_some_and(|recipients| recipients.dead > 0) { button.primary formaction=(url("/do/messages/redrive")) { "Redrive the dead letters" } }
                 },
                 state => {
                     @if state == "pending" { button.primary formaction=(url("/do/messages/retry-now")) { "Retry now" } }
@@ -134,30 +142,30 @@ fn actions(summary: &MessageSummary, recipients: Option<&Recipients>, disabled_e
     }
 }
 
-fn facts(story: &Story, event_type: Option<&str>, copy: Option<&CopyInfo>, delivered: &str) -> Markup {
+fn facts(story: &Story, event_type: Option<&str>, copy: Option<&CopyInfo>, delivered_label: &str) -> Markup {
     let (message, summary) = (&story.message, &story.message.summary);
-    let when = |name: &str, at: Option<i64>| html! { @if let Some(at) = at { dt { (name) } dd { (moment(at)) } } };
+    let time_fact = |name: &str, at: Option<i64>| html! { @if let Some(at) = at { dt { (name) } dd { (timestamp(at)) } } };
     html! {
         dl.facts {
-            (optional("ID", Some(&summary.id)))
-            (optional("event type", event_type))
+            (optional_fact("ID", Some(&summary.id)))
+            (optional_fact("event type", event_type))
             @if let Some(CopyInfo { tenant: Some(tenant), endpoint: Some(id), .. }) = copy {
                 dt { "customer" } dd { a href=(url(endpoint::path(id))) { (text(tenant, 255)) " " code { (text(id, 255)) } } }
             }
             @if let Some(key) = copy.map_or(&summary.key, |copy| &copy.key) { dt { "key" } dd { a href=(url(link("/messages", &[("key", Some(key))]))) { (text(key, 2000)) } } }
-            (optional("dedup key", message.dedup_key.as_deref()))
+            (optional_fact("dedup key", message.dedup_key.as_deref()))
             @if let Some(plugin) = &story.plugin { dt { "plugin" } dd { a href=(url(plugins::path(plugin))) { (text(plugin, 100)) } } }
             @if story.redrives > 0 { dt { "redrives" } dd { (story.redrives) " (see the " a href=(url("/changes")) { "audit log" } ")" } }
             @if story.replays > 0 { dt { "replays" } dd { (story.replays) " (see the " a href=(url("/changes")) { "audit log" } ")" } }
             @if let Some(reason) = shown_reason(summary.reason.as_deref(), summary.last_error.as_deref()).and_then(describe_reason) { dt { "reason" } dd { (text(reason, 100)) } }
-            (optional("error", summary.last_error.as_deref().filter(|_| !attempts::latest_has_error(message))))
+            (optional_fact("error", summary.last_error.as_deref().filter(|_| !attempts::latest_attempt_has_last_error(message))))
             @if summary.lapses > 0 { dt { "expired leases" } dd { (summary.lapses) " (its relay crashed or hung during an attempt)" } }
-            (when("published", Some(summary.created_at_ms)))
-            (when("due", story.due_at_ms))
-            @if summary.state == "processing" { (when("lease expires", Some(summary.available_at_ms))) }
-            (when("expires", summary.expires_at_ms))
-            (when(delivered, summary.delivered_at_ms))
-            (when("dead since", summary.dead_at_ms))
+            (time_fact("published", Some(summary.created_at_ms)))
+            (time_fact("due", story.due_at_ms))
+            @if summary.state == "processing" { (time_fact("lease expires", Some(summary.available_at_ms))) }
+            (time_fact("expires", summary.expires_at_ms))
+            (time_fact(delivered_label, summary.delivered_at_ms))
+            (time_fact("dead since", summary.dead_at_ms))
         }
     }
 }
@@ -176,7 +184,7 @@ fn header_list(headers: &[(&String, &serde_json::Value)]) -> Markup {
 fn content(story: &Story) -> Markup {
     let message = &story.message;
     let json = |name: &str, json: &str| {
-        html! { pre tabindex="0" role="region" aria-label=(name) { (text(&pretty_json(json, SHOWN_BYTES_MAX), SHOWN_BYTES_MAX)) } }
+        html! { pre tabindex="0" role="region" aria-label=(name) { (text(&pretty_json(json, JSON_BYTES_MAX), JSON_BYTES_MAX)) } }
     };
     html! {
         h2 {
@@ -187,7 +195,7 @@ fn content(story: &Story) -> Markup {
         }
         @match (&message.payload, message.binary_payload()) {
             (Some(payload), _) => (json("Payload", payload)),
-            (None, Some(bytes)) => pre tabindex="0" role="region" aria-label="Payload" { (binary::hex_dump(&bytes, DUMPED_BYTES_MAX)) },
+            (None, Some(bytes)) => pre tabindex="0" role="region" aria-label="Payload" { (binary::hex_dump(&bytes, HEX_DUMP_BYTES_MAX)) },
             (None, None) => p { "The payload is too large to show: " (number(message.payload_bytes)) " bytes." },
         }
         @if let Some(checkpoint) = &story.checkpoint {
@@ -195,9 +203,9 @@ fn content(story: &Story) -> Markup {
             (json("Checkpoint", &checkpoint.text))
         }
         @if let Some(headers) = message.headers.as_object().filter(|headers| !headers.is_empty()) {
-            @let (added, own): (Vec<_>, Vec<_>) = headers.iter().partition(|(name, _)| name.starts_with("outboxd-"));
-            @if !own.is_empty() { h2 { "Headers" } (header_list(&own)) }
-            @if !added.is_empty() { details #added-headers { summary { "Headers that outboxd added" } (header_list(&added)) } }
+            @let (from_outboxd, from_producer): (Vec<_>, Vec<_>) = headers.iter().partition(|(name, _)| name.starts_with("outboxd-"));
+            @if !from_producer.is_empty() { h2 { "Headers" } (header_list(&from_producer)) }
+            @if !from_outboxd.is_empty() { details #added-headers { summary { "Headers that outboxd added" } (header_list(&from_outboxd)) } }
         }
     }
 }

@@ -1,4 +1,5 @@
-//! The search for messages.
+//! The page that searches for messages. The list of dead letters is the same page with
+//! `state=dead`.
 
 use std::time::Duration;
 
@@ -8,11 +9,11 @@ use maud::{Markup, html};
 use outboxd_core::{MessageId, Reason, Routing, State as MessageState};
 
 use super::context::{csrf_field, outbox_field, relative, url};
-use super::frame::{Page, Shown};
-use super::layout::{hidden, last_error, link, link_with, moment, state, text};
+use super::frame::{Page, PageResult};
+use super::layout::{hidden, last_error, link, link_with, timestamp, state_tag, text};
 use super::{endpoints, notice, related};
 use crate::Admin;
-use crate::error::Problem;
+use crate::error::RequestError;
 use crate::operations::act::Action;
 use crate::operations::events::Event;
 use crate::operations::filter::{Filter, Terms};
@@ -21,23 +22,25 @@ use crate::operations::format::{counted, fate, sentence, short_id};
 use crate::query::Fields;
 
 /// Most messages on one page.
-pub const PAGE: usize = 50;
+pub const PAGE_SIZE: usize = 50;
 
 const ACTIONS: [(Action, &str); 3] =
     [(Action::Redrive, "Redrive"), (Action::RetryNow, "Retry now"), (Action::Discard, "Discard")];
 
 /// The search that a URL asks for.
-pub struct Searched {
+pub struct MessageSearch {
     pub title: &'static str,
+    /// The filters as the operator typed them, for links and forms.
     pub terms: Terms,
+    /// The same filters, parsed.
     pub filter: Filter,
     pub after: Option<MessageId>,
     hides_discarded: bool,
 }
 
-impl Searched {
-    pub fn of(fields: &Fields, plugins: &[Routing]) -> Result<Searched, Problem> {
-        fields.only(&[&Terms::ALL_NAMES, &["after"], notice::PARAMETERS])?;
+impl MessageSearch {
+    pub fn parse(fields: &Fields, plugins: &[Routing]) -> Result<MessageSearch, RequestError> {
+        fields.reject_unknown(&[&Terms::ALL_NAMES, &["after"], notice::PARAMETERS])?;
         let mut filter = fields.filter(plugins)?;
         let query = &mut filter.query;
         let title = if query.search.states == [MessageState::Dead] { "Dead letters" } else { "Messages" };
@@ -45,11 +48,11 @@ impl Searched {
         let hides_discarded =
             query.search.states == [MessageState::Dead] && query.search.reasons.is_empty() && query.id.is_none();
         query.search.failed |= hides_discarded;
-        Ok(Searched { title, terms: fields.terms(), filter, after: fields.after()?, hides_discarded })
+        Ok(MessageSearch { title, terms: fields.terms(), filter, after: fields.after()?, hides_discarded })
     }
 
     /// Links to the discarded messages, if they are hidden.
-    pub fn discarded(&self) -> Markup {
+    pub fn discarded_link(&self) -> Markup {
         let discarded = self.terms.with("reason", &["discarded"]).with("failed", &[]).with("cause", &[]);
         html! {
             @if self.hides_discarded {
@@ -59,31 +62,33 @@ impl Searched {
     }
 }
 
-pub async fn show(State(admin): State<Admin>, fields: Result<Query<Fields>, QueryRejection>) -> Shown {
+pub async fn show(State(admin): State<Admin>, fields: Result<Query<Fields>, QueryRejection>) -> PageResult {
     let Query(fields) = fields?;
-    let search = Searched::of(&fields, &admin.handlers.routing())?;
-    let discarded = search.discarded();
-    let Searched { title, terms, filter: selected, after, .. } = search;
-    let query = &selected.query;
-    let found = find::page_of(Rows::Events, &*admin.store, &selected, after, PAGE, Duration::ZERO).await?;
-    let customer = endpoints::of_tenant(&admin, fields.one("tenant").or(query.search.text.as_deref())).await;
+    let search = MessageSearch::parse(&fields, &admin.handlers.routing())?;
+    let discarded = search.discarded_link();
+    let MessageSearch { title, terms, filter, after, .. } = search;
+    let query = &filter.query;
+    let found = find::page_of(Rows::Events, &*admin.store, &filter, after, PAGE_SIZE, Duration::ZERO).await?;
+    let tenant_endpoints = endpoints::of_tenant(&admin, fields.get("tenant").or(query.search.text.as_deref())).await;
     let advice = if found.searched.is_some() { find::index_advice(&*admin.store, query).await } else { None };
-    let page = |after: Option<&str>| link_with("/messages", &terms, &[("after", after)]);
+    let page_link = |after: Option<&str>| link_with("/messages", &terms, &[("after", after)]);
     let applies = |action: Action| action.states().iter().any(|state| query.search.takes(*state));
     let is_empty = found.messages.is_empty() && found.older_undelivered.is_empty();
-    let events = Event::all(&*admin.store, found.messages, &admin.types()).await?;
-    let older = Event::all(&*admin.store, found.older_undelivered, &admin.types()).await?;
+    let events = Event::all(&*admin.store, found.messages, &admin.event_types()).await?;
+    let older = Event::all(&*admin.store, found.older_undelivered, &admin.event_types()).await?;
     let body = html! {
         h1 { (title) }
-        (filter(&terms, admin.snapshot.load().topics.iter().map(|stats| &stats.topic)))
-        (customer)
+        (filter_form(&terms, admin.snapshot.load().topics.iter().map(|stats| &stats.topic)))
+        (tenant_endpoints)
         div.head {
             (heading(found.count, events.iter(), after, found.next))
             @if !is_empty {
                 div.actions role="group" aria-label="Actions on all matches" {
                     @if applies(Action::Redrive) { a.button href=(url(link_with("/try", &terms, &[]))) { "Try a plugin…" } }
                     @if query.search.states == [MessageState::Delivered] {
-                        // With the state, an endpoint gets only what is listed, and not what it has missed.
+                        // A replay to an endpoint keeps the state filter, so that it sends only the
+                        // listed messages. Without it, the endpoint would also get those that it
+                        // missed.
                         @let states = if terms.values("endpoint").is_empty() { vec![] } else { terms.values("state") };
                         a.button href=(url(link_with("/confirm/replay", &terms.with("state", &states), &[]))) { "Replay all…" }
                     }
@@ -97,7 +102,7 @@ pub async fn show(State(admin): State<Admin>, fields: Result<Query<Fields>, Quer
         }
         (discarded)
         @if let Some(searched) = found.searched {
-            p.caveat { (sentence(&find::how_far(searched, after, found.next))) ". Filter by state or time, or continue with the older messages below." }
+            p.caveat { (sentence(&find::describe_search_extent(searched, after, found.next))) ". Filter by state or time, or continue with the older messages below." }
         }
         @if let Some(advice) = advice { p.caveat { (sentence(advice)) "." } }
         @if is_empty {
@@ -105,7 +110,7 @@ pub async fn show(State(admin): State<Admin>, fields: Result<Query<Fields>, Quer
         } @else {
             form.panel method="post" {
                 (csrf_field())
-                (hidden("back", &page(fields.one("after"))))
+                (hidden("back", &page_link(fields.get("after"))))
                 div.bar role="group" aria-label="Actions on the selected messages" {
                     label.all hidden { input type="checkbox" data-all; " All" }
                     span.hint { "Selected:" }
@@ -121,14 +126,15 @@ pub async fn show(State(admin): State<Admin>, fields: Result<Query<Fields>, Quer
             }
         }
         nav.actions aria-label="Pages of the list" {
-            @if after.is_some() { a.button href=(url(page(None))) { "First page" } }
-            @if let Some(next) = found.next { a.button rel="next" href=(url(page(Some(&next.to_string())))) { "Older messages" } }
+            @if after.is_some() { a.button href=(url(page_link(None))) { "First page" } }
+            @if let Some(next) = found.next { a.button rel="next" href=(url(page_link(Some(&next.to_string())))) { "Older messages" } }
         }
     };
     Ok(Page::new(title, body))
 }
 
-/// Counts the `events` if they are all there is. Otherwise it counts the matches, some of which share the row of their event.
+/// Shows the number of results. If this page has all of them, that is the number of rows. Otherwise
+/// it is the number of matching messages, in which several copies may belong to one event's row.
 pub fn heading<'a>(
     count: Count,
     events: impl ExactSizeIterator<Item = &'a Event>,
@@ -146,8 +152,9 @@ pub fn heading<'a>(
     }
 }
 
-/// Shows a field for each value of each term, so that no term is lost or hidden when the form is sent again.
-pub fn filter<'a>(terms: &Terms, topics: impl Iterator<Item = &'a String>) -> Markup {
+/// Shows the search form. It has a field for each value of each filter, so that none is lost or
+/// hidden when the form is sent again.
+pub fn filter_form<'a>(terms: &Terms, topics: impl Iterator<Item = &'a String>) -> Markup {
     let values = |name: &str| Some(terms.values(name)).filter(|values| !values.is_empty()).unwrap_or(vec![""]);
     let input = |name: &str, example: &str| {
         html! {
@@ -169,7 +176,7 @@ pub fn filter<'a>(terms: &Terms, topics: impl Iterator<Item = &'a String>) -> Ma
             }
         }
     };
-    let rarer = [
+    let more_filters = [
         ("key", ""),
         ("plugin", ""),
         ("tenant", ""),
@@ -191,7 +198,7 @@ pub fn filter<'a>(terms: &Terms, topics: impl Iterator<Item = &'a String>) -> Ma
             details open[is_open] {
                 summary { "More filters" }
                 div.filter {
-                    @for (name, example) in rarer { (input(name, example)) }
+                    @for (name, example) in more_filters { (input(name, example)) }
                     (select("reason", Reason::ALL.iter().map(|reason| reason.as_str()).collect()))
                     (select("failed", vec!["true"]))
                     (select("in_doubt", vec!["true"]))
@@ -212,7 +219,7 @@ pub fn row(event: &Event, outbox: Option<&str>) -> Markup {
                 @if let Some(name) = outbox { span.tag { (text(name, 200)) } " " }
                 a.title href=(url(link(&format!("/messages/{}", message.id), &[("outbox", outbox)]))) { (related::name(event.topic(), copy.as_ref(), &message.id)) }
                 @if let Some(name) = event_type { " " span.tag title="Event type" { (text(name, 200)) } }
-                " " (recipients.as_ref().map_or_else(|| state(&message.state), related::progress)) " "
+                " " (recipients.as_ref().map_or_else(|| state_tag(&message.state), related::progress)) " "
                 span.hint {
                     @if let Some(key) = event.key() { "key " (text(key, 100)) @if recipients.is_none() { " · " } }
                     @if recipients.is_none() { (fate(message)) }
@@ -220,7 +227,7 @@ pub fn row(event: &Event, outbox: Option<&str>) -> Markup {
                 p.clip { code.hint { (text(payload_start, 200)) } }
                 (last_error(event.explained_by()))
             }
-            div.side { (moment(message.delivered_at_ms.or(message.dead_at_ms).unwrap_or(message.created_at_ms))) }
+            div.side { (timestamp(message.delivered_at_ms.or(message.dead_at_ms).unwrap_or(message.created_at_ms))) }
         }
     }
 }

@@ -1,6 +1,8 @@
-//! The admin UI, rendered on the server. It works without JavaScript; the one script refreshes the numbers and saves some
-//! clicks. Templates escape all text, and get their URLs and hidden fields from the `context`. Forms respond with a
-//! redirect, so that a reload does not repeat an action.
+//! The admin UI, rendered on the server with `maud` templates, which escape all text.
+//!
+//! It works without JavaScript. The one script refreshes the elements that are marked `data-live`,
+//! and adds a few shortcuts. Templates get their URLs and hidden fields from `context`. Forms
+//! respond with a redirect, so that reloading the page does not repeat an action.
 
 mod attempts;
 mod audit_log;
@@ -55,7 +57,7 @@ pub fn router(relay: RelayInfo) -> Router<Admin> {
         .route("/changes", get(audit_log::show))
         .route("/try", get(dry_run::show).post(dry_run::run))
         .route("/confirm/{action}", get(confirm::show))
-        .route("/do/messages/{action}", post(forms::act))
+        .route("/do/messages/{action}", post(forms::act_on_messages))
         .route("/confirm/replay", get(replay::show))
         .route("/do/replay", post(replay::run))
         .route("/confirm/repair", get(repair::show))
@@ -67,7 +69,7 @@ pub fn router(relay: RelayInfo) -> Router<Admin> {
         .route("/do/topics/{action}", post(forms::act_on_topic))
         .route("/do/plugins/{action}", post(forms::act_on_plugin))
         .route("/do/keys/{action}", post(forms::act_on_key))
-        .route_layer(from_fn_with_state(relay, frame::around))
+        .route_layer(from_fn_with_state(relay, frame::render_in_frame))
         .merge(assets())
 }
 

@@ -1,12 +1,13 @@
-//! The line that tells what an action has done.
+//! The notice at the top of a page that reports the result of an action. A form's handler passes
+//! the result in the URL that it redirects to.
 
 use maud::{Markup, html};
 use serde::Deserialize;
 
 use super::context::url;
 
-/// Result of an action, from the URL. It holds only known words and numbers, so that a link cannot make the page say
-/// anything else.
+/// The result of an action, parsed from the URL. It has only known words and numbers, so that a
+/// crafted link cannot put other text on the page.
 #[derive(Clone, Copy, Debug, Deserialize)]
 pub struct Notice {
     done: Option<DoneAction>,
@@ -25,7 +26,7 @@ pub struct Notice {
 pub const PARAMETERS: &[&str] = &["done", "changed", "more", "spacing_ms", "skipped", "expired", "in_doubt_skipped"];
 
 /// Returns the part of a notice's URL for the messages that were skipped because they are in doubt.
-pub fn in_doubt_skipped(count: u64) -> String {
+pub fn in_doubt_parameter(count: u64) -> String {
     if count > 0 { format!("&in_doubt_skipped={count}") } else { String::new() }
 }
 
@@ -55,7 +56,7 @@ enum DoneAction {
 }
 
 impl Notice {
-    pub fn shown(self) -> Markup {
+    pub fn render(self) -> Markup {
         let can_stop = matches!(self.done, Some(DoneAction::Redrive)) && self.changed > Some(1);
         html! {
             @if let Some(text) = self.text() {
@@ -81,10 +82,10 @@ impl Notice {
                 "Nothing was discarded: the messages were already delivered or discarded.".to_owned()
             }
             (DoneAction::Redrive, count) => {
-                let over = |ms: u64| format!("spread over {}", outboxd_base::times::span(ms.saturating_mul(count)));
+                let spread_over = |ms: u64| format!("spread over {}", outboxd_base::times::span(ms.saturating_mul(count)));
                 format!(
                     "Redriven: {count}. They will be delivered again, {}.",
-                    self.spacing_ms.map_or("100 per second".into(), over)
+                    self.spacing_ms.map_or("100 per second".into(), spread_over)
                 )
             }
             (DoneAction::StopRedrive, count) => format!("Stopped: {count}. They are dead letters again."),

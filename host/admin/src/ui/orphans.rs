@@ -1,4 +1,4 @@
-//! The overview's list of subscribers' copies that no plugin handles.
+//! The overview's list of *orphans*: fan-out copies that no plugin handles.
 
 use maud::{Markup, html};
 use outboxd_core::CopyTopic;

@@ -1,5 +1,5 @@
-//! The overview: the status, the attempts over time, and the plugins with their topics. It reads no messages, so it is fast at any size
-//! of the outbox.
+//! The overview: the relay's problems, the attempts over time, and the plugins with their topics.
+//! It uses cached counts and rollups, so it is fast at any size of the outbox.
 
 use std::cmp::Reverse;
 
@@ -10,37 +10,38 @@ use outboxd_base::times::span;
 use outboxd_store::Period;
 
 use super::context::url;
-use super::frame::{Page, Shown};
-use super::layout::{link, periods, text};
-use super::plugin_table::{Group, Table};
+use super::frame::{Page, PageResult};
+use super::layout::{link, period_switch, text};
+use super::plugin_table::{PluginGroup, Table};
 use super::{brokers, chart, orphans, plugins, schedules, status};
 use crate::Admin;
 use crate::operations::activity::Activity;
 use crate::operations::causes::group;
 use crate::operations::format::cause_title;
 use crate::query::Fields;
-use crate::topics::{Topic, by_need, traffic};
+use crate::topics::{Topic, by_urgency, traffic};
 
 /// Most causes on this page.
 const CAUSES_MAX: usize = 3;
 
-pub async fn show(State(admin): State<Admin>, fields: Result<Query<Fields>, QueryRejection>) -> Shown {
+pub async fn show(State(admin): State<Admin>, fields: Result<Query<Fields>, QueryRejection>) -> PageResult {
     let Query(fields) = fields?;
-    let (period, sort) = (fields.period()?, fields.one("sort"));
-    let (traffic, paused) = tokio::join!(traffic(&admin, period, &[]), plugins::paused(&admin));
-    let shown = traffic.without_routing();
-    let loaded = (admin.plugins)();
+    let (period, sort) = (fields.period()?, fields.get("sort"));
+    let (traffic, paused) = tokio::join!(traffic(&admin, period, &[]), plugins::paused_names(&admin));
+    let activity = traffic.without_routing();
+    let loaded_plugins = (admin.plugins)();
     let brokers = admin.brokers.list();
-    let scheduled = crate::schedules::list(&admin).await;
-    let orphans = orphans::list(&admin, &loaded).await;
-    let table = Table { activity: &shown, routing: &admin.handlers.routing(), period, path: "/", sort };
-    let mut topics = by_need(&admin, &shown);
-    let mut groups = Vec::from_iter(loaded.iter().map(|plugin| Group {
+    let schedule_statuses = crate::schedules::list(&admin).await;
+    let orphans = orphans::list(&admin, &loaded_plugins).await;
+    let table = Table { activity: &activity, routing: &admin.handlers.routing(), period, path: "/", sort };
+    let mut topics = by_urgency(&admin, &activity);
+    // Each plugin takes its topics out of the list, which leaves those without a plugin.
+    let mut groups = Vec::from_iter(loaded_plugins.iter().map(|plugin| PluginGroup {
         plugin,
         is_paused: paused.contains(&plugin.name),
         topics: table.take_topics_of(&plugin.name, &mut topics),
     }));
-    groups.sort_by_key(|group| Reverse((group.plugin.error.is_some(), group.topics.first().map(Topic::need))));
+    groups.sort_by_key(|group| Reverse((group.plugin.error.is_some(), group.topics.first().map(Topic::urgency))));
     let counted_at = admin.snapshot.load().counted_at;
     let hint = html! { @if let Some(at) = counted_at { "Counted " (span(at.elapsed().as_secs() * 1000)) " ago." } };
     let body = html! {
@@ -48,12 +49,12 @@ pub async fn show(State(admin): State<Admin>, fields: Result<Query<Fields>, Quer
         section #live-activity data-live aria-labelledby="activity" {
             div.head {
                 h2 #activity { "Activity" }
-                span.hint { (chart::source(&shown)) }
-                (periods(period, |period| link("/", &[("period", Some(period)), ("sort", sort)])))
+                span.hint { (chart::source_note(&activity)) }
+                (period_switch(period, |period| link("/", &[("period", Some(period)), ("sort", sort)])))
             }
             div.split {
-                div.panel.pad { (chart::chart(&shown, period)) }
-                div.panel.pad { (most_common(&shown, period)) }
+                div.panel.pad { (chart::chart(&activity, period)) }
+                div.panel.pad { (most_common_failures(&activity, period)) }
             }
         }
         section aria-labelledby="plugins" {
@@ -66,29 +67,29 @@ pub async fn show(State(admin): State<Admin>, fields: Result<Query<Fields>, Quer
                 (orphans)
                 @if counted_at.is_none() { p.caveat { "Unknown until the messages are counted." } }
                 div.panel {
-                    @if groups.is_empty() { (plugins::none()) }
-                    @if !groups.is_empty() || !topics.is_empty() { (table.of_plugins(groups, topics)) }
+                    @if groups.is_empty() { (plugins::empty_notice()) }
+                    @if !groups.is_empty() || !topics.is_empty() { (table.render_plugins(groups, topics)) }
                 }
             }
         }
-        (schedules::section(&scheduled))
+        (schedules::section(&schedule_statuses))
         (brokers::section(&brokers))
     };
     Ok(Page::new("Overview", body))
 }
 
-fn most_common(activity: &Activity, period: Period) -> Markup {
+fn most_common_failures(activity: &Activity, period: Period) -> Markup {
     let groups = group(activity, &[]);
-    let page = |cause| link("/failures", &[("period", Some(period.as_str())), ("cause", cause)]);
+    let page_link = |cause| link("/failures", &[("period", Some(period.as_str())), ("cause", cause)]);
     html! {
         h3 { "Most common failures" }
         @if groups.is_empty() { p.hint { "No attempts failed in the last " (period.as_str()) "." } }
         @for group in groups.iter().take(CAUSES_MAX) {
             div.cause {
-                a.title href=(url(page(Some(&group.cause)))) { (text(&cause_title(&group.cause), 500)) }
+                a.title href=(url(page_link(Some(&group.cause)))) { (text(&cause_title(&group.cause), 500)) }
                 p.hint { (group.how_often().unwrap_or_default()) }
             }
         }
-        @if groups.len() > CAUSES_MAX { a href=(url(page(None))) { "All " (groups.len()) " causes" } }
+        @if groups.len() > CAUSES_MAX { a href=(url(page_link(None))) { "All " (groups.len()) " causes" } }
     }
 }

@@ -9,31 +9,31 @@ use outboxd_core::concurrency::Restraint;
 use outboxd_plugin::PluginInfo;
 
 use super::context::url;
-use super::frame::{Page, Shown};
-use super::layout::{link, moment, periods, text};
-use super::plugin_table::{Group, Table, switch};
+use super::frame::{Page, PageResult};
+use super::layout::{link, timestamp, period_switch, text};
+use super::plugin_table::{PluginGroup, Table, pause_button};
 use super::plugins;
 use crate::Admin;
-use crate::error::Problem;
+use crate::error::RequestError;
 use crate::operations::format::{counted, number, short_digest};
 use crate::query::Fields;
-use crate::topics::{by_need, traffic};
+use crate::topics::{by_urgency, traffic};
 
 pub async fn show(
     State(admin): State<Admin>,
     name: Result<Path<String>, PathRejection>,
     fields: Result<Query<Fields>, QueryRejection>,
-) -> Shown {
+) -> PageResult {
     let (Path(name), Query(fields)) = (name?, fields?);
     let plugin = (admin.plugins)().into_iter().find(|plugin| plugin.name == name);
-    let plugin = &plugin.ok_or_else(|| Problem::NotFound(format!("this relay has no plugin {name:?}")))?;
+    let plugin = &plugin.ok_or_else(|| RequestError::NotFound(format!("this relay has no plugin {name:?}")))?;
     let period = fields.period()?;
     let activity = &traffic(&admin, period, &[]).await.without_routing();
-    let is_paused = plugins::paused(&admin).await.contains(&name);
+    let is_paused = plugins::paused_names(&admin).await.contains(&name);
     let status = plugins::statuses(&admin).into_iter().find(|status| *status.plugin == name);
     let path = &plugins::path(&name);
-    let table = Table { activity, routing: &admin.handlers.routing(), period, path, sort: fields.one("sort") };
-    let topics = table.take_topics_of(&name, &mut by_need(&admin, activity));
+    let table = Table { activity, routing: &admin.handlers.routing(), period, path, sort: fields.get("sort") };
+    let topics = table.take_topics_of(&name, &mut by_urgency(&admin, activity));
     let has_endpoints = table.routing.iter().any(|routing| routing.plugin == name && routing.tenant.is_some());
     let body = html! {
         div.head {
@@ -43,7 +43,7 @@ pub async fn show(
                     @for (page, word) in [("/messages", "Messages"), ("/failures", "Failures")] {
                         a.button href=(url(link(page, &[("plugin", Some(&name))]))) { (word) }
                     }
-                    (switch("plugin", &name, is_paused, path))
+                    (pause_button("plugin", &name, is_paused, path))
                 }
             }
         }
@@ -51,12 +51,12 @@ pub async fn show(
             @if plugin.is_loading() { p.caveat { "Its messages wait until it has been compiled and tested." } }
             @if let Some(error) = &plugin.error { p.panel.pad.error { "Failed to load: " (text(error, 2000)) } }
         }
-        div.head { h2 #plugins { "Topics" } (periods(period, |period| link(path, &[("period", Some(period))]))) }
-        @if let Some(types) = admin.types().of_plugin(&name).filter(|types| !types.wanted.is_empty()) {
+        div.head { h2 #plugins { "Topics" } (period_switch(period, |period| link(path, &[("period", Some(period))]))) }
+        @if let Some(types) = admin.event_types().of_plugin(&name).filter(|types| !types.wanted.is_empty()) {
             p.hint { "It subscribes only to the event types " (text(&Vec::from_iter(types.wanted.iter().map(ToString::to_string)).join(", "), 2000)) "." }
         }
         div #live-topics .panel data-live {
-            @if topics.is_empty() { p.empty { "No messages yet." } } @else { (table.of_topics(Group { plugin, is_paused, topics })) }
+            @if topics.is_empty() { p.empty { "No messages yet." } } @else { (table.render_topics(PluginGroup { plugin, is_paused, topics })) }
         }
         div #live-facts .cards.below data-live {
             section.card { h2 { "Version on this relay" } (versions(plugin)) }
@@ -74,7 +74,7 @@ fn versions(plugin: &PluginInfo) -> Markup {
         dl.facts {
             dt { "file" } dd { code { (text(&plugin.file, 1000)) } }
             @if let Some(digest) = &plugin.digest { dt { "version" } dd { (version(digest)) " " (calls(plugin.calls, plugin.faults)) } }
-            @if let Some(at) = plugin.loaded_at_ms { dt { "loaded" } dd { (moment(at as i64)) } }
+            @if let Some(at) = plugin.loaded_at_ms { dt { "loaded" } dd { (timestamp(at as i64)) } }
             @if let Some(canary) = &plugin.canary { dt { "canary" } dd { (version(&canary.digest)) " " (calls(canary.calls, canary.faults)) } }
             @if let Some(digest) = &plugin.previous { dt { "previous" } dd { (version(digest)) } }
             @if let Some(error) = &plugin.last_error { dt { "last error" } dd.error { (text(error, 2000)) } }
@@ -103,14 +103,14 @@ fn access(plugin: &PluginInfo, has_endpoints: bool) -> Markup {
 }
 
 fn limits(plugin: &PluginInfo, status: Option<&PluginStatus>) -> Markup {
-    let in_use = status.and_then(|status| concurrency(status.concurrency.as_ref()?));
+    let current_limit = status.and_then(|status| describe_concurrency(status.concurrency.as_ref()?));
     html! {
         @if let Some(limits) = &plugin.limits {
             dl.facts {
                 dt { "memory" } dd { (number(limits.memory_bytes >> 20)) " MiB" }
                 dt { "CPU time" } dd { (span(limits.cpu_ms)) }
                 dt { "deadline" } dd { (span(limits.deadline_ms)) }
-                dt { "concurrency" } dd { (in_use.unwrap_or_else(|| format!("{} at once", counted(limits.concurrency as u64, "call")))) }
+                dt { "concurrency" } dd { (current_limit.unwrap_or_else(|| format!("{} at once", counted(limits.concurrency as u64, "call")))) }
             }
         }
         @if let Some(status) = status.filter(|status| status.paced_destinations > 0) {
@@ -120,8 +120,9 @@ fn limits(plugin: &PluginInfo, status: Option<&PluginStatus>) -> Markup {
     }
 }
 
-/// Says what limits a plugin's calls, unless it has a fixed limit that is enough.
-fn concurrency(PluginConcurrency { limit, is_automatic, restraint, .. }: &PluginConcurrency) -> Option<String> {
+/// Describes a plugin's current concurrency and what limits it. Returns `None` if the limit is
+/// fixed and high enough.
+fn describe_concurrency(PluginConcurrency { limit, is_automatic, restraint, .. }: &PluginConcurrency) -> Option<String> {
     let why = match restraint {
         Restraint::Demand if !is_automatic => return None,
         Restraint::Demand => "it grows when more are needed",

@@ -1,4 +1,8 @@
-//! The table of plugins, each with its topics folded below it. Routing is nobody's delivery, so it is counted nowhere.
+//! The table of plugins, with each plugin's topics in collapsible rows below it.
+//!
+//! *Routing* is the fan-out step, which only copies a message for its subscribers or endpoints. It
+//! is not counted as a delivery. A topic whose messages are only routed gets no row unless it needs
+//! attention.
 
 use std::cmp::Reverse;
 
@@ -8,7 +12,7 @@ use outboxd_core::{CopyTopic, Routing};
 use outboxd_plugin::PluginInfo;
 use outboxd_store::Period;
 
-use super::chart::curve;
+use super::chart::sparkline;
 use super::context::{csrf_field, url};
 use super::layout::{hidden, link, text};
 use super::plugins;
@@ -16,7 +20,7 @@ use crate::operations::activity::Activity;
 use crate::operations::format::{counted, number};
 use crate::topics::Topic;
 
-/// The columns, each with its value of `sort`.
+/// The columns: the value of the parameter `sort`, and the heading.
 const COLUMNS: [(&str, &str); 6] = [
     ("topic", "Name"),
     ("waiting", "Waiting"),
@@ -30,22 +34,23 @@ const COLUMNS: [(&str, &str); 6] = [
 const SLOW_ROUTING_MS: u64 = 10_000;
 
 /// A plugin with its topics.
-pub struct Group<'a> {
+pub struct PluginGroup<'a> {
     pub plugin: &'a PluginInfo,
     pub is_paused: bool,
     pub topics: Vec<Topic>,
 }
 
-/// A topic's row that stands alone has what its plugin's row would otherwise say.
+/// Where a topic's row is shown. A standalone row includes the last error and the parked notice,
+/// which are otherwise in the plugin's row.
 #[derive(Clone, Copy)]
-enum Place {
-    Alone,
+enum RowKind {
+    Standalone,
     BelowPlugin,
 }
 
-/// What all rows have in common.
+/// The data and settings that all rows share.
 pub struct Table<'a> {
-    /// Without routing.
+    /// The attempts over time, not including routing.
     pub activity: &'a Activity,
     pub routing: &'a [Routing],
     pub period: Period,
@@ -61,39 +66,41 @@ impl Table<'_> {
         topics.extract_if(.., |topic| routing.is_some_and(|routing| routing.owns(&topic.stats.topic))).collect()
     }
 
-    /// Shows the plugins and then the `others`, in their order unless `sort` names a column. A second click on a column ends its
-    /// sorting.
-    pub fn of_plugins(&self, mut groups: Vec<Group<'_>>, others: Vec<Topic>) -> Markup {
+    /// Shows the plugins, and then `others`, the topics without a plugin. Both keep their order
+    /// unless `sort` names a column.
+    pub fn render_plugins(&self, mut groups: Vec<PluginGroup<'_>>, others: Vec<Topic>) -> Markup {
         match self.sort {
             Some("topic") => groups.sort_by_key(|group| group.plugin.name.as_str()),
-            Some(column) => groups.sort_by_key(|group| Reverse(self.measure(column, &group.topics).0)),
+            Some(column) => groups.sort_by_key(|group| Reverse(self.column_value(column, &group.topics).0)),
             None => {}
         }
-        self.around(html! {
-            @for group in groups { (self.group(group)) }
-            tbody { @for topic in &self.shown(others) { (self.topic_row(topic, None, Place::Alone)) } }
+        self.with_header(html! {
+            @for group in groups { (self.plugin_rows(group)) }
+            tbody { @for topic in &self.visible_topics(others) { (self.topic_row(topic, None, RowKind::Standalone)) } }
         })
     }
 
     /// Shows one plugin's topics.
-    pub fn of_topics(&self, Group { plugin, topics, is_paused }: Group<'_>) -> Markup {
-        self.around(
-            html! { tbody { @for topic in &self.shown(topics) { (self.topic_row(topic, Some((plugin, is_paused)), Place::Alone)) } } },
+    pub fn render_topics(&self, PluginGroup { plugin, topics, is_paused }: PluginGroup<'_>) -> Markup {
+        self.with_header(
+            html! { tbody { @for topic in &self.visible_topics(topics) { (self.topic_row(topic, Some((plugin, is_paused)), RowKind::Standalone)) } } },
         )
     }
 
-    fn page(&self, sort: Option<&str>) -> String {
+    fn sort_link(&self, sort: Option<&str>) -> String {
         link(self.path, &[("period", Some(self.period.as_str())), ("sort", sort)])
     }
 
-    fn around(&self, bodies: Markup) -> Markup {
+    /// Wraps the rows in the table. A click on a heading sorts by its column, and a second click
+    /// removes the sorting.
+    fn with_header(&self, bodies: Markup) -> Markup {
         html! {
             table.topics aria-labelledby="plugins" {
                 thead { tr {
                     @for (column, name) in COLUMNS {
                         @let is_sorted = self.sort == Some(column);
                         th scope="col" aria-sort=[is_sorted.then_some(if column == "topic" { "ascending" } else { "descending" })] {
-                            a href=(url(format!("{}#plugins", self.page((!is_sorted).then_some(column))))) { (name) }
+                            a href=(url(format!("{}#plugins", self.sort_link((!is_sorted).then_some(column))))) { (name) }
                         }
                     }
                     th scope="col" { span.unseen { "Actions" } }
@@ -104,7 +111,7 @@ impl Table<'_> {
     }
 
     /// Sorts topics, and leaves out those that are only routed, unless that needs attention.
-    fn shown(&self, mut topics: Vec<Topic>) -> Vec<Topic> {
+    fn visible_topics(&self, mut topics: Vec<Topic>) -> Vec<Topic> {
         topics.retain(|topic| {
             let stats = &topic.stats;
             let needs_attention = stats.dead_letters() > 0 || stats.oldest_due_ms > Some(SLOW_ROUTING_MS);
@@ -112,7 +119,7 @@ impl Table<'_> {
         });
         match self.sort {
             Some("topic") => topics.sort_by(|a, b| a.stats.topic.cmp(&b.stats.topic)),
-            Some(column) => topics.sort_by_key(|topic| Reverse(self.measure(column, std::slice::from_ref(topic)).0)),
+            Some(column) => topics.sort_by_key(|topic| Reverse(self.column_value(column, std::slice::from_ref(topic)).0)),
             None => {}
         }
         topics
@@ -125,8 +132,9 @@ impl Table<'_> {
         }
     }
 
-    /// A number of some topics, with its curve if it has one.
-    fn measure(&self, column: &str, topics: &[Topic]) -> (u64, Vec<i64>) {
+    /// Returns a column's value for these topics together, and the points of its sparkline. Columns
+    /// without a sparkline have no points.
+    fn column_value(&self, column: &str, topics: &[Topic]) -> (u64, Vec<i64>) {
         let combine = |a: i64, b: i64| if column == "wait" { a.max(b) } else { a.saturating_add(b) };
         let curves = topics.iter().filter_map(|topic| self.activity.topics.get(&topic.stats.topic));
         let curves = curves.map(|curves| match column {
@@ -136,7 +144,7 @@ impl Table<'_> {
             _ => Vec::new(),
         });
         let curve = curves
-            .reduce(|all, one| all.into_iter().zip(one).map(|(a, b)| combine(a, b)).collect())
+            .reduce(|total, curve| total.into_iter().zip(curve).map(|(a, b)| combine(a, b)).collect())
             .unwrap_or_default();
         let counts = topics.iter().map(|topic| &topic.stats);
         let value = match column {
@@ -148,10 +156,10 @@ impl Table<'_> {
         (value, curve)
     }
 
-    fn group(&self, Group { plugin, is_paused, topics }: Group<'_>) -> Markup {
+    fn plugin_rows(&self, PluginGroup { plugin, is_paused, topics }: PluginGroup<'_>) -> Markup {
         let cells = self.cells(("plugin", &plugin.name), &topics);
         let error = plugin.error.clone().or_else(|| topics.iter().find_map(last_error).cloned());
-        let topics = self.shown(topics);
+        let topics = self.visible_topics(topics);
         let needs_attention =
             topics.iter().any(|topic| topic.stats.blocked_keys > 0 || topic.stats.paused && !is_paused);
         html! {
@@ -162,24 +170,24 @@ impl Table<'_> {
                         @if !topics.is_empty() {
                             " " details id={ "topics-of-" (plugin.name) } open[needs_attention] { summary { (counted(topics.len() as u64, "topic")) } }
                         }
-                        @if plugin.state == "parked" { (parked()) }
+                        @if plugin.state == "parked" { (parked_notice()) }
                         @if let Some(error) = error { p.hint.clip { (text(&error, 200)) } }
                     }
                     (cells)
-                    td { @if plugin.is_live() || is_paused { (switch("plugin", &plugin.name, is_paused, &self.page(self.sort))) } }
+                    td { @if plugin.is_live() || is_paused { (pause_button("plugin", &plugin.name, is_paused, &self.sort_link(self.sort))) } }
                 }
-                @for topic in &topics { (self.topic_row(topic, Some((plugin, is_paused)), Place::BelowPlugin)) }
+                @for topic in &topics { (self.topic_row(topic, Some((plugin, is_paused)), RowKind::BelowPlugin)) }
             }
         }
     }
 
-    /// `plugin` comes with whether it is paused.
-    fn topic_row(&self, topic: &Topic, plugin: Option<(&PluginInfo, bool)>, place: Place) -> Markup {
-        let stands_alone = matches!(place, Place::Alone);
+    /// Shows one topic. `plugin` is its plugin, and whether that is paused.
+    fn topic_row(&self, topic: &Topic, plugin: Option<(&PluginInfo, bool)>, kind: RowKind) -> Markup {
+        let is_standalone = matches!(kind, RowKind::Standalone);
         let is_plugin_paused = plugin.is_some_and(|(_, is_paused)| is_paused);
         let plugin = plugin.map(|(plugin, _)| plugin);
         let stats = &topic.stats;
-        let page = |path: &str, state: &str| url(link(path, &[("topic", Some(&stats.topic)), ("state", Some(state))]));
+        let page_link = |path: &str, state: &str| url(link(path, &[("topic", Some(&stats.topic)), ("state", Some(state))]));
         let name = match CopyTopic::parse(&stats.topic)
             .filter(|copies| plugin.is_some_and(|plugin| plugin.name == copies.plugin()))
         {
@@ -192,37 +200,38 @@ impl Table<'_> {
                 th scope="row" {
                     a.title href=(url(link("/messages", &[("topic", Some(&stats.topic))]))) { (text(name, 200)) }
                     @if stats.paused && !is_plugin_paused { p.problem { "Paused: messages wait until you resume it." } }
-                    @if topic.parked && stands_alone { (parked()) }
+                    @if topic.parked && is_standalone { (parked_notice()) }
                     @if topic.is_estimate { p.hint { "The outbox is large, so some counts are estimates." } }
                     @if topic.unrouted && stats.live() > 0 { p.problem { "Unrouted: no plugin of this relay handles this topic." } }
                     @for (count, state) in [(stats.blocked_keys, "blocked"), (stats.resting_keys, "paused")] {
-                        @if count > 0 { p { a href=(page("/keys", state)) { (counted(count, &format!("{state} key"))) } } }
+                        @if count > 0 { p { a href=(page_link("/keys", state)) { (counted(count, &format!("{state} key"))) } } }
                     }
-                    @if stats.scheduled > 0 { p { a href=(page("/messages", "pending")) { (number(stats.scheduled)) " scheduled for later" } } }
-                    @if let Some(error) = last_error(topic).filter(|_| stands_alone) { p.hint.clip { "Last error: " (text(error, 200)) } }
+                    @if stats.scheduled > 0 { p { a href=(page_link("/messages", "pending")) { (number(stats.scheduled)) " scheduled for later" } } }
+                    @if let Some(error) = last_error(topic).filter(|_| is_standalone) { p.hint.clip { "Last error: " (text(error, 200)) } }
                 }
                 (self.cells(("topic", &stats.topic), std::slice::from_ref(topic)))
-                td { @if !is_plugin_paused { (switch("topic", &stats.topic, stats.paused, &self.page(self.sort))) } }
+                td { @if !is_plugin_paused { (pause_button("topic", &stats.topic, stats.paused, &self.sort_link(self.sort))) } }
             }
         }
     }
 
-    /// Each number links to the messages that `filter` selects.
+    /// Shows the numeric cells of a row. Each links to a search in which `filter`, which is `topic`
+    /// or `plugin`, has this `value`.
     fn cells(&self, (filter, value): (&str, &str), topics: &[Topic]) -> Markup {
-        let page = |path: &str, name: &str, more: &str| link(path, &[(filter, Some(value)), (name, Some(more))]);
+        let page_link = |path: &str, name: &str, more: &str| link(path, &[(filter, Some(value)), (name, Some(more))]);
         let links = [
-            (page("/messages", "state", "pending,processing,held"), ""),
-            (page("/messages", "state", "dead"), ""),
-            (page("/messages", "state", "delivered"), "good"),
-            (page("/failures", "period", self.period.as_str()), "bad"),
-            (page("/messages", "state", "pending"), "warn"),
+            (page_link("/messages", "state", "pending,processing,held"), ""),
+            (page_link("/messages", "state", "dead"), ""),
+            (page_link("/messages", "state", "delivered"), "good"),
+            (page_link("/failures", "period", self.period.as_str()), "bad"),
+            (page_link("/messages", "state", "pending"), "warn"),
         ];
         let is_unknown = topics.iter().any(|topic| !topic.is_counted);
         html! {
             @for ((column, name), (page, colour)) in COLUMNS[1..].iter().zip(links) {
-                @let (value, values) = self.measure(column, topics);
+                @let (value, values) = self.column_value(column, topics);
                 td data-name=(name) {
-                    (curve(&values, colour))
+                    (sparkline(&values, colour))
                     @if value == 0 { span.figure.hint { @if is_unknown && matches!(*column, "waiting" | "dead") { "?" } @else { "0" } } } @else {
                         a.figure.bad[*column == "dead"] href=(url(page)) {
                             @if *column == "wait" { (span(value)) } @else { (number(value)) }
@@ -234,16 +243,17 @@ impl Table<'_> {
     }
 }
 
+/// Returns the topic's last error, if it still has unfinished messages or dead letters.
 fn last_error(topic: &Topic) -> Option<&String> {
     topic.stats.last_error.as_ref().filter(|_| topic.stats.live() + topic.stats.dead_letters() > 0)
 }
 
-fn parked() -> Markup {
+fn parked_notice() -> Markup {
     html! { p.problem { "Parked: its plugin keeps failing. New messages are still tried, and failed ones wait without using attempts." } }
 }
 
-/// The button that pauses or resumes a `topic` or a `plugin`.
-pub fn switch(kind: &str, name: &str, is_paused: bool, back: &str) -> Markup {
+/// Shows the button that pauses or resumes a topic or a plugin. `kind` is `topic` or `plugin`.
+pub fn pause_button(kind: &str, name: &str, is_paused: bool, back: &str) -> Markup {
     let (action, word) = if is_paused { ("resume", "Resume") } else { ("pause", "Pause") };
     html! {
         form method="post" {

@@ -1,4 +1,4 @@
-//! The parts that name a plugin and its state, on several pages.
+//! Components that show a plugin's name and state. Several pages use them.
 
 use std::collections::BTreeSet;
 
@@ -9,21 +9,22 @@ use outboxd_plugin::PluginInfo;
 use tokio::time::timeout;
 
 use super::context::url;
-use super::layout::{link, segment, text};
+use super::layout::{link, escape_path_segment, text};
 use crate::Admin;
 use crate::operations::pauses::paused_plugins;
-use crate::topics::READ_WITHIN;
+use crate::topics::READ_TIMEOUT;
 
 pub fn statuses(admin: &Admin) -> Vec<PluginStatus> {
     adapt(admin.handlers.clone()).statuses()
 }
 
-/// Returns none if the database doesn't respond, which the page reports as a problem.
-pub async fn paused(admin: &Admin) -> BTreeSet<String> {
+/// Returns the names of the paused plugins. The set is empty if the database doesn't respond, which
+/// the overview reports as a problem.
+pub async fn paused_names(admin: &Admin) -> BTreeSet<String> {
     if !admin.snapshot.load().answers() {
         return BTreeSet::new();
     }
-    timeout(READ_WITHIN, paused_plugins(&*admin.store)).await.ok().and_then(Result::ok).unwrap_or_default()
+    timeout(READ_TIMEOUT, paused_plugins(&*admin.store)).await.ok().and_then(Result::ok).unwrap_or_default()
 }
 
 /// Names the shared limit that a plugin's messages wait for, as the end of a sentence.
@@ -36,7 +37,7 @@ pub fn shared_limit(status: &PluginStatus) -> Option<Markup> {
 }
 
 pub fn path(name: &str) -> String {
-    format!("/plugins/{}", segment(name))
+    format!("/plugins/{}", escape_path_segment(name))
 }
 
 /// Links to a plugin's page, and marks whatever is unusual about it.
@@ -53,14 +54,14 @@ pub fn tags(plugin: &PluginInfo, is_paused: bool) -> Markup {
     }
 }
 
-pub fn none() -> Markup {
+pub fn empty_notice() -> Markup {
     html! { p.empty { "No plugin is loaded, so nothing is delivered. Put a component (NAME.wasm) or a source file (NAME.ts) into the plugins folder." } }
 }
 
 /// Lists the plugins of a relay with several outboxes. Their pages are shown for `outbox`.
 pub fn list(plugins: &[PluginInfo], outbox: Option<&str>) -> Markup {
     html! {
-        @if plugins.is_empty() { (none()) }
+        @if plugins.is_empty() { (empty_notice()) }
         ul.rows { @for plugin in plugins {
             li { div {
                 (title(plugin, false, outbox)) " " span.hint { (text(&plugin.topics.join(", "), 300)) }

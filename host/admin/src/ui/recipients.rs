@@ -1,27 +1,29 @@
-//! The recipients of an event, each with its latest attempts.
+//! The recipients on an event's page: the subscribers and endpoints that got a copy, each with its
+//! latest attempts.
 
 use maud::{Markup, html};
 use outboxd_store::MessageSummary;
 
 use super::attempts::attempt;
 use super::context::url;
-use super::layout::{state, text};
+use super::layout::{state_tag, text};
 use crate::Admin;
-use crate::error::Problem;
+use crate::error::RequestError;
 use crate::operations::attempts::AttemptRecord;
 use crate::operations::events::{Recipient, Recipients};
 use crate::operations::format::{counted, fate};
 use crate::operations::shown_once::ShownOnce;
 use crate::query::parse_id;
 
-/// Further recipients, and earlier attempts, are shown on the recipient's own page.
-const DETAILED_MAX: usize = 20;
+/// Attempts are shown for this many recipients. The others only link to their copy's page.
+const RECIPIENTS_WITH_ATTEMPTS_MAX: usize = 20;
+/// The most attempts that are shown for one recipient.
 const ATTEMPTS_MAX: usize = 3;
 
-pub async fn list(admin: &Admin, recipients: &Recipients) -> Result<Markup, Problem> {
+pub async fn list(admin: &Admin, recipients: &Recipients) -> Result<Markup, RequestError> {
     let mut rows = Vec::new();
     for copy in &recipients.copies {
-        let attempts = if rows.len() < DETAILED_MAX {
+        let attempts = if rows.len() < RECIPIENTS_WITH_ATTEMPTS_MAX {
             attempts(admin, &copy.summary).await?
         } else {
             html! {}
@@ -45,13 +47,14 @@ fn row(Recipient { summary: copy, info }: &Recipient, attempts: Markup) -> Marku
             a.title href=(url(format!("/messages/{}", copy.id))) {
                 (text(info.recipient(), 255)) @if let Some(endpoint) = &info.endpoint { " " code { (text(endpoint, 255)) } }
             }
-            " " (state(&copy.state)) " " span.hint { (fate(copy)) }
+            " " (state_tag(&copy.state)) " " span.hint { (fate(copy)) }
             (attempts)
         } }
     }
 }
 
-async fn attempts(admin: &Admin, copy: &MessageSummary) -> Result<Markup, Problem> {
+/// Shows a copy's latest attempts. They are collapsed if it was delivered.
+async fn attempts(admin: &Admin, copy: &MessageSummary) -> Result<Markup, RequestError> {
     let id = parse_id(&copy.id)?;
     let Some(message) = admin.store.show(id).await?.filter(|message| !message.history.is_empty()) else {
         return Ok(html! {});

@@ -4,12 +4,13 @@ use maud::{Markup, html};
 use outboxd_store::MessageSummary;
 
 use super::context::url;
-use super::layout::{state, text};
+use super::layout::{state_tag, text};
 use crate::operations::copy_info::CopyInfo;
 use crate::operations::events::Recipients;
 use crate::operations::format::{fate, short_id};
-use crate::operations::story::{Children, Story};
+use crate::operations::message_context::{Children, Story};
 
+/// Shows the event that this message is a copy of, and the message whose handler published it.
 pub fn parents(story: &Story) -> Markup {
     html! {
         @for (title, parent, is_routed) in [("Event", &story.original, true), ("Caused by", &story.cause, false)] {
@@ -40,11 +41,13 @@ pub fn children(children: &Children) -> Markup {
     }
 }
 
+/// Shows one message. `is_routed` is for an event, whose state `delivered` only means that its
+/// copies were made.
 fn row(message: &MessageSummary, is_routed: bool) -> Markup {
     html! {
         li { div {
             a.title href=(url(format!("/messages/{}", message.id))) { (name(&message.topic, None, &message.id)) }
-            " " @if is_routed && message.state == "delivered" { (state("routed")) } @else { (state(&message.state)) " " span.hint { (fate(message)) } }
+            " " @if is_routed && message.state == "delivered" { (state_tag("routed")) } @else { (state_tag(&message.state)) " " span.hint { (fate(message)) } }
             @if let Some(error) = &message.last_error { p.error.clip { (text(error, 300)) } }
         } }
     }
@@ -55,7 +58,7 @@ pub fn name(topic: &str, copy: Option<&CopyInfo>, id: &str) -> Markup {
     html! { (text(topic, 200)) @if let Some(copy) = copy { span.to { " to " } (text(copy.recipient(), 255)) } " " code { (short_id(id)) } }
 }
 
-/// Shows how far an event has come with its recipients.
+/// Shows how many of an event's recipients have received it.
 pub fn progress(recipients: &Recipients) -> Markup {
     let is_done = recipients.delivered > 0 && recipients.delivered == recipients.total();
     html! { span.tag.good[is_done].bad[recipients.dead > 0].warn[recipients.dead == 0 && recipients.failing > 0] { (recipients) } }

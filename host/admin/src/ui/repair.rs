@@ -10,44 +10,45 @@ use outboxd_core::MessageId;
 use outboxd_store::Changed;
 
 use super::context::{csrf_field, url};
-use super::forms::Submitted;
-use super::frame::{Page, ProblemPage, Shown};
+use super::forms::SubmittedForm;
+use super::frame::{Page, ErrorPage, PageResult};
 use super::layout::{hidden, text};
 use crate::Admin;
-use crate::error::Problem;
+use crate::error::RequestError;
 use crate::operations::actor::Person;
 use crate::operations::format::{sentence, short_id};
 use crate::operations::stable_ids::row_id;
 use crate::operations::{OperationError, repair};
 use crate::query::{Fields, parse_id};
 
-pub async fn show(State(admin): State<Admin>, fields: Result<Query<Fields>, QueryRejection>) -> Shown {
+pub async fn show(State(admin): State<Admin>, fields: Result<Query<Fields>, QueryRejection>) -> PageResult {
     let Query(fields) = fields?;
-    fields.only(&[&["id"]])?;
-    page(&admin, parse_id(fields.one("id").unwrap_or_default())?, None).await
+    fields.reject_unknown(&[&["id"]])?;
+    render_form(&admin, parse_id(fields.get("id").unwrap_or_default())?, None).await
 }
 
 pub async fn run(
     State(admin): State<Admin>,
-    Extension(person): Extension<Person>,
-    form: Submitted,
-) -> Result<Response, ProblemPage> {
-    let id = parse_id(form.fields.one("id").unwrap_or_default())?;
+    Extension(operator): Extension<Person>,
+    form: SubmittedForm,
+) -> Result<Response, ErrorPage> {
+    let id = parse_id(form.fields.get("id").unwrap_or_default())?;
     // Browsers send each line break of a text area as CRLF.
-    let payload = form.fields.one("payload").unwrap_or_default().replace("\r\n", "\n");
-    match repair::repair(&*admin.store, &person, id, payload.as_bytes()).await {
-        Ok(_) => Ok(Redirect::to(&form.back(Changed::Yes.into())).into_response()),
+    let payload = form.fields.get("payload").unwrap_or_default().replace("\r\n", "\n");
+    match repair::repair(&*admin.store, &operator, id, payload.as_bytes()).await {
+        Ok(_) => Ok(Redirect::to(&form.redirect_url(Changed::Yes.into())).into_response()),
         Err(OperationError::Invalid(why)) => {
-            Ok((StatusCode::BAD_REQUEST, page(&admin, id, Some((&payload, &why))).await?).into_response())
+            Ok((StatusCode::BAD_REQUEST, render_form(&admin, id, Some((&payload, &why))).await?).into_response())
         }
-        Err(error) => Err(Problem::from(error).into()),
+        Err(error) => Err(RequestError::from(error).into()),
     }
 }
 
-/// `rejected` is what the operator has typed, and what is wrong with it.
-async fn page(admin: &Admin, id: MessageId, rejected: Option<(&str, &str)>) -> Shown {
+/// Shows the form. After an invalid submission, `rejected` has the payload that the operator typed,
+/// and the error.
+async fn render_form(admin: &Admin, id: MessageId, rejected: Option<(&str, &str)>) -> PageResult {
     let id = row_id(&*admin.store, id).await?;
-    let message = repair::dead_letter(&*admin.store, id).await.map_err(Problem::from)?;
+    let message = repair::dead_letter(&*admin.store, id).await.map_err(RequestError::from)?;
     let warnings = repair::warnings(&*admin.store, id).await?;
     let summary = &message.summary;
     let back = format!("/messages/{id}");

@@ -1,4 +1,7 @@
-//! The page that previews and confirms a replay. Its form carries the IDs that it counted.
+//! The page that previews and confirms a replay.
+//!
+//! Its form includes the IDs that it counted, in the field `selection`. Messages that start to
+//! match after the page was shown are therefore not sent.
 
 use axum::Extension;
 use axum::extract::rejection::QueryRejection;
@@ -7,10 +10,10 @@ use axum::response::Redirect;
 use maud::{Markup, html};
 use outboxd_base::times::span;
 
-use super::confirm::{RATES, in_doubt};
+use super::confirm::{RATES, in_doubt_caveat};
 use super::context::{csrf_field, outbox_field, relative, url};
-use super::forms::Submitted;
-use super::frame::{Page, ProblemPage, Shown};
+use super::forms::SubmittedForm;
+use super::frame::{Page, ErrorPage, PageResult};
 use super::layout::{hidden, link, link_with, text};
 use crate::Admin;
 use crate::actions::FilterValue;
@@ -20,40 +23,41 @@ use crate::operations::filter::Terms;
 use crate::operations::format::sentence;
 use crate::operations::replay::{describe_reach, oldest_delivery};
 use crate::query::Fields;
-use crate::replays::{ReplayRequest, too_large};
+use crate::replays::{ReplayRequest, too_large_error};
 
-/// The fields beside the filters.
+/// The fields that a replay accepts in addition to the message filters.
 const OPTIONS: [&str; 5] = ["subscriber", "endpoint", "missed", "include_recipients", "include_expired"];
 
-fn request(fields: &Fields) -> ReplayRequest {
-    let one = |name: &str| fields.one(name).map(str::to_owned);
+fn parse_request(fields: &Fields) -> ReplayRequest {
+    let field = |name: &str| fields.get(name).map(str::to_owned);
     ReplayRequest {
         all: true,
+        // Here `endpoint` names the recipient, so it is not a filter.
         filters: fields
             .terms()
             .with("endpoint", &[])
             .pairs()
             .map(|(name, value)| (name.to_owned(), FilterValue::One(value.into())))
             .collect(),
-        subscriber: one("subscriber"),
-        endpoint: one("endpoint"),
-        missed: fields.one("missed") == Some("true"),
-        include_expired: fields.one("include_expired") == Some("true"),
-        include_recipients: fields.one("include_recipients") == Some("true"),
-        rate: one("rate"),
-        selection: one("selection"),
+        subscriber: field("subscriber"),
+        endpoint: field("endpoint"),
+        missed: fields.get("missed") == Some("true"),
+        include_expired: fields.get("include_expired") == Some("true"),
+        include_recipients: fields.get("include_recipients") == Some("true"),
+        rate: field("rate"),
+        selection: field("selection"),
         ..ReplayRequest::default()
     }
 }
 
-pub async fn show(State(admin): State<Admin>, fields: Result<Query<Fields>, QueryRejection>) -> Shown {
+pub async fn show(State(admin): State<Admin>, fields: Result<Query<Fields>, QueryRejection>) -> PageResult {
     let Query(fields) = fields?;
-    fields.only(&[&Terms::ALL_NAMES, &OPTIONS])?;
-    let (terms, prepared) = (fields.terms(), request(&fields).prepare(&admin).await?);
+    fields.reject_unknown(&[&Terms::ALL_NAMES, &OPTIONS])?;
+    let (terms, prepared) = (fields.terms(), parse_request(&fields).prepare(&admin).await?);
     let (count, counts) = (prepared.selection.count(), prepared.selection.counts());
-    let reach = describe_reach(oldest_delivery(&*admin.store).await?);
+    let retention_note = describe_reach(oldest_delivery(&*admin.store).await?);
     let question = format!("Replay {}", prepared.replay.describe(count));
-    let back = match fields.one("endpoint") {
+    let back = match fields.get("endpoint") {
         Some(id) => super::endpoint::path(id),
         None => link_with(
             "/messages",
@@ -63,7 +67,7 @@ pub async fn show(State(admin): State<Admin>, fields: Result<Query<Fields>, Quer
     };
     let can_replay = count > 0 && !prepared.is_too_large;
     let body = html! {
-        (options(&admin, &fields))
+        (options_form(&admin, &fields))
         form.panel.pad.question method="post" action=(url("/do/replay")) {
             (csrf_field())
             h1 {
@@ -77,14 +81,14 @@ pub async fn show(State(admin): State<Admin>, fields: Result<Query<Fields>, Quer
                 @for (name, value) in terms.pairs() { dt { (name) } dd { (text(value, 300)) } }
                 @if let Some(kinds) = counts.describe_kinds() { dt { "messages" } dd { (kinds) } }
             }
-            @if prepared.is_too_large { p.caveat { (sentence(&too_large())) "." } }
+            @if prepared.is_too_large { p.caveat { (sentence(&too_large_error())) "." } }
             @if let Some(note) = counts.describe_fanned_out() {
                 p.caveat { (sentence(&note)) (text(&prepared.selection.left_out().named(), 2000)) ". Choose a subscriber, an endpoint or every recipient above." }
             }
             @for note in [counts.describe_expired(), counts.describe_expired_skipped()].into_iter().flatten() { p.caveat { (sentence(&note)) "." } }
-            (in_doubt(prepared.selection.in_doubt_skipped(), "/confirm/replay", &terms, &[("subscriber", fields.one("subscriber"))]))
+            (in_doubt_caveat(prepared.selection.in_doubt_skipped(), "/confirm/replay", &terms, &[("subscriber", fields.get("subscriber"))]))
             @if counts.delivered > 0 { p.hint { "Handlers run again, and publish their follow-ups and write-backs again." } }
-            p.hint { (sentence(&reach)) "." }
+            p.hint { (sentence(&retention_note)) "." }
             @if can_replay {
                 p {
                     "Each keeps its ID, so a receiver that has seen it may ignore it. A handler publishes its follow-ups again."
@@ -95,8 +99,8 @@ pub async fn show(State(admin): State<Admin>, fields: Result<Query<Fields>, Quer
                 (hidden("back", &back))
                 label { "Rate " select name="rate" {
                     @for rate in RATES {
-                        @let takes = spacing(rate).unwrap_or_default().as_millis() as u64 * count;
-                        option value=(rate) selected[rate == RATE_DEFAULT] { (rate) ", takes " (span(takes)) }
+                        @let duration_ms = spacing(rate).unwrap_or_default().as_millis() as u64 * count;
+                        option value=(rate) selected[rate == RATE_DEFAULT] { (rate) ", takes " (span(duration_ms)) }
                     }
                 } }
             }
@@ -109,20 +113,21 @@ pub async fn show(State(admin): State<Admin>, fields: Result<Query<Fields>, Quer
     Ok(Page::new("Replay", body))
 }
 
-/// The form that changes the recipient and the time, and counts again.
-fn options(admin: &Admin, fields: &Fields) -> Markup {
+/// Shows the form that changes the recipient and the time range, and then previews the replay
+/// again.
+fn options_form(admin: &Admin, fields: &Fields) -> Markup {
     let (plugins, terms) = (admin.handlers.routing(), fields.terms());
     let subscribers: Vec<&str> =
         plugins.iter().filter(|plugin| !plugin.subscriptions.is_empty()).map(|plugin| plugin.plugin.as_str()).collect();
-    let has_endpoints = plugins.iter().any(|plugin| plugin.tenant.is_some()) || fields.one("endpoint").is_some();
+    let has_endpoints = plugins.iter().any(|plugin| plugin.tenant.is_some()) || fields.get("endpoint").is_some();
     let input = |label: &str, name: &str, example: &str| {
-        html! { label { (label) input name=(name) value=(fields.one(name).unwrap_or_default()) placeholder=(example); } }
+        html! { label { (label) input name=(name) value=(fields.get(name).unwrap_or_default()) placeholder=(example); } }
     };
     let choice = |label: &str, name: &str, no: &str, yes: &str| {
         html! {
             label { (label) select name=(name) {
                 option value="" { (no) }
-                option value="true" selected[fields.one(name) == Some("true")] { (yes) }
+                option value="true" selected[fields.get(name) == Some("true")] { (yes) }
             } }
         }
     };
@@ -133,7 +138,7 @@ fn options(admin: &Admin, fields: &Fields) -> Markup {
             @if !subscribers.is_empty() {
                 label { "Subscriber" select name="subscriber" {
                     option value="" { "none" }
-                    @for name in &subscribers { option selected[fields.one("subscriber") == Some(*name)] { (name) } }
+                    @for name in &subscribers { option selected[fields.get("subscriber") == Some(*name)] { (name) } }
                 } }
             }
             @if has_endpoints { (input("Endpoint", "endpoint", "its ID")) }
@@ -150,24 +155,24 @@ fn options(admin: &Admin, fields: &Fields) -> Markup {
 }
 
 /// The link that previews the replay of one message.
-pub fn of_message(id: &str) -> String {
+pub fn link_for_message(id: &str) -> String {
     link("/confirm/replay", &[("id", Some(id))])
 }
 
 pub async fn run(
     State(admin): State<Admin>,
-    Extension(person): Extension<Person>,
-    form: Submitted,
-) -> Result<Redirect, ProblemPage> {
-    form.fields.only(&[&Terms::ALL_NAMES, &OPTIONS, &["rate", "selection", "back"]])?;
-    if form.fields.one("selection").is_none() {
-        return Err(crate::error::Problem::BadRequest(
+    Extension(operator): Extension<Person>,
+    form: SubmittedForm,
+) -> Result<Redirect, ErrorPage> {
+    form.fields.reject_unknown(&[&Terms::ALL_NAMES, &OPTIONS, &["rate", "selection", "back"]])?;
+    if form.fields.get("selection").is_none() {
+        return Err(crate::error::RequestError::BadRequest(
             "the form has no selection; confirm the replay on its page".into(),
         )
         .into());
     }
-    let prepared = request(&form.fields).prepare(&admin).await?;
-    let done = prepared.carry_out(&admin, &person).await?;
-    let skipped = Some(prepared.counted.saturating_sub(done.changed)).filter(|skipped| *skipped > 0);
-    Ok(Redirect::to(&(form.back(done) + &skipped.map(|count| format!("&skipped={count}")).unwrap_or_default())))
+    let prepared = parse_request(&form.fields).prepare(&admin).await?;
+    let done = prepared.carry_out(&admin, &operator).await?;
+    let skipped = Some(prepared.previewed_count.saturating_sub(done.changed)).filter(|skipped| *skipped > 0);
+    Ok(Redirect::to(&(form.redirect_url(done) + &skipped.map(|count| format!("&skipped={count}")).unwrap_or_default())))
 }

@@ -4,7 +4,7 @@ use maud::{Markup, html};
 use outboxd_store::StoreError;
 
 use super::context::url;
-use super::layout::{link, moment, text};
+use super::layout::{link, timestamp, text};
 use crate::schedules::ScheduleStatus;
 
 /// Shows nothing if no plugin has a schedule.
@@ -32,8 +32,8 @@ fn card(schedule: &ScheduleStatus) -> Markup {
             dl.facts {
                 dt { "cron" } dd { code { (text(&schedule.cron, 500)) } " " (text(&schedule.timezone, 100)) }
                 dt { "topic" } dd { (text(&schedule.topic, 255)) }
-                dt { "last run" } dd { @if let Some(at) = schedule.last_run_ms { (moment(at)) } @else { "never" } }
-                @if let Some(at) = schedule.next_run_ms { dt { "next run" } dd { (moment(at)) } }
+                dt { "last run" } dd { @if let Some(at) = schedule.last_run_ms { (timestamp(at)) } @else { "never" } }
+                @if let Some(at) = schedule.next_run_ms { dt { "next run" } dd { (timestamp(at)) } }
             }
         }
     }

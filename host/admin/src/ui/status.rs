@@ -1,4 +1,5 @@
-//! The first line of the overview: whether the relay is healthy, and if not, each problem with a link to its details.
+//! The panel at the top of the overview: whether the relay is healthy, and if not, each problem
+//! with a link to its details.
 
 use maud::{Markup, html};
 
@@ -6,12 +7,14 @@ use super::context::url;
 use super::layout::text;
 use crate::problems::RelayProblem;
 
-/// The most problems that are listed. The topics' table marks theirs too, so those get fewer lines.
+/// The most problems that are listed, not counting those of topics.
 const PROBLEMS_MAX: usize = 50;
+/// The most problems of topics that are listed. It is lower, because the table of plugins shows
+/// them too.
 const TOPIC_PROBLEMS_MAX: usize = 8;
 
 pub fn panel(problems: &[RelayProblem], hint: Markup) -> Markup {
-    let problems = &with_pauses_as_one(problems);
+    let problems = &merge_pauses(problems);
     let (of_topics, others): (Vec<_>, Vec<_>) = problems.iter().partition(|problem| problem.topic.is_some());
     let shown =
         Vec::from_iter(others.into_iter().take(PROBLEMS_MAX).chain(of_topics.into_iter().take(TOPIC_PROBLEMS_MAX)));
@@ -40,8 +43,9 @@ pub fn panel(problems: &[RelayProblem], hint: Markup) -> Markup {
     }
 }
 
-/// Pausing a plugin pauses each of its topics, which would push the other problems out of sight.
-fn with_pauses_as_one(problems: &[RelayProblem]) -> Vec<RelayProblem> {
+/// Merges all paused topics into one problem. Pausing a plugin pauses each of its topics, which
+/// would push the other problems out of sight.
+fn merge_pauses(problems: &[RelayProblem]) -> Vec<RelayProblem> {
     let (mut pauses, mut others): (Vec<_>, Vec<_>) =
         problems.iter().cloned().partition(|problem| problem.kind == "paused");
     if pauses.len() > 1 {

@@ -1,63 +1,65 @@
-//! Says on a message's page what it waits for.
+//! The "Waits for" section of a message's page, which explains why the message has not been
+//! delivered yet.
 
 use std::time::Duration;
 
 use maud::{Markup, html};
 use outboxd_base::handler::Route;
 use outboxd_base::times::span;
-use outboxd_core::{MessageId, Order, RestCause, State};
+use outboxd_core::{MessageId, Order, KeyPauseCause, State};
 use outboxd_store::{MessageDetail, StoreError};
 
 use super::context::url;
-use super::layout::{link, moment, text};
+use super::layout::{link, timestamp, text};
 use super::plugins;
 use crate::Admin;
-use crate::operations::story::{is_redriven_before, is_replayed_before};
+use crate::operations::message_context::{is_redriven_before, is_replayed_before};
 
 /// Lists everything that keeps a pending or held message from its next attempt. It is empty for other messages.
-pub async fn of(admin: &Admin, id: MessageId, message: &MessageDetail) -> Result<Markup, StoreError> {
+pub async fn section(admin: &Admin, id: MessageId, message: &MessageDetail) -> Result<Markup, StoreError> {
     let summary = &message.summary;
     if !matches!(summary.state.as_str(), "pending" | "held") {
         return Ok(html! {});
     }
     let route = admin.handlers.route(&summary.topic);
-    let mut waits = Vec::new();
+    let mut reasons = Vec::new();
     if admin.snapshot.load().topics.iter().any(|stats| stats.topic == summary.topic && stats.paused) {
-        waits.push(html! { "An operator to resume its " a href=(url("/#plugins")) { "paused topic or plugin" } "." });
+        reasons.push(html! { "An operator to resume its " a href=(url("/#plugins")) { "paused topic or plugin" } "." });
     }
     if route.is_none() {
-        waits.push(html! { "A " a href=(url("/#plugins")) { "plugin" } " for its topic. This relay has none." });
+        reasons.push(html! { "A " a href=(url("/#plugins")) { "plugin" } " for its topic. This relay has none." });
     }
     if let Some(key) = &summary.key {
-        waits.extend(of_key(admin, id, message, key, route.as_ref()).await?);
+        reasons.extend(key_reasons(admin, id, message, key, route.as_ref()).await?);
     }
     if admin.store.statuses(&[id]).await?.iter().any(|status| !status.is_due) {
-        waits.push(of_delay(message));
+        reasons.push(delay_reason(message));
     }
     let status = plugins::statuses(admin)
         .into_iter()
         .find(|status| route.as_ref().is_some_and(|route| route.plugin == status.plugin));
-    if let Some(limit) = status.as_ref().and_then(plugins::shared_limit).filter(|_| waits.is_empty()) {
-        waits.push(html! { "Its plugin's " (limit) });
+    if let Some(limit) = status.as_ref().and_then(plugins::shared_limit).filter(|_| reasons.is_empty()) {
+        reasons.push(html! { "Its plugin's " (limit) });
     }
-    if waits.is_empty() {
+    if reasons.is_empty() {
         let has_rate = route.as_ref().is_some_and(|route| route.rate.is_some());
-        waits.push(html! { "A free slot of its plugin" @if has_rate { ", within the plugin's rate limit" } "." });
+        reasons.push(html! { "A free slot of its plugin" @if has_rate { ", within the plugin's rate limit" } "." });
     }
     Ok(html! {
         h2 { "Waits for" }
-        ul.rows.panel aria-label="Waits for" { @for wait in waits { li { div { (wait) } } } }
+        ul.rows.panel aria-label="Waits for" { @for reason in reasons { li { div { (reason) } } } }
         @if route.as_ref().is_some_and(Route::is_parked) {
             p.caveat { "Its plugin is parked because it keeps failing. New messages are still tried, and failed ones wait without using attempts." }
         }
     })
 }
 
-fn of_delay(message: &MessageDetail) -> Markup {
-    let (summary, now) = (&message.summary, message.history.len());
-    let due = moment(summary.available_at_ms);
+/// Explains why a message is not due yet.
+fn delay_reason(message: &MessageDetail) -> Markup {
+    let (summary, next_attempt) = (&message.summary, message.history.len());
+    let due = timestamp(summary.available_at_ms);
     html! {
-        @if is_redriven_before(message, now) || is_replayed_before(message, now) {
+        @if is_redriven_before(message, next_attempt) || is_replayed_before(message, next_attempt) {
             "Its place in a redrive or replay. It is due " (due) "."
         } @else if summary.last_error.as_ref().is_some_and(|error| error.starts_with(outboxd_core::failure::HELD_BACK)) {
             "Its turn at a destination that is slow, or is refusing requests. That uses no attempt. It is due " (due) " at the latest."
@@ -69,7 +71,9 @@ fn of_delay(message: &MessageDetail) -> Markup {
     }
 }
 
-async fn of_key(
+/// Explains what the message's key makes it wait for: a pause, the head of its queue, or a free
+/// slot.
+async fn key_reasons(
     admin: &Admin,
     id: MessageId,
     message: &MessageDetail,
@@ -78,12 +82,12 @@ async fn of_key(
 ) -> Result<Vec<Markup>, StoreError> {
     let (topic, is_held) = (&message.summary.topic, message.summary.state == "held");
     let wait = admin.store.key_wait(topic, key).await?;
-    let mut waits = Vec::from_iter(wait.pause.map(|(cause, left)| of_pause(topic, &cause, left)));
+    let mut reasons = Vec::from_iter(wait.pause.map(|(cause, remaining)| pause_reason(topic, &cause, remaining)));
     match (route.map(|route| route.order), wait.head) {
         (Some(Order::ByKey { .. }), Some(head)) if head != id => {
             let state = admin.store.statuses(&[head]).await?.pop().map(|status| status.state);
             let keys = link("/keys", &[("topic", Some(topic)), ("state", Some("blocked"))]);
-            waits.push(html! {
+            reasons.push(html! {
                 "The " a href=(url(format!("/messages/{head}"))) { "head of its key's queue" }
                 @match state {
                     Some(State::Processing) => ", which is in flight.",
@@ -93,23 +97,23 @@ async fn of_key(
                 }
             });
         }
-        _ if is_held && waits.is_empty() => waits.push(html! { "A free slot of its key." }),
+        _ if is_held && reasons.is_empty() => reasons.push(html! { "A free slot of its key." }),
         _ => {}
     }
-    Ok(waits)
+    Ok(reasons)
 }
 
-fn of_pause(topic: &str, cause: &str, left: Duration) -> Markup {
+fn pause_reason(topic: &str, cause: &str, remaining: Duration) -> Markup {
     let why = [
-        (RestCause::Failures, "its circuit breaker is open"),
-        (RestCause::RetryAfter, "its target sent Retry-After"),
-        (RestCause::Plugin, "its plugin asked for it"),
-        (RestCause::Rate, "of its rate limit"),
+        (KeyPauseCause::Failures, "its circuit breaker is open"),
+        (KeyPauseCause::RetryAfter, "its target sent Retry-After"),
+        (KeyPauseCause::Plugin, "its plugin asked for it"),
+        (KeyPauseCause::Rate, "of its rate limit"),
     ];
     let why = why.iter().find(|(known, _)| known.as_str() == cause).map(|(_, why)| *why);
     html! {
         "Its key, which is " a href=(url(link("/keys", &[("topic", Some(topic)), ("state", Some("paused"))]))) { "paused" }
-        " for up to " (span(left.as_millis() as u64))
+        " for up to " (span(remaining.as_millis() as u64))
         @if let Some(why) = why { " because " (why) }
         "."
     }

@@ -1,4 +1,9 @@
-//! Gives our plugins the released traits, and lets a relay call another program's implementation of them.
+//! Converts between the released traits (`Handlers`, `Handler`) and the internal ones in
+//! `plugins/`.
+//!
+//! - Blanket implementations give outboxd's own plugins the released traits.
+//! - `ForeignHandlers` and `ForeignHandler` give the internal traits to another program's handlers,
+//!   so that a relay can call them.
 
 use std::sync::Arc;
 
@@ -12,7 +17,7 @@ use super::{CallControl, Handled, Handler, Handlers, PluginConcurrency, Route, S
 use crate::plugins::{self, CallResult, PluginLimits, PluginStatus, Plugins};
 use crate::schedule::Schedule;
 
-/// Returns the relay's interface to handlers that have the released one.
+/// Returns the internal interface for handlers that implement the released one.
 pub fn adapt(handlers: Arc<dyn Handlers>) -> Arc<dyn Plugins> {
     handlers.clone().as_plugins().unwrap_or_else(|| Arc::new(ForeignHandlers(handlers)))
 }
@@ -81,12 +86,14 @@ impl<H: plugins::Handler + ?Sized> Handler for Arc<H> {
     }
 }
 
+/// Another program's [`Handlers`], which the relay uses as [`Plugins`].
 struct ForeignHandlers(Arc<dyn Handlers>);
 
 impl Plugins for ForeignHandlers {
     fn route(&self, topic: &str) -> Option<plugins::Route> {
         let Route { plugin, handler, policy, concurrency, batch, order, spacing, rate, admission } =
             self.0.route(topic)?;
+        // The relay chooses the concurrency only if the route has the default value and no batches.
         let scaling = self.0.scaling(&plugin).filter(|_| concurrency == CONCURRENCY_START && batch.is_none());
         let limits = PluginLimits { concurrency, scaling, batch, rate, pacing: Some(false), ..PluginLimits::default() };
         Some(plugins::Route {
@@ -142,6 +149,7 @@ impl Plugins for ForeignHandlers {
     }
 }
 
+/// Another program's [`Handler`], which the relay uses as a [`plugins::Handler`].
 struct ForeignHandler(Arc<dyn Handler>);
 
 #[async_trait]

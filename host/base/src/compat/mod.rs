@@ -1,4 +1,8 @@
-//! The released interface between a relay and its handlers, for programs that embed outboxd.
+//! The released interface between a relay and its handlers, for programs that embed outboxd. Its
+//! public path is `outboxd_base::handler`.
+//!
+//! These traits and types can't grow, so outboxd itself uses those in `plugins/`. `adapters.rs`
+//! converts between the two.
 
 mod adapters;
 
@@ -24,8 +28,9 @@ pub trait Handler: Send + Sync {
     /// host fault `interrupted`.
     async fn handle(&self, claim: &Arc<Claim>, call: CallControl) -> Handled;
 
-    /// Like [`Handler::handle`], and also returns what the call has used, so that a failure reaches no further than its
-    /// cause. The relay calls this one. By default, every failure is attributed to the plugin as a whole.
+    /// Like [`Handler::handle`], and also returns which dependencies the call has used, so that a
+    /// failure slows only the retries that share its cause. The relay calls this method. By
+    /// default, every failure is attributed to the plugin as a whole.
     async fn attempt(&self, claim: &Arc<Claim>, _past: &Past, call: CallControl) -> (Handled, CallDetails) {
         (self.handle(claim, call).await, CallDetails::default())
     }
@@ -97,7 +102,7 @@ pub trait Handlers: Send + Sync {
         Vec::new()
     }
 
-    /// Returns the plugins themselves, if they are ours.
+    /// Returns the internal interface if these are outboxd's own plugins, which need no adapter.
     #[doc(hidden)]
     fn as_plugins(self: Arc<Self>) -> Option<Arc<dyn crate::plugins::Plugins>> {
         None
@@ -126,7 +131,8 @@ pub struct Route {
 }
 
 impl Route {
-    /// Returns whether the plugin fails in general. It still gets new messages, and the failed ones wait.
+    /// Returns whether the plugin is parked, which means that it fails on every message. It still
+    /// gets new messages, and the failed ones wait.
     pub fn is_parked(&self) -> bool {
         self.admission != Admission::Open
     }

@@ -13,17 +13,17 @@ use socket2::SockRef;
 /// What to do if a folder cannot be watched.
 pub const WATCH_ADVICE: &str = "raise fs.inotify.max_user_instances and max_user_watches (sysctl)";
 
-/// Limits this process's address space for good.
+/// Limits this process's address space. The limit can't be raised again.
 pub fn limit_address_space(bytes: u64) -> io::Result<()> {
     Ok(setrlimit(Resource::As, Rlimit { current: Some(bytes), maximum: Some(bytes) })?)
 }
 
-/// Has this process killed when its parent ends.
+/// Asks the kernel to kill this process when its parent exits.
 pub fn die_with_parent() -> io::Result<()> {
     Ok(set_parent_process_death_signal(Some(Signal::KILL))?)
 }
 
-/// Adds `steps` to the `nice` value of the current thread alone.
+/// Adds `steps` to the `nice` value of the current thread. Other threads keep their priority.
 pub fn lower_thread_priority(steps: i32) -> io::Result<()> {
     nice(steps)?;
     Ok(())
@@ -52,7 +52,7 @@ pub fn mounts() -> String {
 
 /// The user that this process runs as.
 pub fn user_id() -> Option<u32> {
-    fs::metadata("/proc/self").ok().map(|own| own.uid())
+    fs::metadata("/proc/self").ok().map(|metadata| metadata.uid())
 }
 
 pub fn host_name() -> Option<String> {
@@ -62,10 +62,12 @@ pub fn host_name() -> Option<String> {
 /// The memory that this process may use: the machine's, or its container's if that is less. Bytes.
 pub fn memory_bytes() -> Option<u64> {
     let number = |file: String| fs::read_to_string(file).ok()?.trim().parse::<u64>().ok();
+    // With cgroups v2, the limits of this process's group and of all its ancestors apply.
     let groups = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
-    let own = groups.lines().find_map(|line| line.strip_prefix("0::")).unwrap_or("/");
+    let own_group = groups.lines().find_map(|line| line.strip_prefix("0::")).unwrap_or("/");
     let limits =
-        std::path::Path::new(own).ancestors().map(|group| format!("/sys/fs/cgroup{}/memory.max", group.display()));
+        std::path::Path::new(own_group).ancestors().map(|group| format!("/sys/fs/cgroup{}/memory.max", group.display()));
+    // With cgroups v1, the limit is in this file.
     let limits = limits.chain(["/sys/fs/cgroup/memory/memory.limit_in_bytes".into()]).filter_map(number);
     let machine = fs::read_to_string("/proc/meminfo").unwrap_or_default();
     let machine =

@@ -1,4 +1,5 @@
-//! What differs between operating systems. Linux has all of it, and `portable.rs` has the fallbacks for macOS.
+//! The functions that differ between operating systems. `linux.rs` has the full implementation, and
+//! `portable.rs` has the fallbacks for macOS.
 //!
 //! `docs/reference/stability.md#platforms` lists the consequences for users.
 

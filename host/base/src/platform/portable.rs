@@ -18,26 +18,27 @@ pub fn limit_address_space(_bytes: u64) -> io::Result<()> {
     Ok(())
 }
 
-/// Has no equivalent. An orphaned compiler ends when it writes its result, or at its CPU limit.
+/// Does nothing, because there is no equivalent. An orphaned compiler process still exits when it
+/// writes its result, or at its CPU limit.
 pub fn die_with_parent() -> io::Result<()> {
     Ok(())
 }
 
-/// Keeps the priority, because `nice` would lower that of the whole relay.
+/// Does nothing, because `nice` would lower the priority of the whole relay.
 pub fn lower_thread_priority(_steps: i32) -> io::Result<()> {
     Ok(())
 }
 
 pub fn allow_many_files() -> io::Result<()> {
-    Ok(setrlimit(Resource::Nofile, raised(getrlimit(Resource::Nofile)))?)
+    Ok(setrlimit(Resource::Nofile, raised_file_limit(getrlimit(Resource::Nofile)))?)
 }
 
-fn raised(limit: Rlimit) -> Rlimit {
-    let most = limit.maximum.unwrap_or(OPEN_MAX).min(OPEN_MAX);
-    Rlimit { current: limit.current.map(|current| current.max(most)), ..limit }
+fn raised_file_limit(limit: Rlimit) -> Rlimit {
+    let highest = limit.maximum.unwrap_or(OPEN_MAX).min(OPEN_MAX);
+    Rlimit { current: limit.current.map(|current| current.max(highest)), ..limit }
 }
 
-/// Sets no timeout, so a request on a dead connection waits for its own.
+/// Does nothing, so a request on a dead connection waits until the request itself times out.
 pub fn set_ack_timeout(_socket: BorrowedFd<'_>, _timeout: Option<Duration>) -> io::Result<()> {
     Ok(())
 }
@@ -50,7 +51,7 @@ pub fn memory_bytes() -> Option<u64> {
     None
 }
 
-/// Is empty, so every folder counts as local.
+/// Returns an empty table, so every folder counts as local.
 pub fn mounts() -> String {
     String::new()
 }
@@ -70,7 +71,7 @@ mod tests {
 
     #[test]
     fn the_limit_of_open_files_rises_to_what_macos_accepts_and_never_falls() {
-        let after = |current, maximum| raised(Rlimit { current, maximum }).current;
+        let after = |current, maximum| raised_file_limit(Rlimit { current, maximum }).current;
 
         assert_eq!(after(Some(256), None), Some(OPEN_MAX));
         assert_eq!(after(Some(256), Some(1000)), Some(1000));

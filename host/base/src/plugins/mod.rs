@@ -1,5 +1,10 @@
-//! The interface between the relay and its plugins. No method has a default, or a wrapper could turn a feature off by leaving
-//! it out.
+//! The interface between the relay and its plugins.
+//!
+//! The relay asks [`Plugins`] for the [`Route`] of a topic, and calls the route's [`Handler`] for
+//! each attempt. It passes a [`CallControl`] and gets a [`CallResult`].
+//!
+//! No trait method has a default. Otherwise a wrapper could turn a feature off by leaving a method
+//! out.
 
 pub mod pacing;
 pub(crate) mod types;
@@ -49,11 +54,13 @@ pub struct CallControl {
     pub recipient: Option<Arc<Recipient>>,
     /// A batch may wait for more messages until this is cancelled. `None` if the relay won't send enough to fill one.
     pub batch_wait: Option<CancellationToken>,
-    /// Set if the plugin is paced. Each request must then take its turn here.
+    /// Set if the plugin is paced. Each request must then ask it for permission before it is sent.
     pub pacing: Option<Arc<CallPacing>>,
-    /// Set if the plugin has batches. The relay sees only their messages otherwise, and its limits count calls.
+    /// Set if the plugin has batches. The relay's limits count calls, but it starts single
+    /// messages. So each batch call must pass this gate.
     pub batch_gate: Option<Arc<dyn BatchGate>>,
-    /// Its tracker counts the messages of the same claim that have not yet joined a batch.
+    /// Dropped when this message has joined a batch. Through the token's tracker, a batch can wait
+    /// for the other messages of the same claim.
     pub joining: Option<TaskTrackerToken>,
 }
 
@@ -63,27 +70,32 @@ pub trait BatchGate: Send + Sync {
     /// Returns the longest time that a batch may wait for more messages.
     fn fill_wait_max(&self) -> Duration;
 
-    /// Returns a permit, which is kept during the call. It waits a few seconds for a shared limit, and then fails with the
-    /// outcome of the batch's `messages`.
+    /// Returns a permit, which the caller keeps until the call ends. `messages` is the size of the
+    /// batch. If the limits have no room within a few seconds, it fails with the outcome for each
+    /// of those messages.
     async fn enter(&self, messages: usize) -> Result<Box<dyn Send>, Outcome>;
 }
 
-/// All that the relay learns from an attempt.
+/// Everything that the relay learns from an attempt.
 #[derive(Clone, Debug)]
 pub struct CallResult {
     pub handled: Handled,
+    /// The dependencies that the call used.
     pub contacts: Contacts,
-    /// The handler's last log lines, redacted. A call that succeeded has at most a warning, unless its record is full.
+    /// The handler's last log lines, redacted. A successful call keeps at most a warning, unless
+    /// its attempts are recorded in full.
     pub log: Option<String>,
+    /// The requests that the call sent, and their responses.
     pub transcript: Transcript,
     /// Whether the call may have changed something outside the relay.
     pub had_effects: bool,
     /// Set if `retry.at_most_once` forbids repeating the call. It says which write may have arrived.
     pub doubt: Option<String>,
     pub paced: Paced,
-    /// The most messages in the message's next batch, if it has to be smaller.
+    /// Set if this message must be retried in a smaller batch, of at most this size.
     pub batch_max: Option<usize>,
-    /// Its tracker counts the results of the same batch that the relay has not yet taken.
+    /// Dropped when the relay has taken this result. Through the token's tracker, the relay can
+    /// wait for the other results of the same batch, and write them together.
     pub returning: Option<TaskTrackerToken>,
 }
 
@@ -136,7 +148,8 @@ pub trait Plugins: Send + Sync {
     fn statuses(&self) -> Vec<PluginStatus>;
 }
 
-/// Wraps other plugins, and is [`Plugins`] itself.
+/// Middleware around other plugins, such as for metrics or traces. It can change their routes and
+/// statuses, and implements [`Plugins`] by forwarding everything else.
 pub trait Layer: Send + Sync {
     fn inner(&self) -> &dyn Plugins;
 
@@ -203,9 +216,10 @@ pub struct Route {
     pub admission: Admission,
 }
 
+/// The limits that all topics of a plugin share.
 #[derive(Clone, Debug, Default)]
 pub struct PluginLimits {
-    /// The most concurrent calls, unless the relay chooses that.
+    /// The most concurrent calls, unless the relay chooses the concurrency.
     pub concurrency: usize,
     /// Set if the relay may choose the concurrency.
     pub scaling: Option<Scaling>,
@@ -215,9 +229,10 @@ pub struct PluginLimits {
     pub rate: Option<Rate>,
     /// The name of its shared limit.
     pub shared: Option<Arc<str>>,
-    /// Whether it is paced, if its manifest says.
+    /// Whether the plugin is paced. `None` if its manifest leaves that to the relay's default.
     pub pacing: Option<bool>,
-    /// Whether its calls may go to different servers, of which a slow one must not take the slots of the others.
+    /// Whether the plugin's calls may go to different servers. A slow server must then not take the
+    /// slots of the others.
     pub has_several_servers: bool,
     /// The longest time that a call can take, if that is known.
     pub deadline: Option<Duration>,
@@ -246,6 +261,6 @@ pub enum Bottleneck {
     Plugin,
     /// The plugin's rate limit.
     Rate,
-    /// `problem` says why nothing at all can start.
+    /// A limit that all relays share. If it lets nothing start at all, `problem` says why.
     Shared { name: Arc<str>, problem: Option<Arc<str>> },
 }

@@ -1,7 +1,14 @@
-//! Paces the requests of one call. Whoever sends them takes a turn first, and reports each reply.
+//! Paces the requests of one call, so that a destination that is overloaded or asks to slow down
+//! gets fewer of them.
 //!
-//! A destination is known only once the call asks for it. If its first request has to wait for long, the call is *held back*: the
-//! host ends it, and its message waits in the table. A later request waits in its slot, since the earlier ones would be repeated.
+//! Each call has a [`CallPacing`]. The host calls `begin` before each request, `end` with each
+//! reply, and `finish` when the call is over. The relay's [`Pacer`] decides how long a request
+//! waits.
+//!
+//! A destination is known only once the call sends a request to it. If the first request would have
+//! to wait for long, the call is *held back*: the host ends it, and its message waits in the table.
+//! A later request waits within the call instead, because ending the call would repeat the earlier
+//! requests.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -11,18 +18,22 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::sleep;
 
-/// How long a first request waits for a slowed destination. It keeps a slot from other destinations meanwhile.
+/// How long a call's first request waits for a slowed destination before the call is held back. It
+/// is short, because the waiting call occupies a slot that other destinations could use.
 pub const BRIEF_WAIT: Duration = Duration::from_millis(100);
-/// How long it waits for a call to end there, or if its caller is patient.
+/// How long a first request waits if the destination is at its limit of calls in flight, or if
+/// [`Caller::may_wait_long`] is set.
 const LONG_WAIT: Duration = Duration::from_secs(2);
 /// How often a request asks whether its destination has room again.
-const ASK_EVERY: Duration = Duration::from_millis(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
-/// The relay's side, which keeps the paces and limits of each plugin.
+/// The relay's side of pacing. It keeps the request rates and the limits of each plugin's
+/// destinations.
 pub trait Pacer: Send + Sync {
-    fn take_turn(self: Arc<Self>, caller: &Caller, request: TurnRequest) -> Turn;
+    /// Decides when a request may be sent.
+    fn pace_request(self: Arc<Self>, caller: &Caller, request: PacingRequest) -> PacingDecision;
 
-    /// Reads or changes a plugin's paces.
+    /// Reads or changes the pacing state of a plugin's destinations.
     fn with_paces(&self, plugin: &str, change: &mut dyn FnMut(&mut Paces, Instant));
 }
 
@@ -30,45 +41,54 @@ pub trait Pacer: Send + Sync {
 #[derive(Clone, Debug)]
 pub struct Caller {
     pub plugin: Arc<str>,
+    /// The relay's ID for the message's outbox.
     pub outbox: u64,
+    /// The number by which the relay tracks this call.
     pub number: u64,
     pub is_retry: bool,
-    /// It is a batch, or its message has waited in the table before.
-    pub is_patient: bool,
+    /// Whether the call should wait longer before it is held back. That is the case for a batch,
+    /// and for a message that has been held back before.
+    pub may_wait_long: bool,
 }
 
+/// Asks the [`Pacer`] for permission to send a request.
 #[derive(Clone, Copy, Debug)]
-pub struct TurnRequest {
+pub struct PacingRequest {
     pub to: Destination,
-    /// How long it can still wait in its slot.
-    pub patience: Duration,
-    /// Whether its call can be held back. If not, it is sent when its patience ends.
+    /// How much longer the request can wait within its call.
+    pub wait_max: Duration,
+    /// Whether the call can still be held back. If not, the request is sent after `wait_max` at the
+    /// latest.
     pub can_hold: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
-pub enum Turn {
-    After {
+pub enum PacingDecision {
+    /// Send the request after `wait`, and report its reply with `ticket`.
+    SendAfter {
         wait: Duration,
         ticket: Ticket,
     },
-    /// The destination has its most calls in flight, and one should end soon.
+    /// The destination is at its limit of calls in flight, and one of them should end soon.
     AskAgain,
-    Hold(Line),
+    /// End the call. Its message waits in the table, in this queue.
+    HoldBack(Line),
 }
 
 /// How pacing affected a call.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Paced {
+    /// The call wasn't held back, and its last request wasn't refused.
     #[default]
     No,
-    /// It sent nothing, and has to wait in this line. Its outcome means nothing.
+    /// The call sent nothing, and its message has to wait in this queue. Ignore the call's outcome.
     HeldBack(Line),
-    /// Its last request was refused.
+    /// The call's last request was refused, and neither of the next two cases applies.
     Refused,
-    /// All of its writes were throttled, by a destination that accepts others.
+    /// All of the call's writes were throttled, by a destination that accepts other requests.
     Throttled,
-    /// Its only request had one part for each message of its batch. Some were stored, and the others throttled.
+    /// The call sent a single request for all messages of its batch. The destination stored some of
+    /// them, and throttled the others.
     PartlyThrottled,
 }
 
@@ -78,6 +98,7 @@ impl Paced {
     }
 }
 
+/// The pacing of one call. Its requests may be concurrent.
 pub struct CallPacing {
     pacer: Arc<dyn Pacer>,
     caller: Caller,
@@ -88,8 +109,11 @@ pub struct CallPacing {
 #[derive(Default)]
 struct State {
     requests: Vec<Request>,
+    /// The index of the request that got the latest reply.
     last_replied: Option<usize>,
+    /// See [`CallPacing::rule_out_holding`].
     must_finish: bool,
+    /// Set once the call is held back.
     held_by: Option<Line>,
 }
 
@@ -98,7 +122,8 @@ struct Request {
     ticket: Ticket,
     is_write: bool,
     reply: Option<Reply>,
-    /// Whether the pacer has the reply. It gets it late, because the handler may still find that it was throttled.
+    /// Whether the reply has been passed to the pacer. That waits until the next request or the end
+    /// of the call, because the handler may still report that the reply meant throttling.
     is_reported: bool,
 }
 
@@ -113,67 +138,73 @@ impl CallPacing {
 
     /// Returns the pacing of a batch call that this message leads.
     pub fn for_batch(&self) -> CallPacing {
-        CallPacing::new(self.pacer.clone(), Caller { is_patient: true, ..self.caller.clone() })
+        CallPacing::new(self.pacer.clone(), Caller { may_wait_long: true, ..self.caller.clone() })
     }
 
-    /// Waits for a request's turn, for at most `patience`. If the call is held back this never returns, so that the handler
-    /// sees no error that it could catch.
-    pub async fn begin(&self, to: Destination, is_write: bool, patience: Duration) -> RequestId {
+    /// Waits until a request may be sent, for at most `wait_max`. If the call is held back this
+    /// never returns, so that the handler sees no error that it could catch.
+    pub async fn begin(&self, to: Destination, is_write: bool, wait_max: Duration) -> RequestId {
         let mut waited = Duration::ZERO;
         loop {
-            match self.take_turn(to, is_write, patience, waited) {
-                (Turn::After { wait, .. }, id) => {
+            match self.decide(to, is_write, wait_max, waited) {
+                (PacingDecision::SendAfter { wait, .. }, id) => {
                     if !wait.is_zero() {
                         Box::pin(sleep(wait)).await;
                     }
                     return id;
                 }
-                (Turn::AskAgain, _) => Box::pin(sleep(ASK_EVERY)).await,
-                (Turn::Hold(_), _) => return std::future::pending().await,
+                (PacingDecision::AskAgain, _) => Box::pin(sleep(POLL_INTERVAL)).await,
+                (PacingDecision::HoldBack(_), _) => return std::future::pending().await,
             }
-            waited += ASK_EVERY;
+            waited += POLL_INTERVAL;
         }
     }
 
-    /// Keeps the state locked, so that a call is never held back while a concurrent request of it gets a turn.
-    fn take_turn(&self, to: Destination, is_write: bool, patience: Duration, waited: Duration) -> (Turn, RequestId) {
+    /// Asks the pacer once, and records its decision. The state stays locked meanwhile, so that a
+    /// call is never held back while another of its requests is allowed.
+    fn decide(&self, to: Destination, is_write: bool, wait_max: Duration, waited: Duration) -> (PacingDecision, RequestId) {
         let mut state = self.state.lock();
-        self.report(&mut state);
+        self.report_replies(&mut state);
         let id = RequestId(state.requests.len());
         let can_hold = state.requests.is_empty() && !state.must_finish;
-        // It must leave the call most of its deadline.
-        let patience = if can_hold { LONG_WAIT.min(patience / 4) } else { patience }.saturating_sub(waited);
-        let ask = || self.pacer.clone().take_turn(&self.caller, TurnRequest { to, patience, can_hold });
-        let turn = state.held_by.map_or_else(ask, Turn::Hold);
-        match turn {
-            Turn::After { ticket, .. } => {
+        // A first request must leave the call most of its deadline.
+        let total_wait_max = if can_hold { LONG_WAIT.min(wait_max / 4) } else { wait_max };
+        let wait_max = total_wait_max.saturating_sub(waited);
+        let ask = || self.pacer.clone().pace_request(&self.caller, PacingRequest { to, wait_max, can_hold });
+        let decision = state.held_by.map_or_else(ask, PacingDecision::HoldBack);
+        match decision {
+            PacingDecision::SendAfter { ticket, .. } => {
                 state.requests.push(Request { to, ticket, is_write, reply: None, is_reported: false });
             }
-            Turn::AskAgain => {}
-            Turn::Hold(line) => {
+            PacingDecision::AskAgain => {}
+            PacingDecision::HoldBack(line) => {
                 state.held_by = Some(line);
                 self.held_back.notify_one();
             }
         }
-        (turn, id)
+        (decision, id)
     }
 
+    /// Records the reply to a request.
     pub fn end(&self, id: RequestId, reply: Reply) {
         let mut state = self.state.lock();
         state.requests[id.0].reply = Some(reply);
         state.last_replied = Some(id.0);
     }
 
-    /// Notes that the call has done something that its repeat would notice, and so can't be held back any more.
+    /// Prevents the call from being held back from now on. Use it when the call has done something
+    /// that running it again would repeat or notice.
     pub fn rule_out_holding(&self) {
         self.state.lock().must_finish = true;
     }
 
-    /// Corrects the last reply, for a handler that knows the target's protocol.
+    /// Marks the last reply as throttling. This is for a handler that knows the target's protocol
+    /// better than the host does.
     pub fn report_throttled(&self) {
         let mut state = self.state.lock();
         let Some(last) = state.last_replied else { return };
         let request = &mut state.requests[last];
+        // If the pacer already has the reply and took it for no refusal, correct that now.
         if request.reply.replace(Reply::Throttled).is_some_and(|reply| !reply.is_refusal()) && request.is_reported {
             self.pacer.with_paces(&self.caller.plugin, &mut |paces, now| paces.slow_down(request.ticket, now));
         }
@@ -184,11 +215,12 @@ impl CallPacing {
         self.held_back.notified().await;
     }
 
-    /// Ends the call. `had_other_effects` covers what took no turn, such as raw TCP.
+    /// Reports the remaining replies, and returns how pacing affected the call. `had_other_effects`
+    /// covers whatever the call did without pacing, such as raw TCP.
     pub fn finish(&self, had_other_effects: bool) -> Paced {
         let mut state = self.state.lock();
         state.requests.iter_mut().for_each(|request| _ = request.reply.get_or_insert(Reply::Other));
-        self.report(&mut state);
+        self.report_replies(&mut state);
         if let Some(line) = state.held_by {
             return Paced::HeldBack(line);
         }
@@ -210,7 +242,8 @@ impl CallPacing {
         }
     }
 
-    fn report(&self, state: &mut State) {
+    /// Passes the pacer each reply that it doesn't have yet.
+    fn report_replies(&self, state: &mut State) {
         for request in state.requests.iter_mut().filter(|request| !request.is_reported) {
             if let Some(reply) = request.reply {
                 request.is_reported = true;

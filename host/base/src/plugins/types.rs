@@ -1,4 +1,5 @@
-//! The types that the released interface has too. They cannot grow.
+//! The types that this interface shares with the released one in `compat/`. Adding a field or a
+//! variant to them would break programs that embed outboxd.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,7 +16,8 @@ pub trait Checkpoints: Send + Sync {
     /// Returns when the checkpoint is durable.
     async fn write(&self, checkpoint: Checkpoint) -> Result<(), CheckpointError>;
 
-    /// Returns those of the outbox's messages in flight that a producer has cancelled, or none after an error.
+    /// Returns which of these in-flight messages a producer has cancelled. After an error, it
+    /// returns an empty list.
     async fn cancelled(&self, _ids: Vec<MessageId>) -> Vec<MessageId> {
         Vec::new()
     }
@@ -25,9 +27,9 @@ pub trait Checkpoints: Send + Sync {
 #[derive(Debug)]
 pub enum CheckpointError {
     LeaseLost,
-    /// Another attempt may succeed.
+    /// The database is unavailable, so another attempt may succeed.
     Unavailable(String),
-    /// An operator has to fix the table.
+    /// The database rejected the statement, and an operator has to fix the table.
     Refused(String),
 }
 
@@ -71,11 +73,12 @@ impl Handled {
     }
 }
 
-/// What limits the growth of a plugin's concurrency.
+/// The facts about a plugin that limit how far the relay raises its concurrency.
 #[derive(Clone, Copy, Debug)]
 pub struct Scaling {
+    /// The longest time that a call can take.
     pub deadline: Duration,
-    /// The size of its recent instances.
+    /// The size of the plugin's recent instances.
     pub instance_bytes: u64,
 }
 

@@ -14,86 +14,91 @@ use super::values::Values;
 
 /// Redacts configured secrets, and credentials that their position gives away.
 pub fn text(text: &str) -> Cow<'_, str> {
-    with(text, &Values::default())
+    redact_values(text, &Values::default())
 }
 
-/// The same, and also every part of a URL in the text that looks like a token. For text that quotes a URL which no
-/// [`super::Redactor`] has seen.
+/// Like [`text`], and also redacts every part of a URL that looks like a token. Use it for text
+/// that quotes a URL which no [`super::Redactor`] has seen.
 pub fn text_with_urls(text: &str) -> Cow<'_, str> {
-    with(text, &Values::of(patterns::urls(text).flat_map(url_credentials)))
+    redact_values(text, &Values::of(patterns::urls(text).flat_map(url_credentials)))
 }
 
 /// Like [`text_with_urls`], and also redacts JSON fields such as `access_token`. For data that a plugin stored verbatim.
 pub fn stored_by_plugin(text: &str) -> Cow<'_, str> {
     let values = patterns::credential_fields(text).chain(patterns::urls(text).flat_map(url_credentials));
-    with(text, &Values::of(values))
+    redact_values(text, &Values::of(values))
 }
 
-/// Redacts a body that equals the payload, as the record of its message shows it.
+/// Redacts a request body that equals the message's payload, for the record of that message.
+/// Suspects stay readable, since they are all in the message.
 pub fn sent_payload(text: &str) -> Cow<'_, str> {
     let mut used = Vec::new();
-    uses::in_body(text, |kind, value| used.extend((kind == Kind::Credential).then(|| value.to_owned())));
+    uses::find_in_body(text, |kind, value| used.extend((kind == Kind::Credential).then(|| value.to_owned())));
     let search = Search { credentials: &[&Values::of(used)], suspects: &[], parameters: &BTreeSet::new() };
-    masked(text, &search.find(text, &|_| true))
+    apply_masks(text, &search.find(text, &|_| true))
 }
 
-fn with<'a>(text: &'a str, values: &Values) -> Cow<'a, str> {
+/// Like [`text`], and also masks `values`.
+fn redact_values<'a>(text: &'a str, values: &Values) -> Cow<'a, str> {
     let search = Search { credentials: &[values], suspects: &[], parameters: &BTreeSet::new() };
-    masked(text, &search.find(text, &|_| false))
+    apply_masks(text, &search.find(text, &|_| false))
 }
 
 /// What to look for, besides the configured secrets and the positions of credentials.
 pub(super) struct Search<'a> {
+    /// Values that are always masked.
     pub credentials: &'a [&'a Values],
+    /// Values that are masked unless the caller says that they may stay readable.
     pub suspects: &'a [&'a Values],
     /// The names of query parameters whose values are suspects.
     pub parameters: &'a BTreeSet<String>,
 }
 
 impl Search<'_> {
-    /// Returns the ranges to mask, in order. A suspect is left out if it is readable.
+    /// Returns the ranges to mask, in order. A suspect is left out if `is_readable` returns true
+    /// for it.
     pub(super) fn find(&self, text: &str, is_readable: &dyn Fn(&str) -> bool) -> Vec<Range<usize>> {
         let configured = CONFIGURED.load();
         let mut found = Vec::new();
         for layer in escapes::layers(text) {
             let credentials = self.credentials.iter().copied().chain([&**configured]);
-            let mut suspects = patterns::credentials(&layer.text, self.parameters);
+            let mut suspects = patterns::credential_ranges(&layer.text, self.parameters);
             suspects.extend(self.suspects.iter().flat_map(|values| values.find(&layer.text)));
-            let mut ranges = joined(&layer.text, suspects);
+            let mut ranges = merge_ranges(&layer.text, suspects);
             ranges.retain(|range| !is_readable(&layer.text[range.clone()]));
             ranges.extend(credentials.flat_map(|values| values.find(&layer.text)));
-            found.extend(ranges.into_iter().map(|range| layer.source(range)));
+            found.extend(ranges.into_iter().map(|range| layer.original_range(range)));
         }
-        joined(text, found)
+        merge_ranges(text, found)
     }
 }
 
 /// Widens ranges to whole characters, and joins those that overlap or touch.
-fn joined(text: &str, mut ranges: Vec<Range<usize>>) -> Vec<Range<usize>> {
+fn merge_ranges(text: &str, mut ranges: Vec<Range<usize>>) -> Vec<Range<usize>> {
     ranges.sort_unstable_by_key(|range| range.start);
-    let mut runs: Vec<Range<usize>> = Vec::new();
+    let mut merged: Vec<Range<usize>> = Vec::new();
     for range in ranges {
         let range = text.floor_char_boundary(range.start)..text.ceil_char_boundary(range.end);
-        match runs.last_mut() {
+        match merged.last_mut() {
             Some(last) if range.start <= last.end => last.end = last.end.max(range.end),
-            _ => runs.push(range),
+            _ => merged.push(range),
         }
     }
-    runs
+    merged
 }
 
 /// Replaces each of the ranges, which are in order, with a mask.
-pub(super) fn masked<'a>(text: &'a str, ranges: &[Range<usize>]) -> Cow<'a, str> {
+pub(super) fn apply_masks<'a>(text: &'a str, ranges: &[Range<usize>]) -> Cow<'a, str> {
     if ranges.is_empty() {
         return text.into();
     }
     let mut redacted = String::new();
-    let mut done = 0;
+    let mut copied_to = 0;
     for range in ranges {
-        redacted.extend([&text[done..range.start], MASK]);
-        done = range.end;
+        redacted.extend([&text[copied_to..range.start], MASK]);
+        copied_to = range.end;
     }
-    (redacted + &text[done..]).into()
+    (redacted + &text[copied_to..]).into()
 }
 
 #[cfg(test)]
@@ -103,10 +108,10 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::redact::configured::searchable;
+    use crate::redact::configured::searchable_secrets;
 
     fn redacted(secret: &str, text: &str) -> String {
-        with(text, &searchable([secret])).into_owned()
+        redact_values(text, &searchable_secrets([secret])).into_owned()
     }
 
     /// Ways in which targets and plugins quote a value.

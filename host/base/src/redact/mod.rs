@@ -3,16 +3,20 @@
 //! Text passes through here before it is logged or stored, so the history, the API and the admin UI show only what was
 //! already redacted. The first of these rules that applies decides:
 //!
-//! 1. A configured secret, a token in the settings, and a credential that the host fetched are masked everywhere.
-//! 2. So is a value that a handler uses as a credential (`uses.rs`), also in the response that it came from.
-//! 3. A value that is in the message is readable in the record of that message's attempts (`record.rs`).
+//! 1. A configured secret, a token in a plugin's settings, and a credential that the host fetched
+//!    are masked everywhere.
+//! 2. A value that a handler uses as a credential (`uses.rs`) is masked too, even in the response
+//!    that it came from.
+//! 3. A value that occurs in the message stays readable in the record of that message's attempts
+//!    (`record.rs`).
 //! 4. Whatever has the shape, the name or the position of a credential is masked (`patterns.rs`).
+//!    Such a value is called a *suspect*, because it may be an ordinary ID.
 //!
-//! Values are also searched in part ([`Values`]), and in the text with its escapes decoded (`escapes.rs`), because a
-//! target that echoes a request usually truncates or encodes it.
+//! A target that echoes a request usually truncates or encodes it. So the search also finds parts
+//! of a value ([`Values`]), and decodes the text's escapes (`escapes.rs`).
 //!
-//! The configured secrets are a process-wide set, because the log is. Test cases compare with the unredacted error, so
-//! better redaction never fails a deployment.
+//! The configured secrets are a process-wide set, because the log is process-wide too. A plugin's
+//! test cases are compared with the unredacted error, so better redaction never fails a deployment.
 
 mod configured;
 mod escapes;
@@ -29,4 +33,4 @@ pub use patterns::MASK;
 pub use redactor::{Redactor, settings_credentials};
 pub use values::Values;
 #[doc(hidden)]
-pub use {escapes::unescaped, mask::sent_payload, record::RecordRedactor, uses::is_absent};
+pub use {escapes::unescaped, mask::sent_payload, record::RecordRedactor, uses::is_missing_credential};

@@ -1,4 +1,7 @@
-//! Finds credentials by their position in a text, without knowing their values.
+//! Finds credentials by their position, name or shape, without knowing their values.
+//!
+//! The text is often truncated or quoted in other text, so these functions scan it instead of
+//! parsing it.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -7,27 +10,27 @@ use outboxd_core::{ends_with_word, is_credential_name, is_credential_parameter, 
 
 use super::values::{BYTES_MIN, WINDOW};
 
-/// Replaces each credential.
+/// The text that replaces each credential.
 pub const MASK: &str = "[secret]";
 /// Longer text before a `=` or `:` is not a name. Bytes.
 const NAME_BYTES_MAX: usize = 64;
 
-/// Returns the ranges of URL passwords, and of the values in `name=value` if the name is that of a credential or is one of
-/// the query `parameters`.
-pub(super) fn credentials(text: &str, parameters: &BTreeSet<String>) -> Vec<Range<usize>> {
+/// Returns the ranges of the passwords in URLs, and of the value in each `name=value` whose name is
+/// that of a credential. In a URL's query, the names in `parameters` count too.
+pub(super) fn credential_ranges(text: &str, parameters: &BTreeSet<String>) -> Vec<Range<usize>> {
     // A user without a password is usually just a name here, as in `postgres://shop@db`.
     let passwords = urls(text).filter_map(url_password).map(|password| range_in(text, password));
     let mut found: Vec<_> = passwords.filter(|password| text[..password.start].ends_with(':')).collect();
-    let mut done = 0;
+    let mut previous_end = 0;
     for (at, _) in text.match_indices('=') {
         let name = name_at_end(&text[..at]);
         let is_in_query = text[..at - name.len()].ends_with(['?', '&']);
         let is_credential = is_credential_name(name) || is_in_query && is_credential_parameter(name);
-        if at < done || !(is_credential || is_in_query && parameters.contains(name)) {
+        if at < previous_end || !(is_credential || is_in_query && parameters.contains(name)) {
             continue;
         }
         let value = value_at_start(&text[at + 1..]);
-        done = range_in(text, value).end;
+        previous_end = range_in(text, value).end;
         if is_credential || value.len() >= BYTES_MIN {
             found.push(range_in(text, value));
         }
@@ -38,7 +41,8 @@ pub(super) fn credentials(text: &str, parameters: &BTreeSet<String>) -> Vec<Rang
 
 /// Returns the value that follows a `=`, without its quotes.
 fn value_at_start(text: &str) -> &str {
-    // A quote before a space or punctuation closes a string that ends with the `=`.
+    // A quote that is followed by a space or punctuation doesn't open a value. It closes a string
+    // that ends with the `=`, as in `"/x?token=", …`.
     let is_opening = |rest: &&str| !rest.starts_with([' ', ',', ':', ';', ')', '}', ']']);
     for quote in ['"', '\''] {
         if let Some(rest) = text.strip_prefix(quote).filter(is_opening) {
@@ -49,7 +53,8 @@ fn value_at_start(text: &str) -> &str {
     text[..end].trim_end_matches([',', ';', ':', '.', ')'])
 }
 
-/// Whether a value is empty, a placeholder, already masked, or the example of an error message.
+/// Whether a value is empty, a placeholder, already masked, or an example such as the word
+/// `password`.
 fn is_harmless(value: &str) -> bool {
     ["", "***", "…", "password", "PASSWORD", "undefined"].contains(&value)
         || value.starts_with(MASK)
@@ -60,13 +65,13 @@ fn is_harmless(value: &str) -> bool {
 pub(super) fn urls(text: &str) -> impl Iterator<Item = &str> {
     let words = text.contains("://").then(|| text.split(ends_word)).into_iter().flatten();
     words.flat_map(|word| {
-        // A word may hold several, as in a list of servers or a redirect parameter.
+        // A word may contain several URLs, as in a list of servers or a redirect parameter.
         let starts = move || word.match_indices("://").map(move |(at, _)| at - name_at_end(&word[..at]).len());
         starts().zip(starts().skip(1).chain([word.len()])).map(move |(start, end)| &word[start..end])
     })
 }
 
-/// Whether a name often has a credential, and sometimes an ordinary ID.
+/// Whether a field with this name often holds a credential, but sometimes an ordinary ID.
 pub(super) fn may_name_credential(name: &str) -> bool {
     const ENDINGS: [&str; 11] = [
         "session",
@@ -84,7 +89,7 @@ pub(super) fn may_name_credential(name: &str) -> bool {
     ENDINGS.iter().any(|word| ends_with_word(name, word))
 }
 
-/// Whether a value is neither a word nor an email address.
+/// Whether a value looks like a generated token, rather than a word or an email address.
 pub(super) fn looks_generated(value: &str) -> bool {
     let has_inner_capital = value.chars().skip(1).any(char::is_uppercase) && value.contains(char::is_lowercase);
     let is_unbroken = value.len() > WINDOW && value.bytes().all(|byte| byte.is_ascii_alphabetic());
@@ -101,8 +106,8 @@ pub(super) fn all_credential_fields(text: &str) -> impl Iterator<Item = &str> {
     fields(text).filter(is_credential).map(|(_, value)| without_scheme(value)).filter(|value| *value != "undefined")
 }
 
-/// The same for a text that may be a validation error. There, a value with spaces is a sentence about the field, unless it is a
-/// key in PEM.
+/// Like [`all_credential_fields`], for a text that may be a validation error. There, a value with
+/// spaces is a sentence about the field, such as "is too short", unless it is a PEM key.
 pub(super) fn credential_fields(text: &str) -> impl Iterator<Item = &str> {
     all_credential_fields(text).filter(|value| !value.contains(' ') || value.starts_with("-----BEGIN"))
 }
@@ -112,7 +117,8 @@ pub(super) fn fields(text: &str) -> impl Iterator<Item = (&str, &str)> {
     json_fields(text).chain(xml_fields(text))
 }
 
-/// The JSON may be inside a string of other JSON, where its quotes are escaped.
+/// Returns the names and values of string fields. The JSON may be inside a string of other JSON,
+/// where its quotes are escaped.
 fn json_fields(json: &str) -> impl Iterator<Item = (&str, &str)> {
     json.match_indices(':').filter_map(|(at, _)| {
         let before = json[..at].trim_end().strip_suffix('"')?.trim_end_matches('\\');
@@ -121,7 +127,8 @@ fn json_fields(json: &str) -> impl Iterator<Item = (&str, &str)> {
     })
 }
 
-/// A value with a quote is the rest of a JSON document that mentions `<token>`.
+/// Returns the names and values of elements. A value that contains a quote is skipped, because it
+/// is the rest of a JSON document that mentions something like `<token>`.
 fn xml_fields(xml: &str) -> impl Iterator<Item = (&str, &str)> {
     xml.split('<').skip(1).filter_map(|element| {
         let (tag, value) = element.split_once('>')?;
@@ -154,12 +161,13 @@ fn ends_word(char: char) -> bool {
     char.is_whitespace() || char.is_control() || matches!(char, '"' | '\'' | '<' | '>' | '\\' | '`')
 }
 
+/// Returns the letters, digits, hyphens and underscores at the end of a text.
 fn name_at_end(text: &str) -> &str {
-    let is_of_name = |byte: &u8| byte.is_ascii_alphanumeric() || b"-_".contains(byte);
-    &text[text.len() - text.bytes().rev().take(NAME_BYTES_MAX).take_while(is_of_name).count()..]
+    let is_name_byte = |byte: &u8| byte.is_ascii_alphanumeric() || b"-_".contains(byte);
+    &text[text.len() - text.bytes().rev().take(NAME_BYTES_MAX).take_while(is_name_byte).count()..]
 }
 
-/// `part` must be a slice of `text`.
+/// Returns the position of `part`, which must be a slice of `text`.
 fn range_in(text: &str, part: &str) -> Range<usize> {
     let start = part.as_ptr().addr() - text.as_ptr().addr();
     start..start + part.len()
@@ -189,7 +197,7 @@ mod tests {
             ("key=order-7 code=42 postgres://shop@db/shop http://a.example:80/@me", &[]),
             ("/x?token=***&key=[secret]&sig={{secret:SIG}} mysql://shop:…@db", &[]),
         ] {
-            let found = credentials(text, &["tenant".into(), "v".into()].into());
+            let found = credential_ranges(text, &["tenant".into(), "v".into()].into());
 
             assert_eq!(found.into_iter().map(|range| &text[range]).collect::<Vec<_>>(), expected, "{text}");
         }

@@ -1,5 +1,6 @@
-//! Redacts the record of an attempt. Whoever can read it can read its message, so the message's values stay readable unless
-//! they are known to be credentials.
+//! Redacts the record of an attempt, which has its requests and responses. Anyone who can read the
+//! record can also read the message. So values that occur in the message stay readable, unless they
+//! are known to be credentials.
 
 use std::cell::{OnceCell, RefCell};
 
@@ -7,87 +8,97 @@ use memchr::memmem;
 use outboxd_core::{Message, request_line_with, url_credentials};
 
 use super::escapes::unescaped;
-use super::mask::masked;
+use super::mask::apply_masks;
 use super::patterns::{self, MASK};
 use super::redactor::Redactor;
 use super::uses::{self, Kind};
 use super::values::{BYTES_MIN, Values, WINDOW};
 
-/// The most masks of a text that get a number.
-const NUMBERED_MAX: usize = 32;
+/// The most masks in one body that get a number. See [`RecordRedactor::body`].
+const NUMBERED_MASKS_MAX: usize = 32;
 
-/// The most places in a message at which a short value is looked for.
+/// The most occurrences of a short value in a message that are checked for being a whole word.
 const MATCHES_MAX: usize = 200;
 
-/// Use it when the call has ended, because a later request may reveal a credential in an earlier response.
+/// Redacts the record of one call. Use it only after the call has ended, because a later request
+/// may reveal that a value in an earlier response is a credential.
 pub struct RecordRedactor<'a> {
     redactor: &'a Redactor,
-    /// `None` if the record has other readers, as in a batch.
+    /// `None` if the record doesn't belong to a single message, as in a batch.
     message: Option<&'a Message>,
-    /// All values of the message, [folded]. Most records have no suspect, and never need them.
-    values: OnceCell<String>,
-    /// The masked values, by their number.
-    numbered: RefCell<Vec<String>>,
+    /// The message's ID, topic, payload, key and header values, as one normalized string. It is
+    /// built on first use, because most records have no suspect and never need it.
+    message_values: OnceCell<String>,
+    /// The distinct values that were masked in bodies. A value's index is the number of its masks.
+    masked_values: RefCell<Vec<String>>,
 }
 
 impl<'a> RecordRedactor<'a> {
     pub fn new(redactor: &'a Redactor, message: Option<&'a Message>) -> Self {
-        RecordRedactor { redactor, message, values: OnceCell::new(), numbered: RefCell::default() }
+        RecordRedactor { redactor, message, message_values: OnceCell::new(), masked_values: RefCell::default() }
     }
 
+    /// Masks the credentials that the call has used, and the suspects that are not in the message.
     pub fn text(&self, text: &str) -> String {
-        masked(text, &self.redactor.find(text, &Values::default(), &|value| self.is_in_message(value))).into_owned()
+        apply_masks(text, &self.redactor.find(text, &Values::default(), &|value| self.is_in_message(value))).into_owned()
     }
 
-    /// Also masks what a body gives away by its own form: fields such as `password`, and tokens. Returns the numbers of the
-    /// first masks too, which are equal for equal values.
+    /// Like [`Self::text`], and also masks what the body itself shows to be a credential: fields
+    /// such as `password`, and tokens.
+    ///
+    /// Returns the redacted body, and a number for each of its first masks. Masks that hide the
+    /// same value have the same number, so that a replay can use the same substitute for them.
     pub fn body(&self, text: &str) -> (String, Vec<u8>) {
         let in_urls = patterns::urls(text).flat_map(url_credentials);
         let suspects =
             Values::of(patterns::credential_fields(text).chain(patterns::jwt_signatures(text)).chain(in_urls));
         let ranges = self.redactor.find(text, &suspects, &|value| self.is_in_message(value));
-        let numbers = ranges.iter().take(NUMBERED_MAX).map_while(|range| self.number(&text[range.clone()])).collect();
-        (masked(text, &ranges).into_owned(), numbers)
+        let numbers = ranges.iter().take(NUMBERED_MASKS_MAX).map_while(|range| self.mask_number(&text[range.clone()])).collect();
+        (apply_masks(text, &ranges).into_owned(), numbers)
     }
 
-    /// Masks a credential or a signature, with which a reader could repeat the request. A secret's placeholder stays.
+    /// Redacts a header's value. It masks a credential or a signature, with which a reader could
+    /// repeat the request. A secret's placeholder stays readable.
     pub fn header(&self, name: &str, value: &str) -> String {
         let name = name.to_ascii_lowercase();
         let is_sensitive = uses::is_signature(&name)
-            || uses::of_header(&name).is_some_and(|kind| kind != Kind::Suspect || !self.is_in_message(value));
+            || uses::kind_of_header(&name).is_some_and(|kind| kind != Kind::Suspect || !self.is_in_message(value));
         let placeholder = patterns::without_scheme(value).strip_prefix("{{secret:");
         let is_placeholder =
             placeholder.and_then(|rest| rest.split_once("}}")).is_some_and(|(_, rest)| rest.is_empty());
-        if is_sensitive && !is_placeholder && !uses::is_absent(value) { MASK.into() } else { self.body(value).0 }
+        if is_sensitive && !is_placeholder && !uses::is_missing_credential(value) { MASK.into() } else { self.body(value).0 }
     }
 
-    /// Formats a request without the query values and the tokens that aren't in the message. It still needs [`Self::text`].
+    /// Formats a request's method and URL, and hides the query values and tokens that aren't in the
+    /// message. Pass the result through [`Self::text`] too.
     pub fn request_line(&self, method: &str, url: &str) -> String {
         request_line_with(method, url, &|value| self.is_in_message(value))
     }
 
-    fn number(&self, value: &str) -> Option<u8> {
+    /// Returns the number of a masked value, and assigns the next one if the value is new.
+    fn mask_number(&self, value: &str) -> Option<u8> {
         let value = unescaped(value);
-        let mut numbered = self.numbered.borrow_mut();
-        let known = numbered.iter().position(|known| *known == value);
-        let number = u8::try_from(known.unwrap_or(numbered.len())).ok()?;
-        numbered.extend(known.is_none().then(|| value.into_owned()));
+        let mut masked_values = self.masked_values.borrow_mut();
+        let known = masked_values.iter().position(|known| *known == value);
+        let number = u8::try_from(known.unwrap_or(masked_values.len())).ok()?;
+        masked_values.extend(known.is_none().then(|| value.into_owned()));
         Some(number)
     }
 
-    /// Whether the message has the value, or all of it but a short label, as for `invoice-ID.pdf`.
+    /// Whether the message contains the value. A value also counts if it only adds a short label to
+    /// a value of the message, as `invoice-ID.pdf` does to an ID.
     fn is_in_message(&self, value: &str) -> bool {
         let Some(message) = self.message else { return false };
-        let values = self.values.get_or_init(|| values_of(message));
-        let value = folded(value);
+        let values = self.message_values.get_or_init(|| values_of(message));
+        let value = normalize(value);
         let is_made_of_values = || {
-            let (own, others): (Vec<_>, Vec<_>) =
-                value.split(['-', '_', '.', '/', ' ']).partition(|word| contains(values, word));
-            own.iter().any(|word| word.len() >= BYTES_MIN)
-                && others.iter().all(|word| word.chars().all(char::is_alphabetic) || word.len() <= 2)
-                && others.concat().len() < WINDOW
+            let (in_message, not_in_message): (Vec<_>, Vec<_>) =
+                value.split(['-', '_', '.', '/', ' ']).partition(|word| contains_value(values, word));
+            in_message.iter().any(|word| word.len() >= BYTES_MIN)
+                && not_in_message.iter().all(|word| word.chars().all(char::is_alphabetic) || word.len() <= 2)
+                && not_in_message.concat().len() < WINDOW
         };
-        contains(values, &value) || is_made_of_values()
+        contains_value(values, &value) || is_made_of_values()
     }
 }
 
@@ -96,16 +107,18 @@ fn values_of(message: &Message) -> String {
     let payload = String::from_utf8_lossy(message.payload.as_bytes());
     let headers = message.headers.iter().map(|(_, value)| value.as_str());
     let values = [&*id, &*message.topic, &*payload].into_iter().chain(message.key.as_deref()).chain(headers);
-    Vec::from_iter(values.map(folded)).join("\n")
+    Vec::from_iter(values.map(normalize)).join("\n")
 }
 
-/// Ignores escapes, case, and form encoding's `+` for a space.
-fn folded(text: &str) -> String {
+/// Decodes escapes, lowercases, and turns `+` into a space, so that different encodings of a value
+/// are equal.
+fn normalize(text: &str) -> String {
     unescaped(text).to_ascii_lowercase().replace('+', " ")
 }
 
-/// A short value must be a whole word, or any PIN would be found in some longer number.
-fn contains(text: &str, value: &str) -> bool {
+/// Whether `text` contains `value`. A short value must be a whole word, or any PIN would be found
+/// in some longer number.
+fn contains_value(text: &str, value: &str) -> bool {
     let is_whole_word = |at: usize| {
         !text[..at].ends_with(char::is_alphanumeric) && !text[at + value.len()..].starts_with(char::is_alphanumeric)
     };

@@ -1,4 +1,8 @@
-//! Collects the credentials that pass through one plugin instance.
+//! Collects the credentials that pass through one plugin instance, and masks them in text.
+//!
+//! The host passes each request and response to a `watch_*` method. To *watch* a value is to
+//! remember it, so that it is masked in whatever is redacted later, such as an error that echoes
+//! the request.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Range;
@@ -10,16 +14,17 @@ use parking_lot::Mutex;
 use secrecy::{ExposeSecret, SecretString};
 
 use super::configured::secret_parts;
-use super::mask::{Search, masked};
+use super::mask::{Search, apply_masks};
 use super::patterns;
 use super::uses::{self, Kind};
 use super::values::{BYTES_MIN, Values};
 
-/// A reused instance keeps this many values of each kind for its next message. Each message may add one, and all are indexed
-/// again then.
-const KEPT_MAX: usize = 8;
+/// A reused instance keeps this many values of each kind for its next message. The number is small
+/// because each new value makes the redactor index all values of its kind again.
+const RETAINED_MAX: usize = 8;
 /// The oldest values of a kind are forgotten beyond this size. Bytes.
 const WATCHED_BYTES_MAX: usize = 32 << 10;
+/// The most names of query parameters that are remembered.
 const PARAMETERS_MAX: usize = 64;
 /// Only this much of a response is searched for tokens. Bytes.
 const RESPONSE_BYTES_MAX: usize = 8 << 10;
@@ -34,18 +39,20 @@ struct State {
     settings: Arc<Values>,
     /// The ID of the current message. It looks like a token, but operators need it.
     message_id: Option<MessageId>,
-    /// By [`Kind`], so that many values of one can't displace those of another.
-    watched: [Watched; 4],
-    /// The query parameters of the requests. The history masks their values, so an echo of them is masked too.
+    /// One list for each [`Kind`], so that many values of one kind can't displace those of another.
+    watched: [WatchList; 4],
+    /// The names of the requests' query parameters. The history masks their values, so an echo of
+    /// them is masked too.
     parameters: BTreeSet<String>,
 }
 
 #[derive(Default)]
-struct Watched {
-    /// The one that was seen last is at the back.
+struct WatchList {
+    /// The values, with the most recently seen at the back.
     texts: VecDeque<String>,
     bytes: usize,
-    /// Built on first use, since many calls have no text to redact.
+    /// The search index of `texts`. It is built on first use, since many calls have no text to
+    /// redact.
     values: Option<Values>,
 }
 
@@ -56,22 +63,22 @@ impl Redactor {
         state.settings = settings.clone();
         state.message_id = message_id;
         for watched in &mut state.watched {
-            while watched.texts.len() > KEPT_MAX {
+            while watched.texts.len() > RETAINED_MAX {
                 watched.forget_oldest();
             }
         }
     }
 
-    /// Redacts a secret that a request contains, even if it is an ordinary word.
+    /// Watches a secret that a request contains, even if it is an ordinary word.
     pub fn watch_secret(&self, secret: &SecretString) {
         let mut state = self.0.lock();
         secret_parts(secret.expose_secret()).into_iter().for_each(|part| state.watch(Kind::Secret, part));
     }
 
-    /// Redacts the credentials in a URL, which may be malformed.
+    /// Watches the credentials in a URL, which may be malformed.
     pub fn watch_url(&self, url: &str) {
         let mut state = self.0.lock();
-        uses::in_url(url, |kind, value| state.watch(kind, value));
+        uses::find_in_url(url, |kind, value| state.watch(kind, value));
         for name in query_names(url) {
             if state.parameters.len() < PARAMETERS_MAX && !state.parameters.contains(name) {
                 state.parameters.insert(name.into());
@@ -79,49 +86,52 @@ impl Redactor {
         }
     }
 
-    /// Redacts the values of headers such as `Authorization`, which the plugin may have from anywhere.
+    /// Watches the values of headers such as `Authorization`, wherever the plugin got them from.
     pub fn watch_headers(&self, headers: &HeaderMap) {
         headers.iter().for_each(|(name, value)| self.watch_header(name.as_str(), value.as_bytes()));
     }
 
-    /// The same for one header, whose name is in lower case.
+    /// Like [`Self::watch_headers`], for one header whose name is in lower case.
     #[doc(hidden)]
     pub fn watch_header(&self, name: &str, value: &[u8]) {
-        uses::in_header(name, value, |kind, value| self.0.lock().watch(kind, value));
+        uses::find_in_header(name, value, |kind, value| self.0.lock().watch(kind, value));
     }
 
-    /// Redacts the credentials in the fields of a body that is sent.
+    /// Watches the credentials in the fields of a body that is sent.
     #[doc(hidden)]
     pub fn watch_body(&self, body: &[u8]) {
-        uses::in_body(&String::from_utf8_lossy(body), |kind, value| self.0.lock().watch(kind, value));
+        uses::find_in_body(&String::from_utf8_lossy(body), |kind, value| self.0.lock().watch(kind, value));
     }
 
-    /// Redacts the tokens that a response hands out.
+    /// Watches the tokens that a response hands out.
     pub fn watch_response(&self, body: &[u8]) {
         let text = String::from_utf8_lossy(&body[..body.len().min(RESPONSE_BYTES_MAX)]);
-        self.suspect(patterns::credential_fields(&text).chain(patterns::jwt_signatures(&text)));
+        self.watch_suspects(patterns::credential_fields(&text).chain(patterns::jwt_signatures(&text)));
     }
 
-    /// The same for a successful response, in which a password may have spaces.
+    /// Like [`Self::watch_response`], for a successful response. That is no validation error, so a
+    /// value with spaces may be a password too.
     #[doc(hidden)]
     pub fn watch_successful_response(&self, body: &[u8]) {
         let text = String::from_utf8_lossy(&body[..body.len().min(RESPONSE_BYTES_MAX)]);
-        self.suspect(patterns::all_credential_fields(&text).chain(patterns::jwt_signatures(&text)));
+        self.watch_suspects(patterns::all_credential_fields(&text).chain(patterns::jwt_signatures(&text)));
     }
 
-    fn suspect<'a>(&self, values: impl Iterator<Item = &'a str>) {
+    fn watch_suspects<'a>(&self, values: impl Iterator<Item = &'a str>) {
         values.for_each(|value| self.0.lock().watch(Kind::Suspect, value));
     }
 
+    /// Masks all watched values, the configured secrets, and whatever has the position of a
+    /// credential.
     pub fn redact(&self, text: &str) -> String {
-        masked(text, &self.find(text, &Values::default(), &|_| false)).into_owned()
+        apply_masks(text, &self.find(text, &Values::default(), &|_| false)).into_owned()
     }
 
-    /// Returns the ranges to mask, with `more` as further suspects.
-    pub(super) fn find(&self, text: &str, more: &Values, is_readable: &dyn Fn(&str) -> bool) -> Vec<Range<usize>> {
+    /// Returns the ranges to mask. A suspect is left out if `is_readable` returns true for it.
+    pub(super) fn find(&self, text: &str, extra_suspects: &Values, is_readable: &dyn Fn(&str) -> bool) -> Vec<Range<usize>> {
         let State { settings, watched, parameters, .. } = &mut *self.0.lock();
-        let [secrets, credentials, fields, suspects] = watched.each_mut().map(Watched::values);
-        Search { credentials: &[&**settings, secrets, credentials, fields], suspects: &[suspects, more], parameters }
+        let [secrets, credentials, fields, suspects] = watched.each_mut().map(WatchList::values);
+        Search { credentials: &[&**settings, secrets, credentials, fields], suspects: &[suspects, extra_suspects], parameters }
             .find(text, is_readable)
     }
 }
@@ -129,13 +139,13 @@ impl Redactor {
 /// Returns the credentials that are written into a plugin's settings: in URLs, and under names such as
 /// `header.authorization`. Such a setting usually names a secret instead, and names must stay readable.
 pub fn settings_credentials(settings: &BTreeMap<String, String>) -> Values {
-    let is_name = |value: &str| {
+    let is_secret_name = |value: &str| {
         let has_both_cases = value.contains(char::is_lowercase) && value.contains(char::is_uppercase);
         !has_both_cases && (value.contains('_') || !value.contains(char::is_numeric))
     };
     Values::of(settings.iter().flat_map(|(name, value)| match patterns::without_scheme(value) {
         url if url.contains("://") => url_credentials(url),
-        value if is_credential_name(name) && !is_name(value) && !value.contains("{{") => vec![value],
+        value if is_credential_name(name) && !is_secret_name(value) && !value.contains("{{") => vec![value],
         _ => Vec::new(),
     }))
 }
@@ -143,14 +153,14 @@ pub fn settings_credentials(settings: &BTreeMap<String, String>) -> Values {
 impl State {
     fn watch(&mut self, kind: Kind, value: &str) {
         let is_harmless =
-            || uses::is_absent(value) || self.message_id.is_some_and(|id| value.starts_with(&id.to_string()));
+            || uses::is_missing_credential(value) || self.message_id.is_some_and(|id| value.starts_with(&id.to_string()));
         if value.len() >= BYTES_MIN && (kind == Kind::Secret || !is_harmless()) {
             self.watched[kind as usize].add(value);
         }
     }
 }
 
-impl Watched {
+impl WatchList {
     fn add(&mut self, value: &str) {
         if let Some(known) = self.texts.iter().position(|known| known == value).and_then(|at| self.texts.remove(at)) {
             return self.texts.push_back(known);

@@ -1,4 +1,7 @@
 //! The one list of the ways in which a request uses a value as a credential.
+//!
+//! Each `find_in_*` function reads one part of a request. It passes every credential there to a
+//! callback, with its [`Kind`].
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD_NO_PAD;
@@ -9,21 +12,26 @@ use outboxd_core::{
 use super::patterns::{self, without_scheme};
 use super::values::BYTES_MIN;
 
-/// A batch of push notifications has hundreds of tokens, which would displace the credentials of other requests.
+/// The most credentials that are taken from one body. A batch of push notifications has hundreds of
+/// tokens, which would displace the credentials of other requests.
 const FIELDS_MAX: usize = 64;
 
-/// Why a value is masked. These are rules 1, 2 and 4.
+/// Why a value is masked. The rules are listed in `mod.rs`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
+    /// A configured secret that a request contains (rule 1).
     Secret,
+    /// A credential in a header or a URL (rule 2).
     Credential,
-    /// A credential in a body.
+    /// A credential in a field of a body (rule 2).
     Field,
+    /// A value that only looks like a credential (rule 4).
     Suspect,
 }
 
-/// Returns what the name of a header says about its value.
-pub(super) fn of_header(name: &str) -> Option<Kind> {
+/// Classifies the value of a header by its name, which is in lower case. Returns `None` for an
+/// ordinary header.
+pub(super) fn kind_of_header(name: &str) -> Option<Kind> {
     let has_word = |words: [&str; 2]| name.split(['-', '_']).any(|word| words.contains(&word));
     let is_key = name.ends_with("-key") && !name.contains("idempotency") && !name.starts_with("outboxd-");
     if is_credential_name(name) || has_word(["auth", "session"]) || patterns::may_name_credential(name) {
@@ -33,70 +41,74 @@ pub(super) fn of_header(name: &str) -> Option<Kind> {
     }
 }
 
-/// A signature is new in each request and comes from no response, so it is masked only in its own header.
+/// Whether a header holds a signature. A signature is new in each request and comes from no
+/// response, so it is masked only in its own header.
 pub(super) fn is_signature(header: &str) -> bool {
     ends_with_word(header, "signature")
         || header.split(['-', '_']).any(|word| matches!(word, "signature" | "sig" | "hmac"))
 }
 
-/// Whether a value is what a language prints for a credential that the handler doesn't have.
-pub fn is_absent(value: &str) -> bool {
+/// Whether a value is what a programming language prints for a credential that the handler doesn't
+/// have, as in `Bearer undefined`.
+pub fn is_missing_credential(value: &str) -> bool {
     const WORDS: [&str; 8] =
         ["", "Bearer", "undefined", "null", "None", "<nil>", "[object Object]", "[object Promise]"];
     WORDS.contains(&without_scheme(value).trim())
 }
 
-pub(super) fn in_header(name: &str, value: &[u8], mut found: impl FnMut(Kind, &str)) {
-    let Some(kind) = of_header(name) else { return };
+/// Finds the credentials in a header, including the user and the password of Basic authentication.
+pub(super) fn find_in_header(name: &str, value: &[u8], mut on_found: impl FnMut(Kind, &str)) {
+    let Some(kind) = kind_of_header(name) else { return };
     let value = String::from_utf8_lossy(value);
     let credential = without_scheme(&value);
+    // A value with `{{` is a placeholder, such as `{{secret:NAME}}`.
     if value.contains("{{") || !(is_credential_name(name) || patterns::looks_generated(credential)) {
         return;
     }
-    found(kind, credential);
-    // A cookie, or a parameter of another scheme.
+    on_found(kind, credential);
+    // The value may have several parts, such as cookies or the parameters of another scheme.
     let parts = credential.split([';', ',', '=', '"', ' ']).filter(|part| part.len() < credential.len());
-    parts.filter(|part| patterns::looks_generated(part)).for_each(|part| found(Kind::Suspect, part));
-    match basic_login(&value).as_deref().and_then(|login| login.split_once(':')) {
+    parts.filter(|part| patterns::looks_generated(part)).for_each(|part| on_found(Kind::Suspect, part));
+    match decode_basic_auth(&value).as_deref().and_then(|login| login.split_once(':')) {
         // Many APIs take their key as the user.
-        Some((user, password)) if password.len() < BYTES_MIN => found(kind, user),
+        Some((user, password)) if password.len() < BYTES_MIN => on_found(kind, user),
         Some((user, password)) => {
-            found(kind, password);
+            on_found(kind, password);
             if patterns::looks_generated(user) {
-                found(Kind::Suspect, user);
+                on_found(Kind::Suspect, user);
             }
         }
         None => {}
     }
 }
 
-fn basic_login(header: &str) -> Option<String> {
+fn decode_basic_auth(header: &str) -> Option<String> {
     let (_, encoded) = header.split_once(' ').filter(|(scheme, _)| scheme.eq_ignore_ascii_case("basic"))?;
     String::from_utf8(STANDARD_NO_PAD.decode(encoded.trim().trim_end_matches('=')).ok()?).ok()
 }
 
-/// The URL may be malformed.
-pub(super) fn in_url(url: &str, mut found: impl FnMut(Kind, &str)) {
+/// Finds the credentials in a URL, which may be malformed.
+pub(super) fn find_in_url(url: &str, mut on_found: impl FnMut(Kind, &str)) {
     let values_named = |is_named: fn(&str) -> bool| {
         query_parameters(url).filter(move |(name, _)| is_named(name)).map(|(_, value)| value)
     };
     for value in url_credentials(url) {
         let is_used = url_password(url) == Some(value) || values_named(is_credential_name).any(|named| named == value);
-        found(if is_used { Kind::Credential } else { Kind::Suspect }, value);
+        on_found(if is_used { Kind::Credential } else { Kind::Suspect }, value);
     }
     let suspects = values_named(patterns::may_name_credential).filter(|value| patterns::looks_generated(value));
-    suspects.for_each(|value| found(Kind::Suspect, value));
+    suspects.for_each(|value| on_found(Kind::Suspect, value));
 }
 
-/// Reads JSON, XML and forms. The text may be truncated.
-pub(super) fn in_body(text: &str, mut found: impl FnMut(Kind, &str)) {
+/// Finds the credentials in a JSON, XML or form body, which may be truncated.
+pub(super) fn find_in_body(text: &str, mut on_found: impl FnMut(Kind, &str)) {
     let kind = |name: &str, value: &str| {
-        // Elsewhere, `key` usually names an object or a file.
+        // A `key` that is short, or has a slash or a dot, usually names an object or a file.
         let is_key = name == "key" && value.len() >= 16 && !value.contains(['/', '.']);
         let is_suspect = (is_key || patterns::may_name_credential(name)) && patterns::looks_generated(value);
         if is_credential_name(name) { Some(Kind::Field) } else { is_suspect.then_some(Kind::Suspect) }
     };
     let fields = patterns::fields(text).chain(patterns::form_fields(text));
     let credentials = fields.filter_map(|(name, value)| Some((kind(name, value)?, without_scheme(value))));
-    credentials.take(FIELDS_MAX).for_each(|(kind, value)| found(kind, value));
+    credentials.take(FIELDS_MAX).for_each(|(kind, value)| on_found(kind, value));
 }

@@ -1,7 +1,9 @@
 //! Finds known values in text, whole or in part, in linear time.
 //!
-//! Plugins and targets truncate, wrap and split what they quote, so a search for whole values would miss most of a
-//! long one. Every run of [`WINDOW`] bytes of a value therefore counts as a match by itself.
+//! Plugins and targets truncate, wrap and split what they quote, so a search for whole values would
+//! miss most of a long one. Each value is therefore stored as overlapping *pieces* of [`WINDOW`]
+//! bytes, and each piece counts as a match by itself. A shorter start or end of a value counts only
+//! where the text is truncated.
 
 use std::ops::Range;
 
@@ -9,74 +11,77 @@ use super::escapes;
 
 /// Any part of a value with this length is masked. Shorter parts occur in ordinary text. Bytes.
 pub(super) const WINDOW: usize = 12;
-/// Shorter values are not searched for, and shorter remains of a truncated value are left alone. Bytes.
+/// The shortest value, and the shortest remainder of a truncated value, that is searched for.
+/// Bytes.
 pub(super) const BYTES_MIN: usize = 6;
 /// Only this much of a value is searched for. Bytes.
 const BYTES_MAX: usize = 16 << 10;
 
-/// The condition under which a piece of a value counts as a match.
+/// Where in a text a piece must be to count as a match.
 #[derive(Clone, Copy)]
-enum Kind {
+enum Position {
     Anywhere,
-    /// The start of a value, if the text is truncated right after it.
-    BeforeCut,
-    /// The end of a value, if the text starts with it.
-    AfterCut,
+    /// The piece is the start of a value, and the text is truncated right after it.
+    BeforeTruncation,
+    /// The piece is the end of a value, and the text starts with it.
+    AtTextStart,
 }
 
 /// A set of values, kept as hashes of their pieces.
 #[derive(Default)]
 pub struct Values {
-    /// Sorted.
+    /// The hash of each piece and its [`Position`], sorted for binary search.
     pieces: Vec<u64>,
     /// A Bloom filter over the first bytes of the pieces. It rejects most positions of a text with one lookup.
     filter: Vec<u64>,
 }
 
 impl Values {
+    /// Builds the set. A value that contains escapes is also added in its decoded forms.
     pub fn of(values: impl IntoIterator<Item = impl AsRef<str>>) -> Values {
         let mut set = Values::default();
         for value in values {
             let value = value.as_ref();
             escapes::layers(&value[..value.floor_char_boundary(BYTES_MAX)]).for_each(|layer| set.add(&layer.text));
         }
-        set.sorted()
+        set.into_sorted()
     }
 
     pub(super) fn union(&self, other: &Values) -> Values {
+        // A filter is either empty or has its full size, so start from one that isn't empty.
         let (short, long) = if self.filter.is_empty() { (self, other) } else { (other, self) };
         let mut filter = long.filter.clone();
         filter.iter_mut().zip(&short.filter).for_each(|(bits, more)| *bits |= more);
-        Values { pieces: [&self.pieces[..], &other.pieces].concat(), filter }.sorted()
+        Values { pieces: [&self.pieces[..], &other.pieces].concat(), filter }.into_sorted()
     }
 
-    fn sorted(mut self) -> Values {
+    fn into_sorted(mut self) -> Values {
         self.pieces.sort_unstable();
         self.pieces.dedup();
         self
     }
 
     fn add(&mut self, value: &str) {
-        let value = folded(value);
+        let value = normalize(value);
         if value.len() < BYTES_MIN {
             return;
         }
         // Indentation and rows of dashes or zeros are not secret, and occur elsewhere.
         let is_uniform = |piece: &&[u8]| piece.len() < value.len() && piece.iter().all(|byte| *byte == piece[0]);
         value.windows(WINDOW.min(value.len())).filter(|piece| !is_uniform(piece)).for_each(|piece| {
-            self.insert(Kind::Anywhere, piece);
+            self.insert(Position::Anywhere, piece);
         });
         for length in BYTES_MIN..WINDOW.min(value.len()) {
-            self.insert(Kind::BeforeCut, &value[..length]);
-            self.insert(Kind::AfterCut, &value[value.len() - length..]);
+            self.insert(Position::BeforeTruncation, &value[..length]);
+            self.insert(Position::AtTextStart, &value[value.len() - length..]);
         }
     }
 
-    fn insert(&mut self, kind: Kind, piece: &[u8]) {
+    fn insert(&mut self, position: Position, piece: &[u8]) {
         let (word, bit) = filter_bit(piece);
         self.filter.resize(FILTER_WORDS, 0);
         self.filter[word] |= bit;
-        self.pieces.push(hash(kind, piece));
+        self.pieces.push(hash(position, piece));
     }
 
     /// Returns the ranges of `text` that are a value or a part of one. They may overlap.
@@ -84,46 +89,52 @@ impl Values {
         if self.pieces.is_empty() {
             return Vec::new();
         }
-        let (bytes, mut found) = (folded(text), Vec::new());
+        let (bytes, mut found) = (normalize(text), Vec::new());
         for (start, first) in bytes.windows(BYTES_MIN).enumerate() {
             let (word, bit) = filter_bit(first);
             if self.filter[word] & bit == 0 {
                 continue;
             }
             let is_match = |end: &usize| {
-                let has = |kind| self.pieces.binary_search(&hash(kind, &bytes[start..*end])).is_ok();
-                has(Kind::Anywhere)
-                    || is_cut(&bytes[*end..]) && has(Kind::BeforeCut)
-                    || start == 0 && has(Kind::AfterCut)
+                let has_piece = |position| self.pieces.binary_search(&hash(position, &bytes[start..*end])).is_ok();
+                has_piece(Position::Anywhere)
+                    || is_truncation(&bytes[*end..]) && has_piece(Position::BeforeTruncation)
+                    || start == 0 && has_piece(Position::AtTextStart)
             };
+            // Take the longest piece that starts here.
             found.extend((start + BYTES_MIN..=bytes.len().min(start + WINDOW)).rfind(is_match).map(|end| start..end));
         }
         found
     }
 }
 
-/// Whether a text that continues with `rest` was truncated there, or inside the escape that follows.
-fn is_cut(rest: &[u8]) -> bool {
-    let is_of_escape = |byte: &&u8| byte.is_ascii_alphanumeric() || b"%\\&#{".contains(byte);
+/// Whether the text is truncated where `rest` begins: it ends there, or continues with an ellipsis
+/// or a replacement character. An escape that was cut short may come first, as in `%2…`.
+fn is_truncation(rest: &[u8]) -> bool {
+    let is_escape_byte = |byte: &&u8| byte.is_ascii_alphanumeric() || b"%\\&#{".contains(byte);
     let is_escape = matches!(rest, [b'%' | b'\\' | b'&', ..]);
-    let rest = &rest[rest.iter().take(if is_escape { WINDOW } else { 0 }).take_while(is_of_escape).count()..];
+    let rest = &rest[rest.iter().take(if is_escape { WINDOW } else { 0 }).take_while(is_escape_byte).count()..];
     rest.is_empty() || ["…", "...", "\u{fffd}"].iter().any(|mark| rest.starts_with(mark.as_bytes()))
 }
 
-/// Ignores case, and form encoding's `+` for a space.
-fn folded(text: &str) -> Vec<u8> {
+/// Lowercases a text and turns `+` into a space, so that neither case nor form encoding hides a
+/// value.
+fn normalize(text: &str) -> Vec<u8> {
     text.bytes().map(|byte| if byte == b'+' { b' ' } else { byte.to_ascii_lowercase() }).collect()
 }
 
+/// The size of the Bloom filter, in 64-bit words.
 const FILTER_WORDS: usize = 256;
 
+/// Hashes the first bytes of a piece to one bit of the filter. Returns the index of the bit's word,
+/// and its mask.
 fn filter_bit(piece: &[u8]) -> (usize, u64) {
     let first = piece[..BYTES_MIN].iter().fold(0, |first, byte| first << 8 | u64::from(*byte));
     let index = (first.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 50) as usize;
     (index / 64 % FILTER_WORDS, 1 << (index % 64))
 }
 
-fn hash(kind: Kind, piece: &[u8]) -> u64 {
+fn hash(position: Position, piece: &[u8]) -> u64 {
     use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
-    BuildHasherDefault::<DefaultHasher>::default().hash_one((kind as u8, piece))
+    BuildHasherDefault::<DefaultHasher>::default().hash_one((position as u8, piece))
 }

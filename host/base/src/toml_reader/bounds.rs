@@ -1,21 +1,26 @@
 //! Rejects a TOML text that would take too much memory or stack to parse.
 //!
-//! A limit on bytes is not enough. The parser keeps every token, and allocates about a kilobyte for each table, of which
-//! `a.a.a` opens one every two bytes. The lexer allocates nothing.
+//! A limit on bytes is not enough. The parser keeps every token, and allocates about a kilobyte for
+//! each table. A key such as `a.a.a` opens a table every two bytes. So this check first runs only
+//! the lexer, which allocates nothing.
 
 use toml_parser::Source;
 use toml_parser::lexer::TokenKind;
 
-/// Keys, values, punctuation, comments and line breaks. An outbox with five settings has about 30.
+/// The most keys, values, punctuation marks, comments and line breaks in a file. An outbox with
+/// five settings has about 30.
 const TOKENS_MAX: usize = 100_000;
-/// Each dot of a key can open a table, so dots cost more than other tokens.
+/// The most dots in a file. Each dot of a key can open a table, so dots cost more than other
+/// tokens.
 const DOTS_MAX: usize = 20_000;
-/// The parser limits the brackets of a value and the dots of a key to 80 each, but not their product.
+/// The deepest nesting, in which both brackets and the dots of keys count. The parser limits each
+/// of them to 80, but not their combination.
 const DEPTH_MAX: usize = 100;
 
 /// On failure, returns the offset at which the text exceeds a limit, and the error.
 pub(super) fn check(text: &str) -> Result<(), (usize, String)> {
-    let (mut depth, mut dots, mut open) = (0, 0, Vec::new());
+    // `open_brackets` has the depth inside each open bracket, at which its next item starts.
+    let (mut depth, mut dots, mut open_brackets) = (0, 0, Vec::new());
     let tokens =
         Source::new(text).lex().filter(|token| !matches!(token.kind(), TokenKind::Whitespace | TokenKind::Eof));
     for (index, token) in tokens.enumerate() {
@@ -23,10 +28,10 @@ pub(super) fn check(text: &str) -> Result<(), (usize, String)> {
             TokenKind::Dot => (depth, dots) = (depth + 1, dots + 1),
             TokenKind::LeftCurlyBracket | TokenKind::LeftSquareBracket => {
                 depth += 1;
-                open.push(depth);
+                open_brackets.push(depth);
             }
-            TokenKind::RightCurlyBracket | TokenKind::RightSquareBracket => drop(open.pop()),
-            TokenKind::Comma | TokenKind::Newline => depth = open.last().copied().unwrap_or(0),
+            TokenKind::RightCurlyBracket | TokenKind::RightSquareBracket => _ = open_brackets.pop(),
+            TokenKind::Comma | TokenKind::Newline => depth = open_brackets.last().copied().unwrap_or(0),
             _ => {}
         }
         let why = if index == TOKENS_MAX {

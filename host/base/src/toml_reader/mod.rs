@@ -16,7 +16,7 @@ use toml::de::DeTable;
 use tree::{Entry, Lines, Node, Value, join};
 pub use units::{parse_duration, parse_rate, parse_size};
 
-/// The most errors that one file reports, besides the line that says so.
+/// The most errors that are reported for one file. A last line then says that there are more.
 const ERRORS_MAX: usize = 100;
 
 /// An error in a settings file, shown as `outboxd.toml:12: unknown key "concurency"; did you mean "concurrency"?`.
@@ -50,6 +50,7 @@ pub struct Reader {
     path: Rc<str>,
 }
 
+/// What all readers of one file share.
 struct Source {
     file: String,
     errors: RefCell<Vec<ConfigError>>,
@@ -71,7 +72,7 @@ impl Reader {
                 key: String::new(),
                 message: error.message().lines().collect::<Vec<_>>().join("; "),
             };
-            return Err(limited(file, errors.into_iter().take(ERRORS_MAX + 1).map(to_error).collect()));
+            return Err(truncate_errors(file, errors.into_iter().take(ERRORS_MAX + 1).map(to_error).collect()));
         }
         let node = Rc::new(Node::of(table.get_ref(), 1, &lines));
         let source = Rc::new(Source { file: file.into(), errors: RefCell::default() });
@@ -145,7 +146,7 @@ impl Reader {
     pub fn error(&self, key: &str, message: impl fmt::Display) {
         let line = self.node.entries.get(key).map_or(self.node.line, |entry| entry.line);
         let path = self.path_of(key);
-        self.note(line, path.clone(), format!("{path}: {message}"));
+        self.record_error(line, path.clone(), format!("{path}: {message}"));
     }
 
     /// Returns every recorded error and unknown key, sorted by line.
@@ -155,40 +156,40 @@ impl Reader {
         errors.sort_by(|a, b| (a.line, &a.key).cmp(&(b.line, &b.key)));
         // A key may be read twice.
         errors.dedup();
-        if errors.is_empty() { Ok(()) } else { Err(limited(self.file(), errors)) }
+        if errors.is_empty() { Ok(()) } else { Err(truncate_errors(self.file(), errors)) }
     }
 
     fn report_unknown(&self, node: &Node, path: &str) {
-        let here = node.known.borrow();
-        for (key, entry) in node.entries.iter().filter(|(key, _)| !here.contains(*key)) {
-            // Each hint searches the whole file.
-            if self.is_full() {
+        let known_keys = node.known.borrow();
+        for (key, entry) in node.entries.iter().filter(|(key, _)| !known_keys.contains(*key)) {
+            // Stop early, because finding each hint searches the whole file.
+            if self.has_too_many_errors() {
                 return;
             }
             let place = if path.is_empty() { String::new() } else { format!(" in [{path}]") };
-            let hint = match nearest(key, here.iter().map(String::as_str)) {
-                Some(near) => format!("did you mean {near:?}?"),
-                None => match self.node.home_of(key, &self.path) {
-                    Some(home) if home.is_empty() => {
+            let hint = match nearest(key, known_keys.iter().map(String::as_str)) {
+                Some(similar) => format!("did you mean {similar:?}?"),
+                None => match self.node.find_table_for(key, &self.path) {
+                    Some(table) if table.is_empty() => {
                         format!("{key:?} belongs at the top, before the first [section]")
                     }
-                    Some(home) => format!("{key:?} belongs in [{home}]"),
-                    None => format!("known here: {}", here.iter().cloned().collect::<Vec<_>>().join(", ")),
+                    Some(table) => format!("{key:?} belongs in [{table}]"),
+                    None => format!("known here: {}", known_keys.iter().cloned().collect::<Vec<_>>().join(", ")),
                 },
             };
-            self.note(entry.line, join(path, key), format!("unknown key {key:?}{place}; {hint}"));
+            self.record_error(entry.line, join(path, key), format!("unknown key {key:?}{place}; {hint}"));
         }
         for (name, child) in node.opened.borrow().iter() {
             self.report_unknown(child, &join(path, name));
         }
     }
 
-    fn is_full(&self) -> bool {
+    fn has_too_many_errors(&self) -> bool {
         self.source.errors.borrow().len() > ERRORS_MAX
     }
 
-    fn note(&self, line: usize, key: String, message: String) {
-        if self.is_full() {
+    fn record_error(&self, line: usize, key: String, message: String) {
+        if self.has_too_many_errors() {
             return;
         }
         // An error quotes its value, which may be a URL with credentials.
@@ -202,7 +203,7 @@ impl Reader {
 }
 
 /// Replaces the errors above [`ERRORS_MAX`] with one that says that there are more.
-fn limited(file: &str, mut errors: Vec<ConfigError>) -> Vec<ConfigError> {
+fn truncate_errors(file: &str, mut errors: Vec<ConfigError>) -> Vec<ConfigError> {
     if errors.len() > ERRORS_MAX {
         errors.truncate(ERRORS_MAX);
         let message = format!("there are more than {ERRORS_MAX} errors; fix these to see the others");
@@ -211,7 +212,8 @@ fn limited(file: &str, mut errors: Vec<ConfigError>) -> Vec<ConfigError> {
     errors
 }
 
-/// Parses a text within the limits of [`Reader::parse`], for a look at a file that may be invalid or another program's.
+/// Parses a text into a plain table, with the size limits of [`Reader::parse`]. Use it to inspect a
+/// file that may be invalid or belong to another program.
 pub fn plain_table(text: &str) -> Option<toml::Table> {
     bounds::check(text).ok()?;
     text.parse().ok()
@@ -220,12 +222,12 @@ pub fn plain_table(text: &str) -> Option<toml::Table> {
 /// Finds the candidate that looks most like `word`, if one is similar enough.
 pub fn nearest<'a>(word: &str, candidates: impl Iterator<Item = &'a str>) -> Option<&'a str> {
     let length = word.chars().count();
-    let far = (length / 3).max(2);
+    let distance_max = (length / 3).max(2);
     candidates
         // Skip hopeless candidates, since the comparison's memory grows with the product of the lengths.
-        .filter(|candidate| length <= candidate.len() + far)
+        .filter(|candidate| length <= candidate.len() + distance_max)
         .map(|candidate| (strsim::damerau_levenshtein(&word.to_lowercase(), candidate), candidate))
-        .filter(|(distance, candidate)| *distance <= far && *distance < candidate.chars().count())
+        .filter(|(distance, candidate)| *distance <= distance_max && *distance < candidate.chars().count())
         .min()
         .map(|(_, candidate)| candidate)
 }

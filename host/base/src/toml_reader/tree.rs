@@ -8,13 +8,15 @@ use std::rc::Rc;
 use toml::Spanned;
 use toml::de::{DeString, DeTable, DeValue};
 
+/// An error shows at most this much of a key.
 const KEY_BYTES_SHOWN: usize = 256;
 
-/// A table, with the keys that getters have asked for.
+/// A table, which also tracks how it has been read.
 #[derive(Default)]
 pub(super) struct Node {
     pub(super) line: usize,
     pub(super) entries: BTreeMap<String, Entry>,
+    /// The keys that getters have asked for, whether or not they are present.
     pub(super) known: RefCell<BTreeSet<String>>,
     /// Tables that a getter has opened. Their keys are checked too.
     pub(super) opened: RefCell<BTreeMap<String, Rc<Node>>>,
@@ -32,10 +34,12 @@ pub(super) enum Value {
     Bool(bool),
     List(Vec<Value>),
     Table(Rc<Node>),
+    /// A value that no getter accepts, with its description for errors.
     Other(&'static str),
 }
 
 impl Value {
+    /// Describes the value's type for an error.
     pub(super) fn kind(&self) -> &'static str {
         match self {
             Value::Text(_) => "a string",
@@ -72,6 +76,7 @@ impl Value {
         }
     }
 
+    /// Returns a string, a number or a boolean as a string.
     pub(super) fn scalar(&self) -> Option<String> {
         match self {
             Value::Integer(number) => Some(number.to_string()),
@@ -91,12 +96,13 @@ impl Node {
         Node { entries: table.iter().map(to_entry).collect(), line, ..Node::default() }
     }
 
-    /// Returns the path of the first table, from this one down, in which `key` is known. `path` is this table's.
-    pub(super) fn home_of(&self, key: &str, path: &str) -> Option<String> {
+    /// Searches this table and those below it for one in which `key` is known, and returns its
+    /// path. `path` is the path of this table.
+    pub(super) fn find_table_for(&self, key: &str, path: &str) -> Option<String> {
         if self.known.borrow().contains(key) {
             return Some(path.into());
         }
-        self.opened.borrow().iter().find_map(|(name, child)| child.home_of(key, &join(path, name)))
+        self.opened.borrow().iter().find_map(|(name, child)| child.find_table_for(key, &join(path, name)))
     }
 }
 
@@ -114,7 +120,8 @@ impl Lines {
     }
 }
 
-/// The full name of a key, as errors show it. A huge key is cut, since each error below it would repeat it.
+/// Returns the full name of a key, as errors show it. A huge key is truncated, since each error
+/// below it would repeat it.
 pub(super) fn join(path: &str, key: &str) -> String {
     let key = &key[..key.floor_char_boundary(KEY_BYTES_SHOWN)];
     if path.is_empty() { key.into() } else { format!("{path}.{key}") }

@@ -1,4 +1,5 @@
-//! The typed getters of [`Reader`]. A value of the wrong type is recorded as an error.
+//! The typed getters of [`Reader`]. Each returns `None` if its key is absent. For a value of the
+//! wrong type, it also records an error.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -38,8 +39,8 @@ impl Reader {
 
     /// Reads an integer within `range`.
     pub fn integer(&self, key: &str, range: RangeInclusive<u64>) -> Option<u64> {
-        let wanted = format!("an integer from {} to {}", range.start(), range.end());
-        self.read(key, &wanted, |value| match value {
+        let expected = format!("an integer from {} to {}", range.start(), range.end());
+        self.read(key, &expected, |value| match value {
             Value::Integer(number) => u64::try_from(*number).ok().filter(|number| range.contains(number)),
             _ => None,
         })
@@ -47,8 +48,8 @@ impl Reader {
 
     /// Reads a number within `range`, with or without a fraction.
     pub fn number(&self, key: &str, range: RangeInclusive<f64>) -> Option<f64> {
-        let wanted = format!("a number from {} to {}", range.start(), range.end());
-        self.read(key, &wanted, |value| match value {
+        let expected = format!("a number from {} to {}", range.start(), range.end());
+        self.read(key, &expected, |value| match value {
             Value::Integer(number) => Some(*number as f64).filter(|number| range.contains(number)),
             Value::Float(number) => Some(*number).filter(|number| range.contains(number)),
             _ => None,
@@ -69,11 +70,11 @@ impl Reader {
             Value::Text(text) => parse_duration(text),
             _ => None,
         })?;
-        self.bounded(key, duration)
+        self.check_duration(key, duration)
     }
 
     /// Rejects a duration above [`DURATION_MAX`].
-    fn bounded(&self, key: &str, duration: Duration) -> Option<Duration> {
+    fn check_duration(&self, key: &str, duration: Duration) -> Option<Duration> {
         if duration > DURATION_MAX {
             self.error(key, "must not be longer than 100 years");
             return None;
@@ -89,7 +90,7 @@ impl Reader {
             _ => None,
         })?;
         match duration {
-            Some(duration) => self.bounded(key, duration).map(Some),
+            Some(duration) => self.check_duration(key, duration).map(Some),
             None => Some(None),
         }
     }
@@ -143,7 +144,8 @@ impl Reader {
         })
     }
 
-    /// Finds an entry of the table `key` that is `{ env = … }` or `{ file = … }`. Returns its name, and which it is.
+    /// Finds an entry of the table `key` whose value is `{ env = … }` or `{ file = … }`. Returns
+    /// the name of the entry, and `"env"` or `"file"`.
     #[doc(hidden)]
     pub fn reference_in(&self, key: &str) -> Option<(String, &'static str)> {
         let Value::Table(table) = &self.node.entries.get(key)?.value else { return None };
@@ -168,21 +170,21 @@ impl Reader {
         })
     }
 
-    /// Marks the key as known and converts its value with `take`. If that fails, the error says that `wanted` was
-    /// expected.
-    pub(super) fn read<T>(&self, key: &str, wanted: &str, take: impl Fn(&Value) -> Option<T>) -> Option<T> {
+    /// Marks the key as known and converts its value. If that fails, it records an error, in which
+    /// `expected` describes a valid value.
+    pub(super) fn read<T>(&self, key: &str, expected: &str, convert: impl Fn(&Value) -> Option<T>) -> Option<T> {
         self.node.known.borrow_mut().insert(key.into());
         let entry = self.node.entries.get(key)?;
-        let taken = take(&entry.value);
-        if taken.is_none() {
+        let converted = convert(&entry.value);
+        if converted.is_none() {
             let found = match &entry.value {
                 Value::Text(text) => format!("{text:?}"),
                 Value::Integer(number) => number.to_string(),
                 other => other.kind().into(),
             };
-            self.error(key, format!("expected {wanted}, found {found}"));
+            self.error(key, format!("expected {expected}, found {found}"));
         }
-        taken
+        converted
     }
 }
 

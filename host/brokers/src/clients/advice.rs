@@ -1,5 +1,5 @@
 //! Names the likely cause of a failed connection to RabbitMQ, NATS or Redis. Their clients report only the symptom when the
-//! two sides disagree about TLS. Pure.
+//! two sides disagree about TLS.
 
 use crate::options::{BrokerOptions, Protocol};
 

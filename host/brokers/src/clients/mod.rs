@@ -1,4 +1,4 @@
-//! The clients of the protocols. No other part of the program names their crates.
+//! The client of each protocol. The client libraries are used only in this folder.
 
 mod advice;
 #[cfg(feature = "kafka")]

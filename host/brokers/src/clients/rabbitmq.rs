@@ -1,10 +1,13 @@
-//! RabbitMQ, by lapin: persistent messages with publisher confirms.
+//! The RabbitMQ client, built on lapin. It sends persistent messages with publisher confirms.
 //!
-//! A channel carries one send at a time. AMQP does not say which message a return belongs to, and lapin gives it to
-//! the next confirm of the channel: beside other messages an unroutable one could pass as delivered. A missing exchange
-//! or permission closes the channel, and so hurts one send only.
+//! RabbitMQ *returns* a message that no queue accepts, and then confirms it all the same. AMQP does
+//! not say which publish a return belongs to, and lapin attaches it to the channel's next confirm.
+//! On a shared channel, an unroutable message could therefore look delivered. So a channel carries
+//! one send at a time. This also limits a missing exchange or permission, which closes the channel,
+//! to one send.
 //!
-//! The messages of a batch share a channel if they have the same destination. A return is then matched by its message ID.
+//! The messages of a batch share a channel if they have the same destination. A return is then
+//! matched by its message ID.
 
 use std::collections::{BTreeMap, HashSet};
 use std::net::SocketAddr;
@@ -31,9 +34,9 @@ use crate::options::{Protocol, Server};
 use crate::rejections::LOGIN_REFUSED;
 use crate::route::Route;
 
-/// A silent connection ends after two heartbeats. Seconds.
+/// The shortest heartbeat interval, in seconds. A connection is closed after two missed heartbeats.
 const HEARTBEAT_S_MIN: u16 = 5;
-/// Further messages wait for a channel. The server may allow fewer.
+/// The most channels in use at a time. Further messages wait for one. The server may allow fewer.
 const CHANNELS_MAX: u16 = 256;
 /// The delivery mode of a message that a durable queue writes to its disk.
 const PERSISTENT: u8 = 2;
@@ -41,29 +44,31 @@ const PERSISTENT: u8 = 2;
 pub(super) struct RabbitMq {
     connection: lapin::Connection,
     idle: Mutex<Vec<Channel>>,
-    channels: Semaphore,
-    /// lapin counts channel numbers up, starts again after the last, and cannot reuse one that the server has closed.
-    /// The connection is therefore renewed once `opened` exceeds `opened_max`, which leaves numbers for sends in flight.
+    channel_permits: Semaphore,
+    /// The number of channels opened so far. lapin numbers channels in sequence and wraps around,
+    /// but cannot reuse a number that the server has closed. So the connection is renewed once this
+    /// exceeds `opened_max`, which leaves numbers for the sends in flight.
     opened: AtomicUsize,
     opened_max: usize,
     mandatory: bool,
-    /// The server's reason, while a memory or disk alarm blocks this connection. It says so only after a publish.
+    /// The server's reason, while a memory or disk alarm blocks this connection. The server reports
+    /// an alarm only after a publish.
     alarm: watch::Receiver<Option<String>>,
     _alarm_watcher: AbortOnDropHandle<()>,
 }
 
 pub(super) async fn connect(route: &Route) -> Result<RabbitMq, SendError> {
     let connection = route.first(|server, address| open(route, server, address)).await?;
-    let numbers = connection.configuration().channel_max();
-    let in_flight = (numbers / 2).clamp(1, CHANNELS_MAX);
-    let (notices, alarm) = watch::channel(None);
-    let watcher = tokio::spawn(watch_alarms(connection.events_listener(), notices));
+    let channel_numbers = connection.configuration().channel_max();
+    let in_flight = (channel_numbers / 2).clamp(1, CHANNELS_MAX);
+    let (alarm_sender, alarm) = watch::channel(None);
+    let watcher = tokio::spawn(watch_alarms(connection.events_listener(), alarm_sender));
     Ok(RabbitMq {
         connection,
         idle: Mutex::default(),
-        channels: Semaphore::new(in_flight.into()),
+        channel_permits: Semaphore::new(in_flight.into()),
         opened: AtomicUsize::new(0),
-        opened_max: numbers.saturating_sub(in_flight).max(in_flight).into(),
+        opened_max: channel_numbers.saturating_sub(in_flight).max(in_flight).into(),
         mandatory: route.options.mandatory,
         alarm,
         _alarm_watcher: AbortOnDropHandle::new(watcher),
@@ -95,12 +100,13 @@ async fn open(route: &Route, server: Server, address: SocketAddr) -> Result<lapi
     if let Some(tls) = route.tls()? {
         stream = stream.into_rustls(&RustlsConnector::from(tls.config), &server.host).await.map_err(unavailable)?;
     }
-    // lapin gets this one stream: its own recovery lets sends hang, and would pass by the guard.
+    // lapin gets only this one stream, so it can't reconnect. Its own recovery lets sends hang, and
+    // would bypass SSRF protection.
     let stream = Mutex::new(Some(stream));
-    let once =
+    let take_stream =
         async move |_, _| stream.lock().take().ok_or_else(|| std::io::Error::other("the connection ended").into());
     let properties = ConnectionProperties::default().with_connection_name("outboxd".into());
-    lapin::Connection::connector(uri, runtime, once, properties).await.map_err(|error| match close_reason(&error) {
+    lapin::Connection::connector(uri, runtime, take_stream, properties).await.map_err(|error| match close_reason(&error) {
         Some((AMQPErrorKind::Soft(AMQPSoftError::ACCESSREFUSED), why)) => {
             SendError::Denied(format!("{LOGIN_REFUSED}: {why}"))
         }
@@ -114,6 +120,7 @@ async fn open(route: &Route, server: Server, address: SocketAddr) -> Result<lapi
 }
 
 impl RabbitMq {
+    /// Takes an idle channel, or opens a new one.
     async fn channel(&self) -> lapin::Result<Channel> {
         if let Some(channel) = self.idle.lock().pop().filter(|channel| channel.status().connected()) {
             return Ok(channel);
@@ -127,10 +134,10 @@ impl RabbitMq {
     async fn publish(&self, channel: &Channel, message: &Outgoing) -> Result<Confirmation, SendError> {
         let destination = &message.destination;
         let (exchange, routing_key) = destination.split_once('/').unwrap_or(("", destination));
-        let (exchange, routing_key, properties) = (short(exchange)?, short(routing_key)?, properties(message)?);
+        let (exchange, routing_key, properties) = (short_string(exchange)?, short_string(routing_key)?, properties(message)?);
         let options = BasicPublishOptions { mandatory: self.mandatory, immediate: false };
         let published = channel.basic_publish(exchange, routing_key, options, message.body(), properties).await;
-        published.map_err(judge)?.await.map_err(judge)
+        published.map_err(classify_error)?.await.map_err(classify_error)
     }
 
     /// Publishes messages with one destination on one channel, and returns their confirmations.
@@ -138,7 +145,7 @@ impl RabbitMq {
         if let Some(obstacle) = self.obstacle() {
             return Err(obstacle);
         }
-        let _permit = self.channels.acquire().await.map_err(unavailable)?;
+        let _permit = self.channel_permits.acquire().await.map_err(unavailable)?;
         let channel = self.channel().await.map_err(unavailable)?;
         let mut publishes = Vec::with_capacity(messages.len());
         for message in messages {
@@ -151,13 +158,15 @@ impl RabbitMq {
         Ok(confirmations)
     }
 
+    /// Sends messages with the same destination on one channel, and sets their results.
     async fn send_together(&self, mut group: Vec<&mut Pending<'_>>) {
         let messages: Vec<&Outgoing> = group.iter().map(|pending| pending.message).collect();
         let results = match self.publish_all(&messages).await {
-            Ok(confirmations) => results(&messages, confirmations),
+            Ok(confirmations) => classify_confirmations(&messages, confirmations),
             Err(error) => vec![Err(error); messages.len()],
         };
-        // A message that is too large closes the channel, and all unconfirmed ones get its error. They are judged alone.
+        // A message that is too large closes the channel, and all unconfirmed messages get its
+        // error. To find the real cause, each failed message is then sent again on its own.
         let has_refusal = group.len() > 1 && results.iter().any(|result| matches!(result, Err(SendError::Refused(_))));
         for (pending, result) in group.iter_mut().zip(results) {
             pending.result = Some(result).filter(|result| result.is_ok() || !has_refusal);
@@ -173,7 +182,7 @@ impl Connection for RabbitMq {
         if let Some(obstacle) = self.obstacle() {
             return Err(obstacle);
         }
-        let _permit = self.channels.acquire().await.map_err(unavailable)?;
+        let _permit = self.channel_permits.acquire().await.map_err(unavailable)?;
         let channel = self.channel().await.map_err(unavailable)?;
         let confirmation = self.publish(&channel, message).await?;
         self.idle.lock().push(channel);
@@ -197,7 +206,7 @@ impl Connection for RabbitMq {
         join_all(sends).await;
     }
 
-    /// The heartbeats ask already, and end the connection if it is silent.
+    /// Sends nothing, because the heartbeats already close a connection that doesn't respond.
     async fn check(&self) -> Result<(), SendError> {
         if self.is_lost() { Err(unavailable("the connection was closed")) } else { Ok(()) }
     }
@@ -219,7 +228,7 @@ impl Connection for RabbitMq {
     async fn probe(&self) -> Result<(), SendError> {
         let (channel, mut alarm) = (self.channel().await.map_err(unavailable)?, self.alarm.clone());
         let (options, properties) = (BasicPublishOptions::default(), BasicProperties::default());
-        let (exchange, routing_key) = (short("")?, short("")?);
+        let (exchange, routing_key) = (short_string("")?, short_string("")?);
         let published = async { channel.basic_publish(exchange, routing_key, options, b"0", properties).await?.await };
         tokio::select! {
             _ = published => {}
@@ -235,9 +244,11 @@ impl Connection for RabbitMq {
 
 /// Returns the result of each message that was published on one channel.
 ///
-/// A return precedes its message's confirm, and lapin attaches it to whichever confirm comes next. So all returns are
-/// known once all confirms are. If some confirms are missing after a return, further returns may be too.
-fn results(messages: &[&Outgoing], confirmations: Vec<Result<Confirmation, SendError>>) -> Vec<Result<(), SendError>> {
+/// A return precedes its message's confirm, and lapin attaches it to whichever confirm comes next.
+/// So all returns are known once all confirms have arrived. If there was a return and some confirms
+/// are missing, further returns may be missing too, and the other acknowledged messages count as
+/// unknown.
+fn classify_confirmations(messages: &[&Outgoing], confirmations: Vec<Result<Confirmation, SendError>>) -> Vec<Result<(), SendError>> {
     let mut returned = HashSet::new();
     for confirmation in confirmations.iter().flatten() {
         if let Confirmation::Ack(Some(message)) | Confirmation::Nack(Some(message)) = confirmation {
@@ -245,10 +256,11 @@ fn results(messages: &[&Outgoing], confirmations: Vec<Result<Confirmation, SendE
         }
     }
     let is_unclear = returned.contains(&None) || (!returned.is_empty() && confirmations.iter().any(Result::is_err));
-    // A publish on a channel that the server has just closed does not learn why.
+    // A publish on a channel that the server has just closed fails without the reason, so take the
+    // reason from another message.
     let denial = confirmations
         .iter()
-        .filter_map(|one| one.as_ref().err())
+        .filter_map(|confirmation| confirmation.as_ref().err())
         .find(|error| matches!(error, SendError::Denied(_)))
         .cloned();
     let result = |(message, confirmation): (&&Outgoing, Result<Confirmation, SendError>)| match confirmation {
@@ -267,29 +279,30 @@ fn unroutable(message: &Outgoing) -> SendError {
     SendError::Denied(format!("no queue accepts {:?}; declare or bind one", message.destination))
 }
 
-/// Other queues of the exchange may have taken the message.
+/// The error for a negative confirm. It is `Unknown`, because other queues of the exchange may have
+/// taken the message.
 fn rejected(message: &Outgoing) -> SendError {
     SendError::Unknown(format!("a queue of {:?} is full or has failed", message.destination)).throttled_if(true)
 }
 
 fn properties(message: &Outgoing) -> Result<BasicProperties, SendError> {
-    let mut properties = BasicProperties::default().with_delivery_mode(PERSISTENT).with_message_id(short(&message.id)?);
-    let (mut headers, mut taken) = (FieldTable::default(), vec![]);
+    let mut properties = BasicProperties::default().with_delivery_mode(PERSISTENT).with_message_id(short_string(&message.id)?);
+    let (mut headers, mut seen_properties) = (FieldTable::default(), vec![]);
     // A table has one value for each name. The last header keeps its name, and earlier ones get a prefix.
     for (mut name, value) in Vec::from_iter(message.wire_headers(Protocol::Amqp)).into_iter().rev() {
         if name.eq_ignore_ascii_case("content-type") && properties.content_type().is_none() {
-            properties = properties.with_content_type(short(value)?);
+            properties = properties.with_content_type(short_string(value)?);
             continue;
         }
-        if let Some(property) = AmqpProperty::of_header(&name).filter(|_| !taken.contains(&name)) {
+        if let Some(property) = AmqpProperty::of_header(&name).filter(|_| !seen_properties.contains(&name)) {
             properties = with_property(properties, property, value)?;
-            taken.push(name);
+            seen_properties.push(name);
             continue;
         }
         while headers.contains_key(&name) {
             name = format!("header-{name}").into();
         }
-        headers.insert(short(&name)?, AMQPValue::LongString(value.into()));
+        headers.insert(short_string(&name)?, AMQPValue::LongString(value.into()));
     }
     Ok(properties.with_headers(headers))
 }
@@ -297,18 +310,18 @@ fn properties(message: &Outgoing) -> Result<BasicProperties, SendError> {
 fn with_property(all: BasicProperties, property: AmqpProperty, value: &str) -> Result<BasicProperties, SendError> {
     Ok(match property {
         _ if value.is_empty() => all,
-        AmqpProperty::Type => all.with_type(short(value)?),
-        AmqpProperty::CorrelationId => all.with_correlation_id(short(value)?),
+        AmqpProperty::Type => all.with_type(short_string(value)?),
+        AmqpProperty::CorrelationId => all.with_correlation_id(short_string(value)?),
         AmqpProperty::Priority => all.with_priority(value.parse().unwrap_or_default()),
-        AmqpProperty::Expiration => all.with_expiration(short(value)?),
+        AmqpProperty::Expiration => all.with_expiration(short_string(value)?),
     })
 }
 
-fn short(text: &str) -> Result<ShortString, SendError> {
+fn short_string(text: &str) -> Result<ShortString, SendError> {
     ShortString::try_new(text).map_err(|_| SendError::Refused(format!("AMQP allows only 255 bytes for {text:?}")))
 }
 
-fn judge(error: lapin::Error) -> SendError {
+fn classify_error(error: lapin::Error) -> SendError {
     match close_reason(&error) {
         Some((AMQPErrorKind::Soft(AMQPSoftError::PRECONDITIONFAILED), why)) if why.contains("message size") => {
             SendError::Refused(why.into())
@@ -318,7 +331,7 @@ fn judge(error: lapin::Error) -> SendError {
     }
 }
 
-/// The code and the words with which the server closed a channel or the connection.
+/// Returns the code and the text with which the server closed a channel or the connection.
 fn close_reason(error: &lapin::Error) -> Option<(&AMQPErrorKind, &str)> {
     match error.kind() {
         ErrorKind::ProtocolError(error) => Some((error.kind(), error.get_message().as_str())),

@@ -1,5 +1,8 @@
-//! Redis Streams, by redis-rs: a single server, the primary among several, the primary that sentinels name, or a
-//! cluster.
+//! The Redis Streams client, built on redis-rs. It connects to a single server, the primary among
+//! several, the primary that sentinels name, or a cluster.
+//!
+//! Each message becomes an entry of a stream. To skip duplicates, its ID is also stored in a key
+//! that expires.
 
 use std::collections::HashMap;
 use std::net::SocketAddr;
@@ -26,19 +29,25 @@ use crate::options::{Protocol, RedisOptions, Server};
 use crate::rejections::LOGIN_REFUSED;
 use crate::route::Route;
 
-/// Adds an entry unless its id is remembered. A script is not rolled back, so the id is written last: an id without its
-/// entry would lose the message. Setting it with `XX` first finds it, and a missing right too.
+/// A Lua script that adds an entry unless the message is a duplicate. `KEYS` are the stream and the
+/// dedup key. `ARGV` are the dedup key's lifetime in milliseconds, the stream's length, and the
+/// entry's fields.
+///
+/// A script is not rolled back, so the dedup key is written last: a key without its entry would
+/// lose the message. The first line tests for the key with `SET … XX`, which also fails early if
+/// the user may not write it.
 const ADD_ONCE: &str = "\
 if redis.call('set', KEYS[2], '', 'XX', 'KEEPTTL') then return 'duplicate' end
 local entry = redis.call('xadd', KEYS[1], 'MAXLEN', '~', ARGV[2], '*', unpack(ARGV, 3))
 redis.call('set', KEYS[2], '', 'PX', ARGV[1])
 return entry";
 
-/// A message follows this many redirections and changes of a cluster. Later tries are the relay's.
+/// How often the cluster client retries a message after a redirection or a change of the cluster.
+/// Further retries are left to the relay.
 const CLUSTER_RETRIES: u32 = 3;
 
 pub(super) struct Redis {
-    dialer: Dialer,
+    connector: Connector,
     nodes: Nodes,
     is_lost: AtomicBool,
 }
@@ -49,37 +58,37 @@ enum Nodes {
 }
 
 pub(super) async fn connect(route: &Route) -> Result<Redis, SendError> {
-    let dialer = Dialer { route: Arc::new(route.clone()), denial: Arc::default() };
+    let connector = Connector { route: Arc::new(route.clone()), denial: Arc::default() };
     let nodes = match &route.options.redis.sentinel {
         Some(name) => {
-            let primary = dialer.ask_sentinels(name).await?;
-            route.limited(dialer.open(primary.clone())).await.map_err(|error| error.at(primary))?
+            let primary = connector.ask_sentinels(name).await?;
+            route.limited(connector.open(primary.clone())).await.map_err(|error| error.at(primary))?
         }
-        None => route.first(|server, _| dialer.open(server)).await?,
+        None => route.first(|server, _| connector.open(server)).await?,
     };
-    Ok(Redis { dialer, nodes, is_lost: AtomicBool::new(false) })
+    Ok(Redis { connector, nodes, is_lost: AtomicBool::new(false) })
 }
 
 #[async_trait]
 impl Connection for Redis {
     async fn send(&self, message: &Outgoing) -> Result<(), SendError> {
-        let add = self.add(message)?;
+        let add = self.add_command_for(message)?;
         let reply = match &self.nodes {
             Nodes::Primary(_, connection) => add.query_async(&mut connection.clone()).await,
             Nodes::Cluster(connection) => add.query_async(&mut connection.clone()).await,
         };
-        self.result(reply)
+        self.classify_reply(reply)
     }
 
-    /// One pipeline, which is not a transaction: each command has its own reply. A cluster's client routes each
-    /// message by itself.
+    /// Sends the messages in one pipeline. That is not a transaction, so each command has its own
+    /// reply. On a cluster, each message is sent and routed separately.
     async fn send_all(&self, batch: &mut [Pending<'_>]) {
         let Nodes::Primary(_, connection) = &self.nodes else {
             return send_each(self, batch.iter_mut().collect()).await;
         };
         let (mut pipeline, mut sent) = (redis::Pipeline::with_capacity(batch.len()), vec![]);
         for pending in batch {
-            match self.add(pending.message) {
+            match self.add_command_for(pending.message) {
                 Ok(add) => {
                     pipeline.add_command(add);
                     sent.push(pending);
@@ -93,11 +102,11 @@ impl Connection for Redis {
         match connection.clone().send_packed_commands(&pipeline, 0, sent.len()).await {
             Ok(replies) => {
                 for (pending, reply) in sent.into_iter().zip(replies) {
-                    pending.result = Some(self.result(reply.extract_error()));
+                    pending.result = Some(self.classify_reply(reply.extract_error()));
                 }
             }
             Err(error) => {
-                let error = self.judge(&error);
+                let error = self.classify_error(&error);
                 sent.into_iter().for_each(|pending| pending.result = Some(Err(error.clone())));
             }
         }
@@ -110,16 +119,17 @@ impl Connection for Redis {
                 return cmd("HELLO")
                     .exec_async(&mut connection.clone())
                     .await
-                    .map_err(|error| self.dialer.judge(error));
+                    .map_err(|error| self.connector.classify_error(error));
             }
         };
-        if self.dialer.role(connection).await? != Role::Primary {
+        if self.connector.role(connection).await? != Role::Primary {
             return Err(SendError::Unavailable(format!("{server} has become a replica")));
         }
-        // A primary that was replaced takes entries until it hears of that, and then forgets them.
-        if let Some(name) = &self.dialer.route.options.redis.sentinel
+        // After a failover, the old primary accepts entries until it learns that it was replaced,
+        // and then discards them.
+        if let Some(name) = &self.connector.route.options.redis.sentinel
             && let Ok(Ok(primary)) =
-                tokio::time::timeout(self.dialer.route.response_limit() / 2, self.dialer.ask_sentinels(name)).await
+                tokio::time::timeout(self.connector.route.response_limit() / 2, self.connector.ask_sentinels(name)).await
             && primary != *server
         {
             return Err(SendError::Unavailable(format!("the sentinels have replaced {server}")));
@@ -132,7 +142,8 @@ impl Connection for Redis {
     }
 }
 
-/// Whether a reply is the ID of a new entry, or the script's word for a known message. A proxy may send others.
+/// Whether a reply is the ID of a new entry, or the script's reply for a duplicate. A proxy may
+/// send other replies.
 fn is_stored(reply: &Value) -> bool {
     let text = redis::from_redis_value_ref::<String>(reply).unwrap_or_default();
     let is_number = |part: &str| part.parse::<u64>().is_ok();
@@ -140,19 +151,22 @@ fn is_stored(reply: &Value) -> bool {
 }
 
 impl Redis {
-    fn result(&self, reply: Result<Value, RedisError>) -> Result<(), SendError> {
-        match is_stored(&reply.map_err(|error| self.judge(&error))?) {
-            true => Ok(()),
-            false => Err(SendError::Unknown("the reply to XADD is not the ID of an entry".into())),
+    fn classify_reply(&self, reply: Result<Value, RedisError>) -> Result<(), SendError> {
+        let reply = reply.map_err(|error| self.classify_error(&error))?;
+        if is_stored(&reply) {
+            Ok(())
+        } else {
+            Err(SendError::Unknown("the reply to XADD is not the ID of an entry".into()))
         }
     }
 
-    fn add(&self, message: &Outgoing) -> Result<Cmd, SendError> {
-        let (RedisOptions { length, remember, .. }, stream) = (&self.dialer.route.options.redis, &message.destination);
+    /// Builds the command that adds a message to its stream.
+    fn add_command_for(&self, message: &Outgoing) -> Result<Cmd, SendError> {
+        let (RedisOptions { length, remember, .. }, stream) = (&self.connector.route.options.redis, &message.destination);
         let mut add = Cmd::new();
         match remember.as_millis() as u64 {
             0 => add.arg(("XADD", stream, "MAXLEN", "~", length, "*")),
-            ms => add.arg(("EVAL", ADD_ONCE, 2, stream, self.memory_key(message)?, ms, length)),
+            ms => add.arg(("EVAL", ADD_ONCE, 2, stream, self.dedup_key(message)?, ms, length)),
         };
         for (name, value) in message.wire_headers(Protocol::Redis) {
             add.arg(&*name).arg(value);
@@ -161,8 +175,9 @@ impl Redis {
         Ok(add)
     }
 
-    /// The key under which an id is remembered. Its hash tag makes a cluster keep it beside the stream.
-    fn memory_key(&self, Outgoing { destination: stream, id, .. }: &Outgoing) -> Result<String, SendError> {
+    /// Returns the key that records a message's ID. Its hash tag, in braces, makes a cluster keep
+    /// it on the same node as the stream.
+    fn dedup_key(&self, Outgoing { destination: stream, id, .. }: &Outgoing) -> Result<String, SendError> {
         if matches!(self.nodes, Nodes::Primary(..)) || !stream.contains('}') {
             return Ok(format!("{{{stream}}}:outboxd:{id}"));
         }
@@ -172,13 +187,15 @@ impl Redis {
         }
     }
 
-    fn judge(&self, error: &RedisError) -> SendError {
+    /// Classifies the error of a send. If it shows that the connection is unusable, this marks it
+    /// as lost.
+    fn classify_error(&self, error: &RedisError) -> SendError {
         if matches!(error.code(), None | Some("READONLY" | "NOAUTH")) {
             self.is_lost.store(true, Ordering::Relaxed);
         }
         let why = error.to_string();
-        match (error.code(), self.dialer.denial.lock().clone()) {
-            // A right that a script lacks is an `ERR`.
+        match (error.code(), self.connector.denial.lock().clone()) {
+            // Inside a script, a missing privilege is reported as `ERR`.
             (Some("NOPERM" | "NOAUTH" | "WRONGTYPE" | "ERR"), _) => SendError::Denied(why),
             (None | Some("MOVED" | "ASK"), Some(denial)) => denial,
             (Some(code), _) => SendError::Unavailable(why).throttled_if(matches!(code, "OOM" | "BUSY")),
@@ -187,11 +204,13 @@ impl Redis {
     }
 }
 
-/// Opens connections. It is the client's resolver too, so every node that a cluster or a sentinel names passes the guard.
+/// Opens connections. It is also the client's DNS resolver, so that SSRF protection checks every
+/// node that a cluster or a sentinel names.
 #[derive(Clone)]
-struct Dialer {
+struct Connector {
     route: Arc<Route>,
-    /// The guard's last refusal. The client of a cluster does not pass it on.
+    /// The last address that SSRF protection denied, as an error. It is kept here because the
+    /// cluster client does not pass it on.
     denial: Arc<Mutex<Option<SendError>>>,
 }
 
@@ -203,16 +222,16 @@ enum Role {
     ClusterNode,
 }
 
-impl Dialer {
+impl Connector {
     async fn open(&self, server: Server) -> Result<Nodes, SendError> {
         let (options, login) = (&self.route.options, self.route.options.current_login());
         let settings = credentials(login.user.as_ref(), login.password.as_ref()).set_db(options.redis.database.into());
         let node = self.node(&server, settings)?;
-        let connection = self.dial(node.clone()).await?;
+        let connection = self.connect_to(node.clone()).await?;
         match self.role(&connection).await? {
             Role::Primary => Ok(Nodes::Primary(server, connection)),
             Role::ClusterNode => {
-                self.reach_a_primary(&server, &node, connection).await?;
+                self.check_cluster_reachable(&server, &node, connection).await?;
                 self.join_cluster(node).await
             }
             Role::Replica => Err(SendError::Unavailable("it is a replica; name the primary in url too".into())),
@@ -226,9 +245,9 @@ impl Dialer {
         let ask = |sentinel, _| async move {
             let login = self.route.options.current_login();
             let settings = credentials(login.sentinel_user.as_ref(), login.sentinel_password.as_ref());
-            let mut connection = self.dial(self.node(&sentinel, settings)?).await?;
-            let named = cmd("SENTINEL").arg(("GET-MASTER-ADDR-BY-NAME", name)).query_async(&mut connection).await;
-            match named.map_err(|error| self.judge(error))? {
+            let mut connection = self.connect_to(self.node(&sentinel, settings)?).await?;
+            let address = cmd("SENTINEL").arg(("GET-MASTER-ADDR-BY-NAME", name)).query_async(&mut connection).await;
+            match address.map_err(|error| self.classify_error(error))? {
                 Some((host, port)) => Ok(Server { host, port }),
                 None => Err(SendError::Denied(format!("the sentinel has no primary named {name:?}"))),
             }
@@ -247,26 +266,26 @@ impl Dialer {
             Some(_) => ConnectionAddr::TcpTls { host, port, insecure: false, tls_params: None },
             None => ConnectionAddr::Tcp(host, port),
         };
-        let node = address.into_connection_info().map_err(|error| self.judge(error))?;
+        let node = address.into_connection_info().map_err(|error| self.classify_error(error))?;
         Ok(node.set_redis_settings(settings).set_tcp_settings(TcpSettings::default().set_nodelay(true)))
     }
 
-    async fn dial(&self, node: ConnectionInfo) -> Result<MultiplexedConnection, SendError> {
+    async fn connect_to(&self, node: ConnectionInfo) -> Result<MultiplexedConnection, SendError> {
         let client = match self.certificates()? {
             Some(certificates) => Client::build_with_tls(node, certificates),
             None => Client::open(node),
         };
         let config = AsyncConnectionConfig::new().set_connection_timeout(None).set_response_timeout(None);
-        let (client, config) = (client.map_err(|error| self.judge(error))?, config.set_dns_resolver(self.clone()));
-        client.get_multiplexed_async_connection_with_config(&config).await.map_err(|error| self.judge(error))
+        let (client, config) = (client.map_err(|error| self.classify_error(error))?, config.set_dns_resolver(self.clone()));
+        client.get_multiplexed_async_connection_with_config(&config).await.map_err(|error| self.classify_error(error))
     }
 
-    /// Asks by `HELLO`, which every user may send.
+    /// Asks a server for its role with `HELLO`, which every user may send.
     async fn role(&self, connection: &MultiplexedConnection) -> Result<Role, SendError> {
         let hello = cmd("HELLO").query_async::<HashMap<String, Value>>(&mut connection.clone()).await;
-        let hello = hello.map_err(|error| self.judge(error))?;
-        let said = |field| hello.get(field).and_then(|value| redis::from_redis_value_ref::<String>(value).ok());
-        Ok(match (said("mode").as_deref(), said("role").as_deref()) {
+        let hello = hello.map_err(|error| self.classify_error(error))?;
+        let text_of = |field| hello.get(field).and_then(|value| redis::from_redis_value_ref::<String>(value).ok());
+        Ok(match (text_of("mode").as_deref(), text_of("role").as_deref()) {
             (Some("cluster"), _) => Role::ClusterNode,
             (Some("sentinel"), _) => Role::Sentinel,
             (_, Some("replica")) => Role::Replica,
@@ -274,9 +293,10 @@ impl Dialer {
         })
     }
 
-    /// Connects to one of a cluster's primaries by the address that it announces. The cluster's client is content with
-    /// the node that it was given, and hides why it cannot reach the others.
-    async fn reach_a_primary(
+    /// Checks that at least one of a cluster's primaries can be reached at the address that it
+    /// announces. The cluster client succeeds with only the node that it was given, and hides why
+    /// it cannot reach the others.
+    async fn check_cluster_reachable(
         &self,
         asked: &Server,
         node: &ConnectionInfo,
@@ -284,19 +304,19 @@ impl Dialer {
     ) -> Result<(), SendError> {
         let slots = cmd("CLUSTER").arg("SLOTS").query_async::<Vec<Vec<Value>>>(&mut connection).await;
         let mut primaries: Vec<Server> =
-            slots.map_err(|error| self.judge(error))?.iter().filter_map(|range| primary(range, asked)).collect();
+            slots.map_err(|error| self.classify_error(error))?.iter().filter_map(|range| primary(range, asked)).collect();
         primaries.sort_by_key(Server::to_string);
         primaries.dedup();
         if primaries.is_empty() {
             return Err(SendError::Unavailable("the cluster has assigned no slots".into()));
         }
-        let tries = primaries.iter().map(|primary| {
+        let attempts = primaries.iter().map(|primary| {
             Box::pin(async move {
-                let dialed = self.dial(self.node(primary, node.redis_settings().clone())?).await;
-                dialed.map_err(|error| error.at(format_args!("the cluster announces its node as {primary}")))
+                let connected = self.connect_to(self.node(primary, node.redis_settings().clone())?).await;
+                connected.map_err(|error| error.at(format_args!("the cluster announces its node as {primary}")))
             })
         });
-        select_ok(tries).await.map(drop)
+        select_ok(attempts).await.map(drop)
     }
 
     async fn join_cluster(&self, node: ConnectionInfo) -> Result<Nodes, SendError> {
@@ -310,8 +330,8 @@ impl Dialer {
         if let Some(certificates) = self.certificates()? {
             builder = builder.certs(certificates);
         }
-        let joined = builder.build().map_err(|error| self.judge(error))?.get_async_connection().await;
-        let connection = joined.map_err(|error| self.judge(error))?;
+        let joined = builder.build().map_err(|error| self.classify_error(error))?.get_async_connection().await;
+        let connection = joined.map_err(|error| self.classify_error(error))?;
         self.denial.lock().clone().map_or(Ok(Nodes::Cluster(connection)), Err)
     }
 
@@ -324,7 +344,8 @@ impl Dialer {
         }))
     }
 
-    fn judge(&self, error: RedisError) -> SendError {
+    /// Classifies an error from connecting or from a check.
+    fn classify_error(&self, error: RedisError) -> SendError {
         match (error.kind(), error.code()) {
             (ErrorKind::AuthenticationFailed, _) | (_, Some("NOAUTH" | "WRONGPASS" | "NOPERM")) => {
                 SendError::Denied(format!("{LOGIN_REFUSED}: {error}"))
@@ -334,7 +355,7 @@ impl Dialer {
     }
 }
 
-impl AsyncDNSResolver for Dialer {
+impl AsyncDNSResolver for Connector {
     fn resolve<'a, 'b: 'a>(
         &'a self,
         host: &'b str,
@@ -350,7 +371,8 @@ impl AsyncDNSResolver for Dialer {
     }
 }
 
-/// The primary in one range of `CLUSTER SLOTS`. A node without an address of its own has that of the node that was asked.
+/// Returns the primary of one range of `CLUSTER SLOTS`. If that has no host, it is on the host of
+/// the node that was asked.
 fn primary(range: &[Value], asked: &Server) -> Option<Server> {
     let [host, port, ..] = range.get(2)?.as_sequence()? else { return None };
     let host = redis::from_redis_value_ref::<String>(host).ok();

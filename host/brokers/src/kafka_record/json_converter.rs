@@ -15,19 +15,21 @@ pub(super) fn encode(text: Option<&str>, schema: Option<&str>) -> String {
     }
 }
 
-/// A schema may have been copied from a tool that indents it.
+/// Removes the whitespace outside strings. A schema may have been copied from a tool that indents
+/// it.
 fn without_spaces(json: &str) -> String {
     let mut is_in_string = false;
     let mut is_escaped = false;
-    let kept = json.chars().filter(|&character| {
+    let compact = json.chars().filter(|&character| {
         is_in_string ^= character == '"' && !is_escaped;
         is_escaped = character == '\\' && !is_escaped;
         is_in_string || !character.is_ascii_whitespace()
     });
-    kept.collect()
+    compact.collect()
 }
 
-/// Unlike serde_json, Jackson uses uppercase digits, and escapes characters beyond U+FFFF.
+/// Quotes a string as Jackson, the converter's JSON library, does. Unlike serde_json, it uses
+/// uppercase hexadecimal digits, and escapes characters beyond U+FFFF.
 fn quote(text: &str) -> String {
     let mut quoted = String::with_capacity(text.len() + 2);
     quoted.push('"');

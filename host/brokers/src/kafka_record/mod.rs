@@ -1,6 +1,7 @@
-//! A message as a Kafka record. Pure.
+//! Converts a message to a Kafka record.
 //!
-//! The plugin contract has no fields for a record's options, so each travels as a header `outboxd:kafka-NAME`.
+//! The plugin contract has no fields for a record's options, so each is passed as a header
+//! `outboxd:kafka-NAME`.
 
 mod json_converter;
 
@@ -22,7 +23,8 @@ pub(crate) struct Record<'a> {
     pub(crate) timestamp_ms: Option<i64>,
 }
 
-/// How a key or a value becomes bytes.
+/// How a key or a value is encoded. The converter's name is `string` (the default), `json` or
+/// `hex`.
 #[derive(Default)]
 struct Converter<'a> {
     name: Option<&'a str>,

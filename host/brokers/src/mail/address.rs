@@ -1,4 +1,4 @@
-//! Parses email addresses. One string is always one address, so a value from a payload cannot add a recipient. Pure.
+//! Parses email addresses. One string is always one address, so a value from a payload cannot add a recipient.
 
 use lettre::Address;
 use lettre::message::Mailbox;
@@ -7,9 +7,10 @@ use serde_json::Value;
 
 use super::text::single_line;
 
-/// RFC 5321, 4.5.3.1.3.
+/// The longest address (RFC 5321, 4.5.3.1.3).
 const ADDRESS_BYTES_MAX: usize = 254;
-/// Far more than an email may have. It bounds the work for a long list.
+/// The most addresses in a list. This is far more than an email may have, and only bounds the work
+/// of parsing.
 const LIST_MAX: usize = 1000;
 
 /// Reads one mailbox or a list of them. Empty addresses are left out.
@@ -38,7 +39,8 @@ fn mailbox(value: &Value) -> Result<Mailbox, String> {
     Ok(Mailbox::new(display_name(&name), address(text)?))
 }
 
-/// None if there is no name, or if it may be a list of further addresses.
+/// Splits `Name <address>` into its parts. Returns `None` if the text has another form, or if the
+/// name could be a list of further addresses.
 fn split_name(text: &str) -> Option<(String, &str)> {
     let (name, address) = text.strip_suffix('>')?.rsplit_once('<')?;
     let name = name.trim();

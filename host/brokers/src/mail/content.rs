@@ -15,7 +15,7 @@ const NAME_BYTES_MAX: usize = 255;
 #[serde(deny_unknown_fields, expecting = r#"an object with "filename" and "content""#)]
 pub(super) struct Attachment {
     filename: String,
-    /// Base64.
+    /// The file's bytes in base64.
     content: String,
     content_type: Option<String>,
     /// Makes it an inline image, which the HTML refers to as `cid:ID`.
@@ -65,7 +65,7 @@ impl Content {
             None => Part::Single(plain()),
         };
         let (inline, attached) = self.files.iter().partition(|file| file.content_id.is_some());
-        match body.with(MultiPart::related(), inline).with(MultiPart::mixed(), attached) {
+        match body.with_files(MultiPart::related(), inline).with_files(MultiPart::mixed(), attached) {
             Part::Single(part) => part.formatted(),
             Part::Multi(part) => part.formatted(),
         }
@@ -73,7 +73,9 @@ impl Content {
 }
 
 impl Part {
-    fn with(self, kind: MultiPartBuilder, files: Vec<&File>) -> Part {
+    /// Wraps this part and the files in a multipart of the given kind. Without files, it stays as
+    /// it is.
+    fn with_files(self, kind: MultiPartBuilder, files: Vec<&File>) -> Part {
         let outer = match self {
             _ if files.is_empty() => return self,
             Part::Single(part) => kind.singlepart(part),
@@ -87,22 +89,22 @@ impl File {
     fn new(attachment: Attachment) -> Result<File, String> {
         let Attachment { filename, mut content, content_type, content_id } = attachment;
         let [content_type, content_id] = [content_type, content_id].map(|text| text.filter(|text| !text.is_empty()));
-        let wrong = |rule: &str| format!("attachment {:?}: {rule}", safe_text(&filename, 100));
+        let invalid = |rule: &str| format!("attachment {:?}: {rule}", safe_text(&filename, 100));
         let name = single_line(&filename);
         if !(1..=NAME_BYTES_MAX).contains(&name.len()) {
-            return Err(wrong("filename must have 1 to 255 bytes"));
+            return Err(invalid("filename must have 1 to 255 bytes"));
         }
         let is_short = |text: &str| (1..=NAME_BYTES_MAX).contains(&text.len());
         let is_id = |id: &str| is_short(id) && id.bytes().all(|byte| byte.is_ascii_graphic() && !b"<>".contains(&byte));
         if content_id.as_deref().is_some_and(|id| !is_id(id)) {
-            return Err(wrong("content_id must be ASCII, without spaces and angle brackets"));
+            return Err(invalid("content_id must be ASCII, without spaces and angle brackets"));
         }
         let content_type = single_line(content_type.as_deref().unwrap_or("application/octet-stream"));
         let content_type = ContentType::parse(&content_type).ok().filter(|_| is_short(&content_type));
-        let content_type = content_type.ok_or_else(|| wrong(r#"content_type must look like "application/pdf""#))?;
+        let content_type = content_type.ok_or_else(|| invalid(r#"content_type must look like "application/pdf""#))?;
         // PostgreSQL and MySQL break base64 into lines.
         content.retain(|char| !char.is_ascii_whitespace());
-        let bytes = STANDARD.decode(content).map_err(|_| wrong("content must be base64"))?;
+        let bytes = STANDARD.decode(content).map_err(|_| invalid("content must be base64"))?;
         Ok(File { name, bytes, content_type, content_id })
     }
 
@@ -119,7 +121,7 @@ fn text_part(content_type: ContentType, text: &str) -> SinglePart {
     SinglePart::builder().header(content_type).body(encoded(with_crlf(text), ContentTransferEncoding::QuotedPrintable))
 }
 
-/// The encoding is never left to lettre, which would pass ASCII control characters through.
+/// Encodes a body. If lettre chose the encoding, it would pass ASCII control characters through.
 fn encoded(content: impl Into<MaybeString>, encoding: ContentTransferEncoding) -> Body {
     Body::new_with_encoding(content, encoding).expect("base64 and quoted-printable can encode anything")
 }

@@ -1,4 +1,4 @@
-//! Turns a message for an SMTP server into an email. Pure, except for the date and the MIME boundaries.
+//! Turns a message for an SMTP server into an email. It does no I/O.
 //!
 //! The destination is the sender's address, so a grant decides whom a plugin may send as. The body is JSON with the
 //! recipients and the content. Plugins never write MIME, so no value can become a header or a recipient.
@@ -20,19 +20,19 @@ use self::content::Content;
 use self::text::single_line;
 use crate::message::{Outgoing, SendError};
 
-/// Every server must accept this many (RFC 5321, 4.5.3.1.8).
+/// The most recipients of an email. Every server must accept this many (RFC 5321, 4.5.3.1.8).
 const RECIPIENTS_MAX: usize = 100;
-/// RFC 5322, 2.1.1.
+/// The longest line of an email (RFC 5322, 2.1.1).
 const LINE_BYTES_MAX: usize = 998;
 const FIELDS: [&str; 9] = ["to", "cc", "bcc", "reply_to", "from_name", "subject", "text", "html", "attachments"];
 const ESCAPED_IN_ID: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_');
 
 pub(crate) struct Mail {
     pub(crate) sender: Address,
-    /// Those of `to`, `cc` and `bcc`, each once.
+    /// The addresses in `to`, `cc` and `bcc`, without duplicates.
     pub(crate) recipients: Vec<Address>,
     pub(crate) message_id: String,
-    head: String,
+    header_lines: String,
     content: Content,
 }
 
@@ -57,7 +57,7 @@ impl Mail {
         headers.set(header::MessageId::from(message_id.clone()));
         headers.set(header::Date::now());
         headers.set(header::MIME_VERSION_1_0);
-        let mut head = [
+        let mut header_lines = [
             address_header::<header::From>(vec![Mailbox::new(name, sender.clone())]),
             address_header::<header::To>(to),
             address_header::<header::Cc>(cc),
@@ -66,30 +66,33 @@ impl Mail {
         ]
         .concat();
         for (name, value) in &message.headers {
-            head.push_str(&custom_header(name, value)?);
+            header_lines.push_str(&custom_header(name, value)?);
         }
-        if let Some(line) = head.lines().find(|line| line.len() > LINE_BYTES_MAX) {
+        if let Some(line) = header_lines.lines().find(|line| line.len() > LINE_BYTES_MAX) {
             return Err(format!("header {:?} has a word that is too long for an email", safe_text(line, 40)));
         }
-        // An email may consist of its subject alone.
+        // An email may consist of its subject alone, if `text` or `html` is given as an empty
+        // string.
         let is_blank = ["text", "html"].iter().any(|name| fields.0.get(*name).is_some_and(|value| value == ""));
         let html: Option<String> = fields.take("html")?;
         let text = fields.take("text")?.or((is_blank && html.is_none()).then(String::new));
         let content = Content::new(text, html, fields.take("attachments")?)?;
-        Ok(Mail { sender, recipients, message_id, head, content })
+        Ok(Mail { sender, recipients, message_id, header_lines, content })
     }
 
-    /// The whole email. Every line ends with CRLF, and only addresses can contain other than ASCII.
+    /// Returns the whole email. Every line ends with CRLF, and only addresses can contain non-ASCII
+    /// characters.
     pub(crate) fn formatted(&self) -> Vec<u8> {
-        [self.head.as_bytes(), &self.content.formatted()].concat()
+        [self.header_lines.as_bytes(), &self.content.formatted()].concat()
     }
 
     /// Whether an address requires the SMTPUTF8 extension.
     pub(crate) fn needs_utf8(&self) -> bool {
-        !self.head.is_ascii() || self.recipients.iter().any(|recipient| !recipient.user().is_ascii())
+        !self.header_lines.is_ascii() || self.recipients.iter().any(|recipient| !recipient.user().is_ascii())
     }
 }
 
+/// The fields of the message's JSON body.
 struct Fields(Map<String, Value>);
 
 impl Fields {
@@ -102,7 +105,8 @@ impl Fields {
         }
     }
 
-    /// `null` counts as absent, and so does the empty string that Go and Django write instead.
+    /// Removes a field and converts it. `null` counts as absent, and so does the empty string that
+    /// Go and Django write instead.
     fn take<T: DeserializeOwned>(&mut self, name: &str) -> Result<Option<T>, String> {
         serde_json::from_value(self.0.remove(name).filter(|value| value != "").unwrap_or_default())
             .map_err(|error| format!("field {name:?}: {}", one_line(&error.to_string(), 200)))
@@ -126,12 +130,13 @@ fn recipients<'a>(mailboxes: impl Iterator<Item = &'a Mailbox>) -> Result<Vec<Ad
 /// Writes one mailbox per line. lettre would put all of them on one, which can exceed the limit.
 fn address_header<H: Header + From<Mailboxes>>(mailboxes: Vec<Mailbox>) -> String {
     let start = format!("{}: ", H::name());
-    let encoded = |mailbox| line(H::from(Mailboxes::from(mailbox)).display())[start.len()..].trim_end().to_owned();
+    let encoded = |mailbox| format_header(H::from(Mailboxes::from(mailbox)).display())[start.len()..].trim_end().to_owned();
     let lines: Vec<String> = mailboxes.into_iter().map(encoded).collect();
     if lines.is_empty() { String::new() } else { format!("{start}{}\r\n", lines.join(",\r\n ")) }
 }
 
-/// A header that would change the sender, the recipients or the structure gets the prefix `header-`.
+/// Formats one of the message's own headers. A header that would change the sender, the recipients
+/// or the structure gets the prefix `header-`.
 fn custom_header(name: &str, value: &str) -> Result<String, String> {
     const RESERVED: [&str; 12] = [
         "from",
@@ -158,10 +163,10 @@ fn custom_header(name: &str, value: &str) -> Result<String, String> {
     let sent = sent.ok().filter(|_| name.bytes().all(|byte| byte.is_ascii_graphic())).ok_or_else(|| {
         format!("header name {:?} must have at most 76 ASCII characters, and no space or colon", safe_text(name, 100))
     })?;
-    Ok(line(HeaderValue::new(sent, single_line(value))))
+    Ok(format_header(HeaderValue::new(sent, single_line(value))))
 }
 
-fn line(header: HeaderValue) -> String {
+fn format_header(header: HeaderValue) -> String {
     let mut headers = Headers::new();
     headers.insert_raw(header);
     headers.to_string()

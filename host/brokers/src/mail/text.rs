@@ -1,4 +1,4 @@
-//! Prepares user text for an email. Pure.
+//! Prepares user text for an email.
 
 /// Replaces line breaks and other control characters by spaces.
 pub(super) fn single_line(text: &str) -> String {

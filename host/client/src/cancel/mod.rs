@@ -52,7 +52,7 @@ async fn cancel_target<DB: OutboxDatabase>(
     target: Target<'_>,
 ) -> Result<Cancelled, PublishError> {
     let counts = DB::cancel(transaction, outbox, target).await;
-    // The name of each routine begins like this.
+    // Both routines, `cancel` and `cancel_id`, start with this name.
     let (cancelled, attempted, in_flight) = counts.map_err(|error| with_advice(error, outbox, "cancel"))?;
     Ok(Cancelled {
         cancelled: cancelled.unsigned_abs(),

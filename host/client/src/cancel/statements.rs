@@ -1,4 +1,4 @@
-//! The statements that cancel, on each database.
+//! Calls each database's routine that cancels messages.
 
 use std::future::Future;
 

@@ -127,7 +127,8 @@ impl Settings {
         }
     }
 
-    /// Checking here leaves the transaction usable.
+    /// Validates the settings and converts them to a routine's arguments. The routine validates
+    /// them too, but its error would abort a PostgreSQL transaction.
     fn into_arguments(self) -> Result<Vec<Argument>, EndpointError> {
         let url = self.url.as_deref().map_or(Ok(()), rules::check_url);
         url.and(self.topics.as_deref().map_or(Ok(()), rules::check_topics))
@@ -154,7 +155,7 @@ impl Endpoints<'_> {
         Ok(AddedEndpoint { id: self.call(transaction, "add", None, arguments).await?, secret })
     }
 
-    /// Changes what is set. Waiting deliveries go to the new URL.
+    /// Changes the settings that are set in `settings`. Waiting deliveries go to the new URL.
     pub async fn update<DB: OutboxDatabase>(
         self,
         transaction: &mut Transaction<'_, DB>,
@@ -164,7 +165,8 @@ impl Endpoints<'_> {
         self.call(transaction, "update", Some(id), settings.into_arguments()?).await.map(drop)
     }
 
-    /// Replaces the secret with a new or imported one, and returns that. The old one signs too during `grace`.
+    /// Replaces the secret with a new or imported one, and returns it. During `grace`, requests are
+    /// signed with the old secret too.
     pub async fn rotate<DB: OutboxDatabase>(
         self,
         transaction: &mut Transaction<'_, DB>,
@@ -212,7 +214,7 @@ impl Endpoints<'_> {
         transaction: &mut Transaction<'_, DB>,
         id: &str,
     ) -> Result<Uuid, EndpointError> {
-        self.call(transaction, "test", Some(id), Vec::new()).await?.parse().map_err(undecodable)
+        self.call(transaction, "test", Some(id), Vec::new()).await?.parse().map_err(decode_error)
     }
 
     /// Lists the tenant's endpoints, oldest first.
@@ -225,7 +227,7 @@ impl Endpoints<'_> {
         }
         let rows = DB::select_endpoints(transaction, self.outbox, self.tenant).await;
         let rows = rows.map_err(|error| with_advice(error.into(), self.outbox, "endpoints"))?;
-        let mut endpoints = rows.iter().map(|row| parse(row)).collect::<Result<Vec<_>, _>>().map_err(undecodable)?;
+        let mut endpoints = rows.iter().map(|row| parse_endpoint(row)).collect::<Result<Vec<_>, _>>().map_err(decode_error)?;
         endpoints.sort_by(|a, b| a.id.cmp(&b.id));
         Ok(endpoints)
     }
@@ -252,11 +254,12 @@ impl Endpoints<'_> {
         arguments.extend(id.map(|id| ("id", Some(id.to_owned()))));
         arguments.extend(more);
         let called = DB::call_endpoint_routine(transaction, self.outbox, Call { action, arguments }).await;
-        called.map_err(|error| refusal(with_advice(error, self.outbox, "endpoint")))
+        called.map_err(|error| classify_error(with_advice(error, self.outbox, "endpoint")))
     }
 }
 
-/// MariaDB before 10.10 cannot generate one.
+/// Validates an imported secret, or generates one. The client generates it because MariaDB before
+/// 10.10 cannot.
 fn choose_secret(imported: Option<&str>) -> Result<String, EndpointError> {
     let secret = imported.map_or_else(|| rules::secret_from([Uuid::new_v4(), Uuid::new_v4()]), str::to_owned);
     rules::check_secret(&secret).map_err(EndpointError::Invalid)?;
@@ -264,9 +267,9 @@ fn choose_secret(imported: Option<&str>) -> Result<String, EndpointError> {
 }
 
 /// Recognizes the errors that only the routines can find.
-fn refusal(error: PublishError) -> EndpointError {
-    let PublishError::Database(sqlx::Error::Database(said)) = &error else { return error.into() };
-    match said.message() {
+fn classify_error(error: PublishError) -> EndpointError {
+    let PublishError::Database(sqlx::Error::Database(cause)) = &error else { return error.into() };
+    match cause.message() {
         text @ (rules::TOO_MANY | rules::TEST_WHILE_DISABLED) => EndpointError::Invalid(text.into()),
         rules::NOT_ENABLED => PublishError::Invalid(rules::NOT_ENABLED.into()).into(),
         text if text.starts_with("endpoint not found") => EndpointError::NotFound,
@@ -274,9 +277,9 @@ fn refusal(error: PublishError) -> EndpointError {
     }
 }
 
-fn parse(row: &str) -> serde_json::Result<Endpoint> {
+fn parse_endpoint(row: &str) -> serde_json::Result<Endpoint> {
     let mut row: Value = serde_json::from_str(row)?;
-    // Only PostgreSQL stores these as more than text.
+    // MySQL and SQLite can return these fields as strings that contain JSON.
     for name in ["topics", "headers"] {
         if let Some(text) = row[name].as_str() {
             row[name] = serde_json::from_str(text)?;
@@ -285,7 +288,7 @@ fn parse(row: &str) -> serde_json::Result<Endpoint> {
     serde_json::from_value(row)
 }
 
-fn undecodable(error: impl std::error::Error + Send + Sync + 'static) -> EndpointError {
+fn decode_error(error: impl std::error::Error + Send + Sync + 'static) -> EndpointError {
     PublishError::Database(sqlx::Error::Decode(Box::new(error))).into()
 }
 

@@ -7,20 +7,22 @@ use sqlx::{AssertSqlSafe, Database, MySql, Postgres, Sqlite, Transaction};
 use crate::routines::{IN_TRANSACTION, mark_transaction};
 use crate::{Outbox, PublishError, mysql, sqlite};
 
-/// The name of SQLite's column, and the value as text.
+/// An argument of a routine: its name, and its value as text. On SQLite, the name is that of a
+/// column.
 pub type Argument = (&'static str, Option<String>);
 
-/// One call. The type is public only because [`CallsEndpoints`] needs it.
+/// A call of one routine. The type is public only because [`CallsEndpoints`] needs it.
 pub struct Call {
-    /// The end of the routine's name.
+    /// The end of the routine's name, such as `add` for `outbox_endpoint_add`.
     pub(super) action: &'static str,
-    /// In the routine's order.
+    /// The arguments, in the order of the routine's parameters.
     pub(super) arguments: Vec<Argument>,
 }
 
 /// The part of [`crate::OutboxDatabase`] that manages endpoints.
 pub trait CallsEndpoints: Database {
-    /// Returns the ID of an added endpoint or of a test event. Other results mean nothing.
+    /// Calls a routine. Returns the new endpoint's ID for `add`, and the message ID for `test`. For
+    /// other actions, ignore the result.
     #[doc(hidden)]
     fn call_endpoint_routine(
         transaction: &mut Transaction<'_, Self>,
@@ -44,7 +46,7 @@ impl CallsEndpoints for Postgres {
         call: Call,
     ) -> Result<String, PublishError> {
         mark_transaction(transaction).await?;
-        let list = call.list(|name, n| match name {
+        let argument_list = call.argument_list(|name, n| match name {
             "topics" => {
                 format!("case when ${n}::text is not null then array(select json_array_elements_text(${n}::json)) end")
             }
@@ -55,7 +57,7 @@ impl CallsEndpoints for Postgres {
         let function = outbox.in_postgres(&format!("endpoint_{}", call.action));
         let field = if call.action == "add" { ".id" } else { "" };
         let mut query =
-            sqlx::query_scalar(AssertSqlSafe(format!("select ({function}({list})){field}::text {IN_TRANSACTION}")));
+            sqlx::query_scalar(AssertSqlSafe(format!("select ({function}({argument_list})){field}::text {IN_TRANSACTION}")));
         for (_, value) in call.arguments {
             query = query.bind(value);
         }
@@ -69,7 +71,7 @@ impl CallsEndpoints for Postgres {
         tenant: &str,
     ) -> sqlx::Result<Vec<String>> {
         let (fields, table) =
-            (fields(|time| format!("floor(extract(epoch from {time}) * 1000)")), outbox.in_postgres("endpoints"));
+            (json_fields(|time| format!("floor(extract(epoch from {time}) * 1000)")), outbox.in_postgres("endpoints"));
         let select = AssertSqlSafe(format!("select json_build_object({fields})::text from {table} where tenant = $1"));
         sqlx::query_scalar(select).bind(tenant).persistent(outbox.prepared).fetch_all(&mut **transaction).await
     }
@@ -82,8 +84,8 @@ impl CallsEndpoints for MySql {
         call: Call,
     ) -> Result<String, PublishError> {
         mysql::require_transaction(transaction).await?;
-        let (procedure, list) = (outbox.in_mysql(&format!("endpoint_{}", call.action)), call.list(|_, _| "?".into()));
-        let mut query = sqlx::query(AssertSqlSafe(format!("call {procedure}({list})")));
+        let (procedure, argument_list) = (outbox.in_mysql(&format!("endpoint_{}", call.action)), call.argument_list(|_, _| "?".into()));
+        let mut query = sqlx::query(AssertSqlSafe(format!("call {procedure}({argument_list})")));
         for (_, value) in call.arguments {
             query = query.bind(value);
         }
@@ -101,7 +103,7 @@ impl CallsEndpoints for MySql {
         outbox: &Outbox,
         tenant: &str,
     ) -> sqlx::Result<Vec<String>> {
-        let fields = fields(|time| format!("timestampdiff(microsecond, '1970-01-01', {time}) div 1000"));
+        let fields = json_fields(|time| format!("timestampdiff(microsecond, '1970-01-01', {time}) div 1000"));
         let table = outbox.in_mysql("endpoints");
         let select =
             format!("select cast(json_object({fields}) as char) from {table} where tenant = cast(? as binary)");
@@ -117,8 +119,8 @@ impl CallsEndpoints for Sqlite {
     ) -> Result<String, PublishError> {
         sqlite::require_transaction(transaction).await?;
         let (table, action) = (outbox.in_sqlite("endpoint_call"), call.action);
-        let columns = call.list(|name, _| name.into());
-        let values = call.list(|name, _| if name == "grace_ms" { "cast(? as integer)" } else { "?" }.into());
+        let columns = call.argument_list(|name, _| name.into());
+        let values = call.argument_list(|name, _| if name == "grace_ms" { "cast(? as integer)" } else { "?" }.into());
         let result = if action == "test" { "message_id" } else { "id" };
         let insert =
             format!("insert into {table} (action, {columns}) values ('{action}', {values}) returning {result}");
@@ -135,22 +137,24 @@ impl CallsEndpoints for Sqlite {
         outbox: &Outbox,
         tenant: &str,
     ) -> sqlx::Result<Vec<String>> {
-        let (fields, table) = (fields(str::to_owned), outbox.in_sqlite("endpoints"));
+        let (fields, table) = (json_fields(str::to_owned), outbox.in_sqlite("endpoints"));
         let select = AssertSqlSafe(format!("select json_object({fields}) from {table} where tenant = ?"));
         sqlx::query_scalar(select).bind(tenant.to_owned()).fetch_all(&mut **transaction).await
     }
 }
 
 impl Call {
-    /// Joins an expression for each argument, made from its name and its number.
-    fn list(&self, expression: impl Fn(&str, usize) -> String) -> String {
+    /// Builds a comma-separated list with an SQL expression for each argument. `expression` gets
+    /// the argument's name and its position, counted from 1.
+    fn argument_list(&self, expression: impl Fn(&str, usize) -> String) -> String {
         let expressions = self.arguments.iter().zip(1..).map(|((name, _), number)| expression(name, number));
         expressions.collect::<Vec<_>>().join(", ")
     }
 }
 
-/// The names and values of an endpoint's JSON.
-fn fields(in_milliseconds: impl Fn(&str) -> String) -> String {
+/// Returns the arguments of the SQL function that builds an endpoint's JSON object.
+/// `in_milliseconds` converts a time column.
+fn json_fields(in_milliseconds: impl Fn(&str) -> String) -> String {
     let texts = ["id", "url", "topics", "headers", "state", "disabled_reason", "last_error"];
     let times = ["disabled_at", "failing_since", "previous_secret_expires_at", "created_at"];
     let texts = texts.map(|name| format!("'{name}', {name}"));

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use sqlx::Transaction;
 
-use crate::insert::uuid;
+use crate::insert::parse_id;
 use crate::routines::with_advice;
 use crate::{Insertion, NewMessage, Outbox, OutboxDatabase, PublishError, Published};
 
@@ -64,5 +64,5 @@ pub async fn replace<DB: OutboxDatabase>(
     DB::check(transaction, std::slice::from_ref(&message)).await?;
     let id = DB::replace(transaction, outbox, &replace_key.key, replace_key.max_wait, &message).await;
     let id = id.map_err(|error| with_advice(error, outbox, "replace"))?;
-    Ok(Published { id: uuid(&id)?, insertion: Insertion::Inserted })
+    Ok(Published { id: parse_id(&id)?, insertion: Insertion::Inserted })
 }

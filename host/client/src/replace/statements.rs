@@ -1,4 +1,4 @@
-//! The statements that replace, on each database.
+//! Calls each database's routine that replaces messages.
 
 use std::future::Future;
 use std::time::Duration;
@@ -10,7 +10,8 @@ use crate::new_message::milliseconds;
 use crate::routines::{IN_TRANSACTION, mark_transaction};
 use crate::{NewMessage, Outbox, PublishError, mysql, sqlite};
 
-/// The size of a payload that this client allows, but the routines would reject by default. Bytes.
+/// Returns the payload's size in bytes if it is above the routines' default limit. This client has
+/// already allowed it, so the limit must be raised for the call.
 fn large_payload(message: &NewMessage) -> Option<u64> {
     Some(message.payload.len() as u64).filter(|bytes| *bytes > PAYLOAD_BYTES_MAX_DEFAULT)
 }
@@ -29,7 +30,7 @@ pub trait Replaces: Database {
 }
 
 /// Binds the arguments that the routine takes on every database.
-macro_rules! bound {
+macro_rules! bind_arguments {
     ($query:expr, $replace_key:expr, $max_wait:expr, $message:expr) => {
         $query
             .bind($message.topic.clone())
@@ -60,7 +61,7 @@ impl Replaces for Postgres {
         let times = [6, 7, 8].map(|number| format!("${number} * interval '1 millisecond'")).join(", ");
         let function = outbox.in_postgres("replace");
         let select = format!("select {function}($1, $2, $3::json, $4, $5::jsonb, {times})::text {IN_TRANSACTION}");
-        let query = bound!(sqlx::query_scalar(AssertSqlSafe(select)), replace_key, max_wait, message)
+        let query = bind_arguments!(sqlx::query_scalar(AssertSqlSafe(select)), replace_key, max_wait, message)
             .persistent(outbox.prepared);
         query.fetch_optional(&mut **transaction).await?.ok_or_else(PublishError::outside_transaction)
     }
@@ -82,7 +83,7 @@ impl Replaces for MySql {
         }
         let call = format!("call {}(?, ?, ?, ?, ?, ?, ?, ?)", outbox.in_mysql("replace"));
         let called =
-            bound!(sqlx::query(AssertSqlSafe(call)), replace_key, max_wait, message).execute(&mut **transaction).await;
+            bind_arguments!(sqlx::query(AssertSqlSafe(call)), replace_key, max_wait, message).execute(&mut **transaction).await;
         if large.is_some() {
             sqlx::raw_sql("set @outboxd_payload_max = @outboxd_callers_max").execute(&mut **transaction).await?;
         }
@@ -103,7 +104,7 @@ impl Replaces for Sqlite {
         sqlite::require_transaction(transaction).await?;
         let columns = "topic, replace_key, payload, key, headers, delay_ms, max_wait_ms, expires_ms";
         let insert = format!("insert into {} ({columns}) values (?, ?, ?, ?, ?, ?, ?, ?)", outbox.in_sqlite("replace"));
-        bound!(sqlx::query(AssertSqlSafe(insert)), replace_key, max_wait, message).execute(&mut **transaction).await?;
+        bind_arguments!(sqlx::query(AssertSqlSafe(insert)), replace_key, max_wait, message).execute(&mut **transaction).await?;
         let select =
             format!("select message_id from {} where topic = ? and replace_key = ?", outbox.in_sqlite("replacements"));
         let query = sqlx::query_scalar(AssertSqlSafe(select)).bind(message.topic.clone()).bind(replace_key.to_owned());

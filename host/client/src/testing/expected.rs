@@ -115,13 +115,13 @@ impl Expected {
             1 => "1 message".to_owned(),
             count => format!("{count} messages"),
         };
-        let fields = line(&self.fields);
+        let fields = describe(&self.fields);
         let with = if fields.is_empty() { "" } else { " with " };
         let outbox = if messages.is_empty() { "is empty" } else { "contains:" };
         let mut lines = vec![format!("expected {wanted}{with}{fields}, found {}; the outbox {outbox}", found.len())];
         // The most similar messages come first, in case the list is cut.
         messages.sort_by_cached_key(|message| (!self.matches(message), self.fields["topic"] != message.topic));
-        lines.extend(messages.iter().take(LISTED_MAX).map(|message| format!("  {}", line(&message.fields()))));
+        lines.extend(messages.iter().take(LISTED_MAX).map(|message| format!("  {}", describe(&message.fields()))));
         if messages.len() > LISTED_MAX {
             lines.push(format!("  and {} more", messages.len() - LISTED_MAX));
         }
@@ -129,6 +129,7 @@ impl Expected {
     }
 }
 
+/// Whether `actual` matches `expected`. Objects in `actual` may have additional keys.
 fn contains(actual: &Value, expected: &Value) -> bool {
     match (actual, expected) {
         (Value::Object(actual), Value::Object(expected)) => {
@@ -143,7 +144,8 @@ fn contains(actual: &Value, expected: &Value) -> bool {
     }
 }
 
-fn line(fields: &Value) -> String {
+/// Formats the fields of a message on one line, and truncates it.
+fn describe(fields: &Value) -> String {
     let shown = ["topic", "key", "headers", "payload", "content_type", "payload_base64"]
         .map(|name| fields.get(name).map(|value| format!("{name} {value}")));
     let line = shown.into_iter().flatten().collect::<Vec<_>>().join(", ");

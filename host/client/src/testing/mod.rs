@@ -14,7 +14,7 @@ pub use self::connection::TestConnection;
 use self::connection::{Row, query};
 pub use self::expected::{Expected, Message};
 use self::schema::{literal, qualified};
-use crate::insert::uuid;
+use crate::insert::parse_id;
 use crate::missing_table::{is_missing_table, with_advice};
 use crate::{Outbox, PublishError, TableName};
 
@@ -38,7 +38,7 @@ pub async fn create_outbox<C: TestConnection>(connection: &mut C, outbox: &Outbo
 
 /// Deletes all messages and endpoints.
 pub async fn clear_outbox<C: TestConnection>(connection: &mut C, outbox: &Outbox) -> Result<(), PublishError> {
-    on_table(connection, outbox, "delete from {table}").await?;
+    query_table(connection, outbox, "delete from {table}").await?;
     let endpoints = outbox.table.derived("endpoints");
     if exists(connection, &outbox.table, &endpoints).await? {
         query(connection, &format!("delete from {}", qualified(C::KIND, &outbox.table, &endpoints))).await?;
@@ -52,7 +52,7 @@ pub async fn published<C: TestConnection>(
     outbox: &Outbox,
     expected: Expected,
 ) -> Result<Vec<Message>, PublishError> {
-    Ok(read(connection, outbox).await?.into_iter().filter(|message| expected.matches(message)).collect())
+    Ok(read_messages(connection, outbox).await?.into_iter().filter(|message| expected.matches(message)).collect())
 }
 
 /// Asserts that exactly one message matches, or [`Expected::count`] of them, and returns the first.
@@ -75,7 +75,7 @@ pub async fn assert_not_published<C: TestConnection>(connection: &mut C, outbox:
 }
 
 async fn assert_count<C: TestConnection>(connection: &mut C, outbox: &Outbox, expected: Expected) -> Vec<Message> {
-    let messages = read(connection, outbox).await.unwrap_or_else(|error| panic!("cannot read the outbox: {error}"));
+    let messages = read_messages(connection, outbox).await.unwrap_or_else(|error| panic!("cannot read the outbox: {error}"));
     expected.check(messages).unwrap_or_else(|failure| panic!("{failure}"))
 }
 
@@ -102,10 +102,11 @@ async fn create<C: TestConnection>(connection: &mut C, table: &TableName) -> Res
     )))
 }
 
+/// Whether a table called `name` exists in the schema of `table`.
 async fn exists<C: TestConnection>(connection: &mut C, table: &TableName, name: &str) -> sqlx::Result<bool> {
     let quoted = qualified(C::KIND, table, name);
     if C::KIND == DatabaseKind::Postgres {
-        // An error would abort the transaction.
+        // Selecting from a missing table would abort the transaction.
         let sql = format!("select 1 where to_regclass({}) is not null", literal(&quoted));
         return Ok(!query(connection, &sql).await?.is_empty());
     }
@@ -115,28 +116,29 @@ async fn exists<C: TestConnection>(connection: &mut C, table: &TableName, name: 
     }
 }
 
-async fn read<C: TestConnection>(connection: &mut C, outbox: &Outbox) -> Result<Vec<Message>, PublishError> {
+async fn read_messages<C: TestConnection>(connection: &mut C, outbox: &Outbox) -> Result<Vec<Message>, PublishError> {
     let sql = match C::KIND {
         DatabaseKind::Postgres => include_str!("../sql/postgres/messages.sql"),
         DatabaseKind::MySql => include_str!("../sql/mysql/messages.sql"),
         DatabaseKind::Sqlite => include_str!("../sql/sqlite/messages.sql"),
     };
-    Ok(on_table(connection, outbox, sql).await?.into_iter().map(message).collect::<Result<_, _>>()?)
+    Ok(query_table(connection, outbox, sql).await?.into_iter().map(decode_message).collect::<Result<_, _>>()?)
 }
 
-async fn on_table<C: TestConnection>(connection: &mut C, outbox: &Outbox, sql: &str) -> Result<Vec<Row>, PublishError> {
+/// Runs a statement in which `{table}` stands for the outbox table.
+async fn query_table<C: TestConnection>(connection: &mut C, outbox: &Outbox, sql: &str) -> Result<Vec<Row>, PublishError> {
     let sql = sql.replace("{table}", &qualified(C::KIND, &outbox.table, outbox.table.table()));
     query(connection, &sql).await.map_err(|error| with_advice(error.into(), &outbox.table))
 }
 
 /// Decodes a row of `messages.sql`.
-fn message(row: Row) -> sqlx::Result<Message> {
+fn decode_message(row: Row) -> sqlx::Result<Message> {
     let text = |column: usize| row[column].as_deref().unwrap_or_default();
     let mut headers: BTreeMap<String, String> = serde_json::from_str(text(4)).map_err(sqlx::Error::decode)?;
     let content_type = headers.remove(binary::CONTENT_TYPE_HEADER);
     let bytes = content_type.is_some().then(|| binary::decode(text(2).into()));
     Ok(Message {
-        id: uuid(text(0))?,
+        id: parse_id(text(0))?,
         topic: text(1).into(),
         payload: serde_json::from_str(if bytes.is_some() { "null" } else { text(2) }).map_err(sqlx::Error::decode)?,
         bytes,
@@ -148,7 +150,7 @@ fn message(row: Row) -> sqlx::Result<Message> {
     })
 }
 
-/// The testing guide's example passes.
+/// Runs the example in the testing guide as a doctest.
 #[cfg(doctest)]
 #[doc = include_str!("../../../../docs/guides/testing.md")]
 struct Guide;

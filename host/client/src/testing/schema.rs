@@ -30,6 +30,7 @@ pub(super) fn literal(text: &str) -> String {
     format!("'{}'", text.replace('\'', "''"))
 }
 
+/// Replaces the placeholders in a statement, which have the form `{{kind:suffix}}`.
 fn fill(template: &str, kind: DatabaseKind, table: &TableName) -> String {
     let mut parts = template.split("{{");
     let mut sql = parts.next().unwrap_or_default().to_owned();

@@ -1,4 +1,8 @@
-//! Reads the key `citus` of an entry, and turns the shards of its outbox into outboxes. It does no I/O.
+//! Reads the key `citus` of an entry of `[outboxes]`.
+//!
+//! On Citus the outbox table is distributed, and a relay treats each shard as a separate outbox,
+//! which it reaches on the shard's worker node. The caller queries the shards, and this module
+//! turns them into outbox settings without any I/O.
 
 use std::time::Duration;
 
@@ -14,11 +18,11 @@ const INTERVAL_DEFAULT: Duration = Duration::from_secs(2);
 /// An outbox that is distributed by Citus.
 #[derive(Clone, Debug)]
 pub struct Cluster {
-    /// The entry as written, whose URL leads to the coordinator.
+    /// The settings of the entry, whose URL points to the Citus coordinator.
     pub coordinator: OutboxConfig,
     /// The application's distributed table.
     pub colocate_with: TableName,
-    /// The time between two listings of the shards. Default 2 s.
+    /// How often the shards are listed again. Default 2 s.
     pub interval: Duration,
     /// The one shard that `--outbox` selects.
     pub only: Option<String>,
@@ -55,7 +59,8 @@ impl Cluster {
         Some(Cluster { coordinator, colocate_with, interval, only: only.map(str::to_owned) })
     }
 
-    /// Makes an outbox of each shard. Fails if the selected one is missing.
+    /// Returns the settings of an outbox for each shard, and a warning for the shards that can't be
+    /// used. Fails if `--outbox` selects a shard that doesn't exist.
     pub fn listing(&self, Shards { placed, mut rejected }: Shards) -> Result<Listing, String> {
         let is_selected = |id: i64| self.only.as_ref().is_none_or(|only| *only == id.to_string());
         let mut outboxes = Vec::new();
@@ -70,13 +75,13 @@ impl Cluster {
         if let Some(only) = self.only.as_ref().filter(|_| outboxes.is_empty() && rejected.is_empty()) {
             return Err(format!("there is no shard {only:?}; \"outboxd stats\" lists them"));
         }
-        // One cause usually affects many shards.
+        // One cause usually affects many shards, so shards with the same reason share a warning.
         rejected.sort_by(|a, b| (&a.1, a.0).cmp(&(&b.1, b.0)));
-        let line = |same: &[(i64, String)]| match same {
+        let warning = |group: &[(i64, String)]| match group {
             [(id, why)] => format!("shard {id} is not delivered: {why}"),
-            _ => format!("shard {} is not delivered, like {} more: {}", same[0].0, same.len() - 1, same[0].1),
+            _ => format!("shard {} is not delivered, like {} more: {}", group[0].0, group.len() - 1, group[0].1),
         };
-        Ok(Listing { outboxes, rejected: rejected.chunk_by(|a, b| a.1 == b.1).map(line).collect() })
+        Ok(Listing { outboxes, rejected: rejected.chunk_by(|a, b| a.1 == b.1).map(warning).collect() })
     }
 
     fn outbox(&self, placement: Placement) -> Result<OutboxConfig, String> {
@@ -125,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn a_shard_is_reached_at_its_worker_with_the_coordinators_login() {
+    fn a_shard_uses_its_workers_address_and_the_coordinators_credentials() {
         let outbox = cluster(None).listing(shards(&[(7, "w1")])).unwrap().outboxes.remove(0);
 
         assert_eq!(outbox.name, "shop/7");
@@ -135,15 +140,15 @@ mod tests {
     }
 
     #[test]
-    fn a_moved_shard_is_replaced_and_a_split_one_gives_way_to_its_parts() {
+    fn a_moved_or_split_shard_is_removed_and_its_successors_are_added() {
         let list = |placed: &[(i64, &str)]| cluster(None).listing(shards(placed)).unwrap().outboxes;
         let before =
-            list(&[(1, "w1"), (2, "w1"), (3, "w2")]).into_iter().map(|one| (one.name, one.placement)).collect();
+            list(&[(1, "w1"), (2, "w1"), (3, "w2")]).into_iter().map(|outbox| (outbox.name, outbox.placement)).collect();
 
         let changes = Changes::between(&before, list(&[(1, "w1"), (2, "w2"), (4, "w2"), (5, "w2")]));
 
         assert_eq!(changes.removed, ["shop/2", "shop/3"]);
-        assert_eq!(Vec::from_iter(changes.added.iter().map(|one| one.name.as_str())), ["shop/2", "shop/4", "shop/5"]);
+        assert_eq!(Vec::from_iter(changes.added.iter().map(|outbox| outbox.name.as_str())), ["shop/2", "shop/4", "shop/5"]);
     }
 
     #[test]
@@ -163,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn the_printed_settings_mean_the_same() {
+    fn the_printed_settings_can_be_read_back() {
         let printed = configuration(&read(&format!("{ENTRY}{CITUS}"), None).unwrap());
 
         assert!(printed.contains("[outboxes.shop.citus]") && !printed.contains("canary"), "{printed}");

@@ -1,7 +1,10 @@
-//! Turns the rows of a discovery query into outboxes, and compares two lists. It does no I/O.
+//! Turns the result of a discovery query into outboxes. It does no I/O.
 //!
-//! Whoever can add a tenant controls a discovered name. It therefore fills only a URL's path or a table's name, and is
-//! checked against a list of characters instead of being escaped.
+//! An entry of `[outboxes]` with the key `discover` is a *template*: its URL or table name contains
+//! `{name}`. The query returns one name per tenant, and each name gives one outbox.
+//!
+//! Anyone who can add a tenant controls such a name. So it may appear only in a URL's path or a
+//! table's name, and it is checked against a list of allowed characters instead of being escaped.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -22,9 +25,10 @@ const NAME_BYTES_MAX: usize = 63;
 /// The most rejected rows that are reported one by one.
 const REJECTED_MAX: usize = 10;
 
-/// A query whose rows each complete a template.
+/// An entry of `[outboxes]` whose outboxes are found by a query.
 #[derive(Clone, Debug)]
 pub struct Discovery {
+    /// The entry's settings, which still contain `{name}`.
     pub template: OutboxConfig,
     /// The database that runs the query. Only its connection settings matter.
     pub control: OutboxConfig,
@@ -35,16 +39,17 @@ pub struct Discovery {
     pub only: Option<String>,
 }
 
-/// The outboxes of one result, by name.
+/// The outboxes that one query found.
 #[derive(Debug, Default)]
 pub struct Listing {
     pub outboxes: Vec<OutboxConfig>,
-    /// Why rows were skipped, or that there were none.
+    /// Warnings: why rows were skipped, or that the query returned none.
     pub rejected: Vec<String>,
 }
 
 impl Discovery {
-    /// Completes the template with each valid row. Fails if there are too many, or if the selected name is missing.
+    /// Returns an outbox for each valid row, sorted by name. Fails if there are too many rows, or
+    /// if the name that `--outbox` selects is missing.
     pub fn listing(&self, rows: &[Option<String>]) -> Result<Listing, String> {
         if rows.len() > DISCOVERY_ROWS_MAX {
             return Err(format!(
@@ -80,11 +85,13 @@ impl Discovery {
         Ok(Listing { outboxes, rejected: rejected.into_iter().take(REJECTED_MAX).chain(more).collect() })
     }
 
-    /// Completes the template with one name. No accepted character has a meaning in a URL's path, and the first one rules
-    /// out `..`, so a name stays in its place.
+    /// Returns the template with `{name}` replaced by `name`.
+    ///
+    /// A name can't change any other part of the URL: no allowed character is special in a URL's
+    /// path, and the rule for the first character excludes `..`.
     pub fn outbox(&self, name: &str) -> Result<OutboxConfig, String> {
-        let is_plain = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_-.".contains(&byte));
-        if !is_plain || name.starts_with(['.', '-']) || !(1..=NAME_BYTES_MAX).contains(&name.len()) {
+        let has_valid_chars = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_-.".contains(&byte));
+        if !has_valid_chars || name.starts_with(['.', '-']) || !(1..=NAME_BYTES_MAX).contains(&name.len()) {
             return Err(format!(
                 "{:?} is skipped: a name has 1 to {NAME_BYTES_MAX} ASCII letters, digits, \"_\", \"-\" and \".\", and starts with neither \"-\" nor \".\"",
                 one_line(name, 80)
@@ -93,9 +100,9 @@ impl Discovery {
         let template = &self.template;
         let table = template.table.replace(PLACEHOLDER, name);
         let has_schema = |table: &str| TableName::parse(table).map(|table| table.schema().is_some());
-        if name.contains('.')
-            && has_schema(&table) != has_schema(&template.table.replace(PLACEHOLDER, &name.replace('.', "_")))
-        {
+        // Outside double quotes, a dot in the name would separate a schema from the table.
+        let table_without_dots = template.table.replace(PLACEHOLDER, &name.replace('.', "_"));
+        if name.contains('.') && has_schema(&table) != has_schema(&table_without_dots) {
             return Err(format!(
                 "{name:?} is skipped: its dot would split the table's name; put that part of table in double quotes"
             ));
@@ -116,18 +123,19 @@ impl Discovery {
 #[derive(Debug, Default)]
 pub struct Changes {
     pub added: Vec<OutboxConfig>,
-    /// Names.
+    /// The names of the outboxes that are gone.
     pub removed: Vec<String>,
 }
 
 impl Changes {
-    /// Names and placements are enough to compare, because the template is fixed while a relay runs. A shard that has moved
-    /// is both removed and added.
+    /// Compares the outboxes `before`, by name, with those `after`. It is enough to compare names
+    /// and shard placements, because the template doesn't change while a relay runs. A shard that
+    /// has moved is both removed and added.
     pub fn between(before: &BTreeMap<String, Option<Placement>>, after: Vec<OutboxConfig>) -> Changes {
-        let (kept, added): (Vec<_>, Vec<_>) =
+        let (unchanged, added): (Vec<_>, Vec<_>) =
             after.into_iter().partition(|outbox| before.get(&outbox.name) == Some(&outbox.placement));
-        let kept: BTreeSet<&String> = kept.iter().map(|outbox| &outbox.name).collect();
-        Changes { added, removed: before.keys().filter(|name| !kept.contains(name)).cloned().collect() }
+        let unchanged: BTreeSet<&String> = unchanged.iter().map(|outbox| &outbox.name).collect();
+        Changes { added, removed: before.keys().filter(|name| !unchanged.contains(name)).cloned().collect() }
     }
 }
 
@@ -169,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_that_would_leave_its_place_is_skipped_and_the_others_stay() {
+    fn a_name_that_could_change_the_url_is_skipped_and_other_names_are_used() {
         let discovery = discovery("postgres://u:p@db/{name}", "outbox");
         let long = "a".repeat(64);
         for name in [
@@ -233,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn changes_name_what_came_and_what_went() {
+    fn changes_list_the_added_and_the_removed_outboxes() {
         let after = discovery("sqlite:{name}.db", "outbox").listing(&rows(&["b", "c"])).unwrap().outboxes;
 
         let changes = Changes::between(&["tenants/a", "tenants/b"].map(|name| (name.to_owned(), None)).into(), after);

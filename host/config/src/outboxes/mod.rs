@@ -1,4 +1,8 @@
-//! The outboxes of a relay: the single `database`, or the entries of `[outboxes]`.
+//! The settings that say where a relay's outboxes are.
+//!
+//! A configuration has either a single `database` or the section `[outboxes]`. An *entry* of that
+//! section is one fixed outbox, a query that discovers many (`discovery.rs`), or a Citus cluster
+//! with one outbox per shard (`citus.rs`).
 
 mod citus;
 mod discovery;
@@ -13,7 +17,7 @@ use outboxd_store::citus::Placement;
 pub use self::citus::Cluster;
 pub use self::discovery::{Changes, DISCOVERY_ROWS_MAX, DISCOVERY_TIMEOUT, Discovery, Listing};
 pub(crate) use self::read::{Context, outboxes, source};
-use crate::database_name::{path_of, whole_name};
+use crate::database_name::{path_of, canonical_name};
 use crate::server_credentials::DatabaseCredential;
 use crate::source::Source;
 
@@ -41,7 +45,7 @@ impl OutboxSource {
         &self.settings().name
     }
 
-    /// The settings as written. Those of a discovery still contain `{name}`.
+    /// The entry's settings. For a discovery, they still contain `{name}`.
     pub fn settings(&self) -> &OutboxConfig {
         match self {
             OutboxSource::Fixed(outbox) => outbox,
@@ -89,10 +93,11 @@ pub struct OutboxConfig {
 impl OutboxConfig {
     /// Names the database, without its password, and the setting that it comes from.
     pub fn described(&self) -> String {
-        format!("database {}, from {}", whole_name(&self.database), self.database_from)
+        format!("database {}, from {}", canonical_name(&self.database), self.database_from)
     }
 
-    /// The hosts and ports as the URL spells them. Empty for SQLite.
+    /// Identifies the database server by the scheme, hosts and ports in the URL, so that outboxes
+    /// on the same server can be grouped. Empty for SQLite.
     pub fn server(&self) -> String {
         let Some((scheme, _)) = self.database.split_once("://").filter(|_| !self.database.starts_with("sqlite:"))
         else {
@@ -105,18 +110,19 @@ impl OutboxConfig {
         Vec::from_iter([scheme, hosts].into_iter().chain(parameters.filter(is_address))).join(" ")
     }
 
-    /// Completes a URL that was read again from [`OutboxConfig::database_file`], where it may be a template, or lead
-    /// to a shard's coordinator.
+    /// Turns the URL that was read again from [`OutboxConfig::database_file`] into this outbox's
+    /// URL. For a shard, it replaces the coordinator's address with the worker's. For a discovered
+    /// outbox, it replaces `{name}`.
     pub fn filled(&self, url: &str) -> String {
         if let Some(node) = self.placement.as_ref().and_then(|placement| placement.node.as_ref()) {
-            // An empty text stands for a file that is being replaced.
+            // The file is empty while it is being replaced, and then the result is empty too.
             return Some(url).filter(|url| !url.is_empty()).and_then(|url| node.url(url).ok()).unwrap_or_default();
         }
         self.discovered_as.as_ref().map_or_else(|| url.into(), |name| url.replace(PLACEHOLDER, name))
     }
 }
 
-/// The shortest time between two listings of an entry's outboxes.
+/// The shortest interval at which an entry's outboxes may be listed again.
 const INTERVAL_MIN: Duration = Duration::from_secs(1);
 
 /// What a discovered name replaces in a URL or a table's name.

@@ -1,4 +1,4 @@
-//! Reads `[outboxes]`.
+//! Reads the entries of `[outboxes]`, and applies `--outbox` and `--database` to them.
 
 use std::time::Duration;
 
@@ -10,19 +10,19 @@ use super::{Cluster, Discovery, INTERVAL_MIN, MigrateMode, OUTBOX_DEFAULT, Outbo
 use crate::database_name::path_of;
 use crate::environment::Environment;
 use crate::secret::{secret_file, secret_or_string};
-use crate::server_credentials::Defined;
+use crate::server_credentials::DefinedCredentials;
 use crate::source::Source;
 
 const INTERVAL_DEFAULT: Duration = Duration::from_secs(30);
 
-/// The surroundings of `[outboxes]`.
+/// What reading `[outboxes]` needs from the flags and the other sections.
 pub(crate) struct Context<'a> {
     pub(crate) environment: &'a Environment,
-    pub(crate) credentials: &'a Defined<'a>,
+    pub(crate) credentials: &'a DefinedCredentials<'a>,
     /// The top-level settings, whose `table`, `migrate` and `pooler` are the entries' defaults.
-    pub(crate) top: &'a OutboxConfig,
+    pub(crate) top_level: &'a OutboxConfig,
     /// Whether `--database` replaces all entries.
-    pub(crate) is_replaced: bool,
+    pub(crate) has_database_override: bool,
     /// The value of `--outbox`.
     pub(crate) selected: Option<&'a str>,
 }
@@ -33,7 +33,7 @@ pub(crate) fn outboxes(root: &Reader, context: &Context<'_>) -> Vec<OutboxSource
     let reader = root.section("outboxes");
     let mut names = reader.keys();
     names.iter().for_each(|name| reader.skip(name));
-    if context.is_replaced {
+    if context.has_database_override {
         names.clear();
     }
     for key in ["database", "listen_database", "database_credential"] {
@@ -41,15 +41,17 @@ pub(crate) fn outboxes(root: &Reader, context: &Context<'_>) -> Vec<OutboxSource
             root.error(key, "cannot be combined with [outboxes]; move it to an entry such as [outboxes.main]");
         }
     }
+    // `--outbox ENTRY` selects one entry, and `--outbox ENTRY/NAME` only one of its outboxes.
     let mut only = None;
     if let Some(selected) = context.selected.filter(|selected| *selected != "*") {
         let (entry, discovered) =
             selected.split_once('/').map_or((selected, None), |(entry, name)| (entry, Some(name)));
-        let is_listed = |table: Reader| table.has("discover") || table.has("citus");
-        let has_discovery = || reader.is_table(entry) && reader.table(entry).is_some_and(is_listed);
-        let exists = match names.is_empty() {
-            true => selected == OUTBOX_DEFAULT,
-            false => names.iter().any(|name| name == entry) && (discovered.is_none() || has_discovery()),
+        let has_many_outboxes = |table: Reader| table.has("discover") || table.has("citus");
+        let has_discovery = || reader.is_table(entry) && reader.table(entry).is_some_and(has_many_outboxes);
+        let exists = if names.is_empty() {
+            selected == OUTBOX_DEFAULT
+        } else {
+            names.iter().any(|name| name == entry) && (discovered.is_none() || has_discovery())
         };
         if !exists {
             root.error("outboxes", format!("--outbox {selected:?} is not configured; {}", hint(entry, &names)));
@@ -60,6 +62,7 @@ pub(crate) fn outboxes(root: &Reader, context: &Context<'_>) -> Vec<OutboxSource
     names.iter().filter_map(|name| source(&reader, name, only, context)).collect()
 }
 
+/// Suggests what to pass instead of the unknown `entry`.
 fn hint(entry: &str, names: &[String]) -> String {
     match nearest(entry, names.iter().map(String::as_str)) {
         Some(near) => format!("did you mean {near:?}?"),
@@ -72,34 +75,34 @@ fn hint(entry: &str, names: &[String]) -> String {
 
 /// Reads one entry. `only` narrows it to one of the outboxes that it discovers.
 pub(crate) fn source(section: &Reader, name: &str, only: Option<&str>, context: &Context<'_>) -> Option<OutboxSource> {
-    let is_plain = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte));
-    if !is_plain || !(1..=64).contains(&name.len()) {
+    let has_valid_chars = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte));
+    if !has_valid_chars || !(1..=64).contains(&name.len()) {
         section.error(name, "the name of an outbox has 1 to 64 letters, digits, hyphens and underscores");
     }
     if !section.is_table(name) {
-        // A getter's error would show the value, which may hold a password.
+        // `Reader::table` would quote the value in its error, and it may contain a password.
         section.error(name, r#"must be a table; write NAME = { database = "postgres://HOST/NAME" }"#);
         return None;
     }
-    let (reader, top) = (section.table(name)?, context.top);
+    let (reader, top_level) = (section.table(name)?, context.top_level);
     let is_citus = reader.has("citus");
     let is_discovered = reader.has("discover") && !is_citus;
     let outbox = OutboxConfig {
-        table: reader.string("table").unwrap_or_else(|| top.table.clone()),
-        table_from: if reader.has("table") { Source::key(&reader, "table") } else { top.table_from.clone() },
+        table: reader.string("table").unwrap_or_else(|| top_level.table.clone()),
+        table_from: if reader.has("table") { Source::key(&reader, "table") } else { top_level.table_from.clone() },
         migrate: match reader.word("migrate", &["auto", "off"]) {
             Some("auto") => MigrateMode::Auto,
-            None if !is_discovered && !is_citus => top.migrate,
+            None if !is_discovered && !is_citus => top_level.migrate,
             _ => MigrateMode::Off,
         },
         pooler: match reader.word("pooler", &["none", "transaction"]) {
             Some("transaction") => Pooler::Transaction,
             Some(_) => Pooler::None,
-            None => top.pooler,
+            None => top_level.pooler,
         },
         listen_database: secret_or_string(&reader, "listen_database", context.environment),
         listen_database_file: secret_file(&reader, "listen_database"),
-        ..connection(&reader, name, context)
+        ..read_connection(&reader, name, context)
     };
     if !reader.has("database") {
         reader.error("database", r#"is required; write a URL, { env = "NAME" } or { file = "PATH" }"#);
@@ -110,14 +113,16 @@ pub(crate) fn source(section: &Reader, name: &str, only: Option<&str>, context: 
     if is_citus {
         return Some(OutboxSource::Citus(Box::new(Cluster::read(&reader, outbox, only)?)));
     }
-    match is_discovered {
-        true => Some(OutboxSource::Discovered(Box::new(discovery(&reader, outbox, only, context)?))),
-        false => Some(OutboxSource::Fixed(Box::new(outbox))),
+    if is_discovered {
+        Some(OutboxSource::Discovered(Box::new(read_discovery(&reader, outbox, only, context)?)))
+    } else {
+        Some(OutboxSource::Fixed(Box::new(outbox)))
     }
 }
 
-/// Reads the keys that lead to a database. The URL is empty if it is missing or unreadable.
-fn connection(reader: &Reader, name: &str, context: &Context<'_>) -> OutboxConfig {
+/// Reads the keys that say how to connect to a database. The URL is empty if it is missing or
+/// unreadable.
+fn read_connection(reader: &Reader, name: &str, context: &Context<'_>) -> OutboxConfig {
     let database = secret_or_string(reader, "database", context.environment);
     if let Some(Err(why)) = database.as_deref().map(DatabaseKind::of) {
         reader.error("database", why);
@@ -132,10 +137,12 @@ fn connection(reader: &Reader, name: &str, context: &Context<'_>) -> OutboxConfi
         table: TableName::default().to_string(),
         listen_database: None,
         listen_database_file: None,
-        ..context.top.clone()
+        ..context.top_level.clone()
     }
 }
 
+/// Checks where `{name}` appears. A discovered entry needs it in the URL's path or in the table's
+/// name, and other entries must not have it.
 fn check_templates(reader: &Reader, outbox: &OutboxConfig, is_discovered: bool) {
     let is_template = |text: &str| text.contains(PLACEHOLDER);
     let urls = [("database", Some(&outbox.database)), ("listen_database", outbox.listen_database.as_ref())];
@@ -163,7 +170,9 @@ fn check_templates(reader: &Reader, outbox: &OutboxConfig, is_discovered: bool) 
     }
 }
 
-fn discovery(entry: &Reader, template: OutboxConfig, only: Option<&str>, context: &Context<'_>) -> Option<Discovery> {
+/// Reads the table `discover`. Without a `database` of its own, the query runs in the entry's
+/// database.
+fn read_discovery(entry: &Reader, template: OutboxConfig, only: Option<&str>, context: &Context<'_>) -> Option<Discovery> {
     if !entry.is_table("discover") {
         entry.error(
             "discover",
@@ -172,7 +181,7 @@ fn discovery(entry: &Reader, template: OutboxConfig, only: Option<&str>, context
         return None;
     }
     let reader = entry.table("discover")?;
-    let mut control = connection(&reader, &template.name, context);
+    let mut control = read_connection(&reader, &template.name, context);
     if !reader.has("database") {
         control = OutboxConfig {
             table: control.table,
@@ -237,7 +246,7 @@ mod tests {
     }
 
     #[test]
-    fn the_printed_settings_mean_the_same_and_have_no_password() {
+    fn the_printed_settings_can_be_read_back_and_have_no_password() {
         let printed = configuration(&read(FILE, Overrides::default()).unwrap());
 
         assert!(printed.contains("[outboxes.tenants.discover]") && !printed.contains("canary"), "{printed}");

@@ -1,4 +1,7 @@
 //! Decides how many calls a plugin runs at once with `relay.concurrency = "auto"`.
+//!
+//! `limit.rs` has the algorithm that relays use. `compat.rs` has an earlier one, which is released
+//! API.
 
 mod compat;
 mod limit;
@@ -9,12 +12,12 @@ pub use compat::{Concurrency, Started};
 #[doc(hidden)]
 pub use limit::{Call, Limit};
 
-/// The slots with which a plugin starts. Only timeouts and refusals lead to fewer.
+/// The number of slots that a plugin starts with. Only timeouts and refusals lead to fewer.
 pub const CONCURRENCY_START: usize = 16;
 /// The most slots of a plugin.
 pub const CONCURRENCY_MAX: usize = 512;
 
-/// How a call ended, as far as that says anything about the load.
+/// How a call ended, classified by what that says about the target's load.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CallEnd {
     Success,
@@ -24,15 +27,18 @@ pub enum CallEnd {
     Other,
 }
 
-/// What keeps a plugin from running more calls.
+/// The reason why a plugin's concurrency is not higher.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Restraint {
-    /// It has no use for more.
+    /// The plugin doesn't have enough work to use more slots.
     Demand,
+    /// Calls got slower, or more of them might not finish in time.
     Latency,
+    /// The target refuses requests.
     Refusals,
     /// Calls time out or all fail, or a message may have crashed a relay.
     Failures,
+    /// More instances wouldn't fit into memory.
     Memory,
     /// [`CONCURRENCY_MAX`], or the relay's total.
     Maximum,
@@ -58,12 +64,13 @@ impl Restraint {
     }
 }
 
-/// What bounds a plugin's slots.
+/// The upper bounds on a plugin's slots.
 #[derive(Clone, Copy, Debug)]
 pub struct Headroom {
     /// The slots that the other plugins leave.
     pub slots: usize,
-    /// The instances that fit into the memory that they leave.
+    /// How many of the plugin's instances fit into the memory that the other plugins leave.
     pub instances: usize,
+    /// The deadline of the plugin's calls.
     pub deadline: Duration,
 }

@@ -39,7 +39,8 @@ impl DatabaseKind {
     }
 }
 
-/// The scheme, after JDBC's prefix. Other text before a colon may be part of a password.
+/// Returns the URL's scheme, skipping a `jdbc:` prefix. Returns `None` if the text before the colon
+/// doesn't look like a scheme, since it may be part of a password.
 fn scheme(url: &str) -> Option<&str> {
     let (scheme, _) = url.strip_prefix("jdbc:").unwrap_or(url).split_once(':')?;
     scheme.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"+-._".contains(&byte)).then_some(scheme)

@@ -6,8 +6,9 @@
 use super::kind::DatabaseKind;
 use super::parts::{Parts, is_tuning, join, normalized};
 
-/// Normalized parameters that change neither the server that is reached nor the protection of the connection.
-const NOT_NEEDED: [&str; 17] = [
+/// The normalized names of parameters that can be dropped, because they affect neither which server
+/// is reached nor how the connection is protected.
+const IGNORED: [&str; 17] = [
     "collation",
     "connectioncollation",
     "useunicode",
@@ -65,7 +66,7 @@ impl Tls {
     }
 }
 
-/// Normalized switches that ask for nothing when they are off.
+/// The normalized names of TLS switches that can be dropped if they are off.
 const TLS_SWITCHES: [&str; 6] =
     ["requiressl", "verifyservercertificate", "sslverifycert", "sslverifyidentity", "sslcheckhostname", "ssldisabled"];
 
@@ -84,10 +85,10 @@ pub fn mysql_url(url: &str) -> Result<String, String> {
     }
     let (user, password) = parts.userinfo.split_once(':').unwrap_or((parts.userinfo, ""));
     let (mut user, mut password) = (user.to_owned(), password.to_owned());
-    let (mut kept, mut mode, mut implied_mode) = (Vec::new(), None, None);
-    for (index, &(written, value)) in parts.parameters.iter().enumerate() {
-        let (name, word) = (normalized(written), normalized(value));
-        match (name.as_str(), Tls::of(&name, &word)) {
+    let (mut driver_parameters, mut mode, mut implied_mode) = (Vec::new(), None, None);
+    for (index, &(raw_name, value)) in parts.parameters.iter().enumerate() {
+        let (name, normalized_value) = (normalized(raw_name), normalized(value));
+        match (name.as_str(), Tls::of(&name, &normalized_value)) {
             ("sslmode", Some(tls)) => mode = Some(tls),
             ("sslmode", None) => {
                 return Err("its ssl-mode is not disabled, preferred, required, verify_ca or verify_identity".into());
@@ -97,20 +98,23 @@ pub fn mysql_url(url: &str) -> Result<String, String> {
                 implied_mode = Some(Tls::VerifyIdentity)
             }
             (_, Some(tls)) => implied_mode = implied_mode.max(Some(tls)),
-            ("socket" | "unixsocket" | "socketpath" | "localsocket", _) => kept.push(format!("socket={value}")),
-            ("sslca", _) if written != "ssl_ca" => kept.push(format!("ssl-ca={value}")),
-            // The drivers with these spellings verify the server when they are given an authority.
+            ("socket" | "unixsocket" | "socketpath" | "localsocket", _) => {
+                driver_parameters.push(format!("socket={value}"))
+            }
+            ("sslca", _) if raw_name != "ssl_ca" => driver_parameters.push(format!("ssl-ca={value}")),
+            // The drivers that use these names verify the server whenever they are given a CA
+            // certificate.
             ("sslca" | "sslrootcert" | "serversslcert", _) => {
-                kept.push(format!("ssl-ca={value}"));
+                driver_parameters.push(format!("ssl-ca={value}"));
                 implied_mode = implied_mode.max(Some(Tls::VerifyCa));
             }
-            ("sslcert", _) => kept.push(format!("ssl-cert={value}")),
-            ("sslkey", _) => kept.push(format!("ssl-key={value}")),
-            ("tlssniservername", _) => kept.push(format!("tls-sni-servername={value}")),
+            ("sslcert", _) => driver_parameters.push(format!("ssl-cert={value}")),
+            ("sslkey", _) => driver_parameters.push(format!("ssl-key={value}")),
+            ("tlssniservername", _) => driver_parameters.push(format!("tls-sni-servername={value}")),
             ("user", _) => user = as_userinfo(value),
             ("password", _) => password = as_userinfo(value),
-            (name, _) if TLS_SWITCHES.contains(&name) && ["false", "0"].contains(&word.as_str()) => {}
-            (name, _) if is_tuning(name) || NOT_NEEDED.contains(&name) => {}
+            (name, _) if TLS_SWITCHES.contains(&name) && ["false", "0"].contains(&normalized_value.as_str()) => {}
+            (name, _) if is_tuning(name) || IGNORED.contains(&name) => {}
             _ => {
                 return Err(format!(
                     "its parameter {} is not supported; remove it, or use socket, ssl-mode, ssl-ca, ssl-cert or ssl-key",
@@ -119,11 +123,12 @@ pub fn mysql_url(url: &str) -> Result<String, String> {
             }
         }
     }
+    // Use the strictest mode that any parameter asks for, unless `ssl-mode` itself disables TLS.
     let mode = if mode == Some(Tls::Disabled) { mode } else { mode.max(implied_mode) };
-    kept.extend(mode.map(|mode| format!("ssl-mode={}", mode.as_str())));
+    driver_parameters.extend(mode.map(|mode| format!("ssl-mode={}", mode.as_str())));
     let userinfo = if password.is_empty() { user } else { format!("{user}:{password}") };
     let host = if parts.hosts.is_empty() { "localhost" } else { parts.hosts };
-    Ok(join("mysql", &userinfo, host, parts.path, &kept))
+    Ok(join("mysql", &userinfo, host, parts.path, &driver_parameters))
 }
 
 /// Fails if [`mysql_url`] does.
@@ -131,7 +136,7 @@ pub fn check_mysql_url(url: &str) -> Result<(), String> {
     mysql_url(url).map(drop)
 }
 
-/// Encodes the value of a parameter for the place before the host.
+/// Re-encodes the value of a query parameter for use in `user:password@`.
 fn as_userinfo(value: &str) -> String {
     let escapes = [('+', "%20"), ('@', "%40"), (':', "%3A"), ('/', "%2F"), ('?', "%3F")];
     escapes.into_iter().fold(value.to_owned(), |value, (char, escape)| value.replace(char, escape))

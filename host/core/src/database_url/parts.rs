@@ -27,10 +27,10 @@ impl<'a> Parts<'a> {
         let (userinfo, hosts) = authority.rsplit_once('@').unwrap_or(("", authority));
         let is_port = |port: &str| port.is_empty() || port.parse::<u16>().is_ok();
         if !hosts.split(',').all(|host| is_port(split_port(host).1)) {
-            return Err(match rest.contains('@') {
-                true => "its password contains /, ? or #; write these as %2F, %3F and %23".into(),
-                false => "its port is not a number up to 65535".into(),
-            });
+            if rest.contains('@') {
+                return Err("its password contains /, ? or #; write these as %2F, %3F and %23".into());
+            }
+            return Err("its port is not a number up to 65535".into());
         }
         let may_be_password = rest.contains('@');
         let rest = rest.split_once('#').map_or(rest, |(rest, _)| rest);
@@ -40,13 +40,15 @@ impl<'a> Parts<'a> {
         Ok(Parts { is_jdbc, userinfo, hosts, path, parameters, may_be_password })
     }
 
-    /// Refers to a parameter in a message: by its name, or by its position if the name could be part of a password.
+    /// Returns how an error or warning refers to a parameter: by its name, or by its position if
+    /// the name could be part of a password.
     pub(super) fn describe(&self, index: usize) -> String {
         let (name, value) = self.parameters[index];
         let is_name = name.len() <= 40 && name.bytes().all(|byte| byte.is_ascii_alphabetic() || b"_-.".contains(&byte));
-        match is_name && !value.is_empty() && !self.may_be_password {
-            true => format!("{name:?}"),
-            false => format!("number {}", index + 1),
+        if is_name && !value.is_empty() && !self.may_be_password {
+            format!("{name:?}")
+        } else {
+            format!("number {}", index + 1)
         }
     }
 }
@@ -56,7 +58,8 @@ pub(super) fn split_port(host: &str) -> (&str, &str) {
     host.rsplit_once(':').filter(|(_, port)| !port.contains(']')).unwrap_or((host, ""))
 }
 
-/// Drops the case, `-` and `_` of a name or value, in which drivers differ: `ssl-mode`, `ssl_mode` and `sslMode`.
+/// Converts a name or value to lower case and removes `-` and `_`. Drivers differ in these, as in
+/// `ssl-mode`, `ssl_mode` and `sslMode`.
 pub(super) fn normalized(word: &str) -> String {
     word.replace(['-', '_'], "").to_ascii_lowercase()
 }
@@ -79,9 +82,10 @@ pub(super) fn is_tuning(name: &str) -> bool {
     NAMES.contains(&name) || WORDS.iter().any(|word| name.contains(word))
 }
 
+/// Builds a URL from its parts.
 pub(super) fn join(scheme: &str, userinfo: &str, host: &str, path: &str, parameters: &[String]) -> String {
     let at = if userinfo.is_empty() { "" } else { "@" };
     let slash = if path.starts_with('/') { "" } else { "/" };
-    let mark = if parameters.is_empty() { "" } else { "?" };
-    format!("{scheme}://{userinfo}{at}{host}{slash}{path}{mark}{}", parameters.join("&"))
+    let question_mark = if parameters.is_empty() { "" } else { "?" };
+    format!("{scheme}://{userinfo}{at}{host}{slash}{path}{question_mark}{}", parameters.join("&"))
 }

@@ -6,7 +6,7 @@ use super::kind::DatabaseKind;
 use super::parts::{Parts, is_tuning, join, normalized, split_port};
 
 /// The parameters that our driver reads, except for the host, the port and the TLS mode.
-const KNOWN: [&str; 14] = [
+const PASSED_THROUGH: [&str; 14] = [
     "sslrootcert",
     "ssl-root-cert",
     "ssl-ca",
@@ -23,8 +23,9 @@ const KNOWN: [&str; 14] = [
     "options",
 ];
 
-/// Normalized parameters about choices that outboxd makes or detects itself.
-const NOT_NEEDED: [&str; 7] = [
+/// The normalized names of parameters that can be dropped, because outboxd chooses or detects these
+/// settings itself.
+const IGNORED: [&str; 7] = [
     "targetsessionattrs",
     "targetservertype",
     "loadbalancehosts",
@@ -41,7 +42,8 @@ pub struct PostgresUrl {
     pub servers: Vec<String>,
     /// The application's default schema, as in Prisma's `?schema=`. It does not move the outbox.
     pub schema: Option<String>,
-    /// The parameters that have no effect although the user may rely on them, each quoted or as a position.
+    /// The parameters that outboxd ignores although the user may rely on them. Each is given by its
+    /// quoted name, or by its position if the name could be part of a password.
     pub unsupported: Vec<String>,
 }
 
@@ -56,7 +58,7 @@ impl PostgresUrl {
             return Err("it does not begin with \"postgres://\"".into());
         }
         let parts = Parts::of(url)?;
-        let (mut parsed, mut kept) = (PostgresUrl::default(), Vec::new());
+        let (mut parsed, mut driver_parameters) = (PostgresUrl::default(), Vec::new());
         let (mut hosts, mut ports) = (Vec::new(), Vec::new());
         let (mut mode, mut implied_modes, mut must_verify) = (None, Vec::new(), false);
         for (index, &(name, value)) in parts.parameters.iter().enumerate() {
@@ -68,32 +70,39 @@ impl PostgresUrl {
                 ("ssl", "require" | "verifyca" | "verifyfull") => implied_modes.push(value),
                 ("ssl", "false" | "0" | "disable" | "prefer") | ("sslaccept", "acceptinvalidcerts") => {}
                 ("sslaccept", "strict") => must_verify = true,
-                // The driver always trusts the public authorities.
+                // The driver always trusts the public certificate authorities, so only verification
+                // has to be turned on.
                 ("sslrootcert", "system") => must_verify = true,
                 ("channelbinding" | "gssencmode", "disable" | "prefer") => {}
                 // SQLAlchemy repeats `host=name:port`. Without ports, the last value wins, as in libpq.
-                ("host", _) if has_port(&decoded(value)) => hosts.extend(list(value)),
-                ("host", _) => hosts = list(value),
-                ("port", _) => ports = list(value),
-                ("hostaddr", _) if list(value).len() > 1 => {
+                ("host", _) if has_port(&decode_separators(value)) => hosts.extend(split_list(value)),
+                ("host", _) => hosts = split_list(value),
+                ("port", _) => ports = split_list(value),
+                ("hostaddr", _) if split_list(value).len() > 1 => {
                     return Err("hostaddr lists several addresses; list them as hosts instead".into());
                 }
-                ("schema" | "currentschema" | "searchpath", _) => parsed.schema = list(value).into_iter().next(),
-                _ if KNOWN.contains(&name) || name.starts_with("options[") || name.starts_with("options%5") => {
-                    kept.push(format!("{name}={value}"));
+                ("schema" | "currentschema" | "searchpath", _) => parsed.schema = split_list(value).into_iter().next(),
+                _ if PASSED_THROUGH.contains(&name)
+                    || name.starts_with("options[")
+                    || name.starts_with("options%5") =>
+                {
+                    driver_parameters.push(format!("{name}={value}"));
                 }
-                (name, _) if is_tuning(name) || NOT_NEEDED.contains(&name) => {}
+                (name, _) if is_tuning(name) || IGNORED.contains(&name) => {}
                 _ => parsed.unsupported.push(parts.describe(index)),
             }
         }
-        let implied = implied_modes.into_iter().max_by_key(|mode| strength(mode));
+        let implied = implied_modes.into_iter().max_by_key(|mode| tls_strength(mode));
+        // An explicit `sslmode` wins, unless another parameter requires verification and the mode
+        // would connect with TLS but not verify. An implied mode only applies if it is stricter
+        // than the default.
         let mode = match mode {
-            Some(mode) if !must_verify || normalized(mode) == "disable" || strength(mode) > 1 => Some(mode),
+            Some(mode) if !must_verify || normalized(mode) == "disable" || tls_strength(mode) > 1 => Some(mode),
             _ if must_verify => Some("verify-full"),
-            _ => implied.filter(|implied| strength(implied) > default_mode.map_or(0, strength)),
+            _ => implied.filter(|implied| tls_strength(implied) > default_mode.map_or(0, tls_strength)),
         };
-        kept.extend(mode.map(|mode| format!("sslmode={mode}")));
-        parsed.servers = servers(&parts, &hosts, &ports, &kept)?;
+        driver_parameters.extend(mode.map(|mode| format!("sslmode={mode}")));
+        parsed.servers = server_urls(&parts, &hosts, &ports, &driver_parameters)?;
         Ok(parsed)
     }
 }
@@ -113,25 +122,25 @@ pub fn postgres_url_at(url: &str, host: &str, port: u16) -> Result<String, Strin
     }
     let parts = Parts::of(url)?;
     let is_address = |name: &str| ["host", "hostaddr", "port"].contains(&normalized(name).as_str());
-    let kept = parts.parameters.iter().filter(|(name, _)| !is_address(name));
-    let kept: Vec<String> = kept.map(|(name, value)| format!("{name}={value}")).collect();
+    let driver_parameters = parts.parameters.iter().filter(|(name, _)| !is_address(name));
+    let driver_parameters: Vec<String> = driver_parameters.map(|(name, value)| format!("{name}={value}")).collect();
     let server = if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") };
     // JDBC's `ssl=true` is stricter than that of other drivers.
     let scheme = if parts.is_jdbc { "jdbc:postgresql" } else { "postgres" };
-    Ok(join(scheme, parts.userinfo, &server, parts.path, &kept))
+    Ok(join(scheme, parts.userinfo, &server, parts.path, &driver_parameters))
 }
 
 /// Ranks a TLS mode. Those that allow an unencrypted connection are 0.
-fn strength(mode: &str) -> usize {
+fn tls_strength(mode: &str) -> usize {
     ["require", "verifyca", "verifyfull"].iter().position(|known| *known == normalized(mode)).map_or(0, |rank| rank + 1)
 }
 
-fn decoded(value: &str) -> String {
+fn decode_separators(value: &str) -> String {
     value.replace("%2C", ",").replace("%2c", ",").replace("%3A", ":").replace("%3a", ":")
 }
 
-fn list(value: &str) -> Vec<String> {
-    decoded(value).split(',').map(str::to_owned).collect()
+fn split_list(value: &str) -> Vec<String> {
+    decode_separators(value).split(',').map(str::to_owned).collect()
 }
 
 /// Whether a `host` parameter ends with a port. Socket directories and IPv6 addresses contain colons too.
@@ -140,8 +149,14 @@ fn has_port(host: &str) -> bool {
     port.parse::<u16>().is_ok() && !name.contains([':', '/', '%'])
 }
 
-/// Builds one URL for each host. The parameters `hosts` and `ports` override what is before the path.
-fn servers(parts: &Parts, hosts: &[String], ports: &[String], kept: &[String]) -> Result<Vec<String>, String> {
+/// Builds one URL for each host. `hosts` and `ports` come from query parameters, and override the
+/// hosts and ports before the path.
+fn server_urls(
+    parts: &Parts,
+    hosts: &[String],
+    ports: &[String],
+    driver_parameters: &[String],
+) -> Result<Vec<String>, String> {
     let authorities: Vec<&str> = parts.hosts.split(',').collect();
     let count = if hosts.is_empty() { authorities.len() } else { hosts.len() };
     if ports.len() > 1 && ports.len() != count {
@@ -166,7 +181,7 @@ fn servers(parts: &Parts, hosts: &[String], ports: &[String], kept: &[String]) -
             (name, port) if has_port(host) => format!("host={name}&port={port}"),
             _ => format!("host={host}"),
         }));
-        parameters.extend_from_slice(kept);
+        parameters.extend_from_slice(driver_parameters);
         join("postgres", userinfo, authority, parts.path, &parameters)
     };
     Ok((0..count).map(server).collect())

@@ -1,47 +1,62 @@
-//! Decides everything that follows from one attempt: the message's next state, its wait, and its key's pause.
+//! Decides everything that follows from one attempt: the message's next state, its delay, and the
+//! pause of its key.
+//!
+//! [`decide()`] returns the next state with an ordinary backoff delay. This module adjusts that
+//! delay in two ways:
+//!
+//! - If the cause of the failure has an outage, the delay gets longer. The message is *woken* (made
+//!   due early) when the cause recovers.
+//! - Waking puts a message ahead of its *plain schedule*, the times at which backoff alone would
+//!   have run its attempts. The message makes up for that before its final attempt, so it is never
+//!   dead-lettered sooner than its retry policy implies.
 
 use std::time::Duration;
 
 use super::{Dependency, Past, Wait};
 use crate::{
-    Attempt, Backoff, Blame, Called, Claim, Jitter, KEY_FAILURES_MAX, Order, Outcome, Reason, Rest, RestCause,
-    RetryPolicy, Target, Transition, decide, rest,
+    Attempt, Backoff, Blame, Called, Claim, Jitter, KEY_FAILURES_MAX, KeyPause, KeyPauseCause, Order, Outcome, Reason,
+    RetryPolicy, Target, Transition, decide, decide_key_pause,
 };
 
-/// A retry that would come too late is due this long after its expiry, so that rounding cannot give it another attempt.
+/// If a message expires before its retry, it becomes due this long after the expiry. The margin
+/// keeps rounding from giving it another attempt.
 const EXPIRY_MARGIN: Duration = Duration::from_millis(10);
 
-/// In an outage, a retry waits up to this multiple of the outage so far.
-const OUTAGE_FACTOR: u32 = 10;
+/// A retry in an outage waits for up to this multiple of the outage so far. Likewise, a circuit
+/// breaker may pause its key for this multiple of a call that got no response.
+const DELAY_FACTOR: u32 = 10;
 
-/// The longest delay of a message that the relay itself keeps releasing. No recovery would wake it.
+/// The longest delay of a message that the relay keeps releasing for its own reasons, such as
+/// overload. It is short because no recovery would wake the message.
 const OVERLOAD_DELAY_MAX: Duration = Duration::from_secs(30);
 
-/// An error response counts for a key's circuit breaker if it takes this long. A prompt one costs other keys nothing.
+/// An error response only counts for a key's circuit breaker if it takes this long. A fast one
+/// doesn't tie up slots that other keys need.
 const SLOW_RESPONSE: Duration = Duration::from_secs(2);
 
-/// A circuit breaker may always pause its key for this long. If the target doesn't respond, it may also pause it for
-/// [`OUTAGE_FACTOR`] times as long as the call took, or for the first backoff delay.
-const BREAKER_PAUSE: Duration = Duration::from_secs(3);
+/// A circuit breaker's pause is capped at this. If the target doesn't respond, the cap rises to
+/// [`DELAY_FACTOR`] times the call's duration or to the first backoff delay, if one is longer.
+const BREAKER_PAUSE_CAP_MIN: Duration = Duration::from_secs(3);
 
 /// The facts about an attempt that has ended.
 #[derive(Clone, Copy, Debug)]
-pub struct Ended<'a> {
+pub struct EndedAttempt<'a> {
     pub claim: &'a Claim,
     pub past: &'a Past,
     /// The attempt's number, which a new lease may have raised since the claim.
     pub attempt: Attempt,
     pub policy: &'a RetryPolicy,
-    /// The minimum interval between the starts of a key's calls.
+    /// The key's rate limit, as the minimum interval between the starts of its calls.
     pub spacing: Duration,
     pub outcome: &'a Outcome,
+    /// The dependency that a failure is attributed to.
     pub cause: Dependency,
     pub target: Target,
     /// Whether the last request got a 5xx, as opposed to no response or half of one.
     pub has_error_response: bool,
     /// The longest delay that a target asked for.
     pub retry_after: Option<Duration>,
-    /// The pause that the plugin asked for.
+    /// The pause of the key that the plugin asked for.
     pub pause_key: Option<Duration>,
     pub took: Duration,
 }
@@ -50,12 +65,13 @@ pub struct Ended<'a> {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Conclusion {
     pub transition: Transition,
-    pub rest: Rest,
+    /// The pause of the message's key.
+    pub rest: KeyPause,
     /// Set if the message will be tried again.
     pub wait: Option<Wait>,
 }
 
-impl Ended<'_> {
+impl EndedAttempt<'_> {
     /// Returns whether the attempt suggests that its cause is down.
     pub fn is_failure(&self) -> bool {
         match self.outcome {
@@ -67,122 +83,162 @@ impl Ended<'_> {
         }
     }
 
-    /// `outage` is how long the cause has been failing for all messages, if it has.
-    pub fn conclude(&self, outage: Option<Duration>, mut draw: impl FnMut() -> Jitter) -> Conclusion {
-        let rest = if self.claim.message.key.is_some() { self.pause(draw()) } else { Rest::default() };
-        // If `Retry-After` paused the key, the message needs no delay of its own. That lets an operator resume it early.
-        let pauses = rest.cause == Some(RestCause::RetryAfter);
-        let retry_after = self.retry_after.map(|time| if pauses { Duration::ZERO } else { time });
-        let jitter = draw();
+    /// Decides what follows from the attempt. If its cause has an outage, `outage` is how long the
+    /// cause has been failing for all messages.
+    pub fn conclude(&self, outage: Option<Duration>, mut draw_jitter: impl FnMut() -> Jitter) -> Conclusion {
+        let pause = if self.claim.message.key.is_some() { self.key_pause(draw_jitter()) } else { KeyPause::default() };
+        // If `Retry-After` paused the key, the message needs no delay of its own. An operator can
+        // then end the wait early by resuming the key.
+        let is_paused_by_target = pause.cause == Some(KeyPauseCause::RetryAfter);
+        let retry_after = self.retry_after.map(|time| if is_paused_by_target { Duration::ZERO } else { time });
+        let jitter = draw_jitter();
         let transition = decide(self.outcome.clone(), retry_after, self.attempt, self.policy, jitter);
-        let mut transition = self.claim.order.after_rest(transition, rest.time);
-        let (lead, requested) = (self.lead(), self.requested(&rest));
+        let mut transition = self.claim.order.after_rest(transition, pause.time);
+
+        let ahead = self.ahead_of_schedule();
+        let required = self.required_delay(&pause);
+        // Each arm returns the delay (which is adjusted again below), the delay on the plain
+        // schedule, the earliest time to wake the message, and its releases in a row.
         let (after, plain, earliest, releases) = match &mut transition {
-            Transition::Delivered | Transition::Dead { .. } => return Conclusion { transition, rest, wait: None },
-            // Nothing advances a final attempt, and it makes up for the earlier ones that were.
-            Transition::Pending { after, .. } if self.policy.is_final(Attempt(self.attempt.0.saturating_add(1))) => {
-                *after += lead;
+            Transition::Delivered | Transition::Dead { .. } => {
+                return Conclusion { transition, rest: pause, wait: None };
+            }
+            // A final attempt is never woken early. It also waits for as long as the earlier
+            // attempts were ahead of the plain schedule.
+            Transition::Pending { after, .. } if self.is_next_attempt_final() => {
+                *after += ahead;
                 let plain = *after;
                 (after, plain, plain, 0)
             }
+            // An ordinary retry may be woken once the current attempt would have been due on the
+            // plain schedule. So it is at most one attempt ahead.
             Transition::Pending { after, .. } => {
-                let plain = lead + *after;
-                (after, plain, requested.max(lead), 0)
+                let plain = ahead + *after;
+                (after, plain, required.max(ahead), 0)
             }
+            // The relay is shutting down, which is no reason to back off.
             Transition::Released { after, reason: Reason::Interrupted, .. } => {
                 let earliest = *after;
-                (after, lead, earliest, self.past.releases())
+                (after, ahead, earliest, self.past.releases())
             }
             Transition::Released { after, .. } => {
                 *after = self.release_delay(jitter).max(*after);
-                let earliest = if self.is_failure() { requested } else { *after };
-                // No probe comes before the plain schedule, so a parked version's repeats back off like any retry.
-                let plain = if self.is_plugins_fault() { lead.max(*after) } else { lead };
+                let earliest = if self.is_failure() { required } else { *after };
+                // A message is not woken as a probe before its `plain` time. Moving that time makes
+                // the messages of a parked version back off like any retry.
+                let plain = if self.is_plugins_fault() { ahead.max(*after) } else { ahead };
                 (after, plain, earliest, self.past.releases().saturating_add(1))
             }
         };
-        let slowed = outage.filter(|_| self.is_failure()).map_or(Duration::ZERO, |outage| self.slowed(outage, jitter));
-        let is_slowed = slowed > *after;
-        // It could only be dead-lettered then, and would keep an ordered key waiting for nothing.
+
+        let outage = outage.filter(|_| self.is_failure());
+        let outage_delay = outage.map_or(Duration::ZERO, |outage| self.outage_delay(outage, jitter));
+        let is_slowed = outage_delay > *after;
+        // After its expiry, a message can only be dead-lettered. A longer delay would block an
+        // ordered key for nothing.
         let until_expired = self.past.expires_in.map(|left| left.saturating_sub(self.took) + EXPIRY_MARGIN);
-        *after = slowed.max(*after).min(until_expired.unwrap_or(Duration::MAX));
-        let earliest = earliest.min(*after);
-        let (delay_ms, earliest_ms, plain_ms) = (milliseconds(*after), milliseconds(earliest), milliseconds(plain));
-        let failing_ms = milliseconds(self.past.failing_for());
-        let wait = Wait { cause: self.cause, delay_ms, earliest_ms, plain_ms, failing_ms, releases, is_slowed };
-        Conclusion { transition, rest, wait: Some(wait) }
+        *after = outage_delay.max(*after).min(until_expired.unwrap_or(Duration::MAX));
+
+        let wait = Wait {
+            cause: self.cause,
+            delay_ms: milliseconds(*after),
+            earliest_ms: milliseconds(earliest.min(*after)),
+            plain_ms: milliseconds(plain),
+            failing_ms: milliseconds(self.past.failing_for()),
+            releases,
+            is_slowed,
+        };
+        Conclusion { transition, rest: pause, wait: Some(wait) }
     }
 
-    /// Returns the pause of the message's key. Its circuit breaker holds back first attempts, so it only counts the
-    /// failures that would otherwise tie up slots.
-    fn pause(&self, jitter: Jitter) -> Rest {
-        let is_prompt_error = self.target == Target::Failed && self.has_error_response && self.took < SLOW_RESPONSE;
-        // The retries' share of a key's slots already limits those that hang.
-        let is_slow_retry = self.past.is_retry && self.took > BREAKER_PAUSE / OUTAGE_FACTOR;
+    /// Returns the pause of the message's key. An open circuit breaker also delays first attempts,
+    /// so only failures that would otherwise tie up slots count for it.
+    fn key_pause(&self, jitter: Jitter) -> KeyPause {
+        let is_fast_error = self.target == Target::Failed && self.has_error_response && self.took < SLOW_RESPONSE;
+        // A hanging retry doesn't help to open a limited key's circuit breaker, because retries can
+        // only tie up their own share of the key's slots.
+        let is_slow_retry = self.past.is_retry && self.took > BREAKER_PAUSE_CAP_MIN / DELAY_FACTOR;
         let is_limited = matches!(self.claim.order, Order::Limited { .. });
         let is_exempt = is_limited && is_slow_retry && self.claim.key_failures < KEY_FAILURES_MAX;
         let called = Called {
             outcome: self.outcome,
-            target: if is_prompt_error { Target::Answered } else { self.target },
+            target: if is_fast_error { Target::Answered } else { self.target },
             asked: self.pause_key,
+            // For an exempt call, this cancels out the failure that `decide_key_pause` adds.
             failures: self.claim.key_failures.saturating_sub(u32::from(is_exempt)),
             took: self.took,
         };
-        let longest = if self.has_error_response {
+        let breaker_pause_cap = if self.has_error_response {
             Duration::ZERO
         } else {
-            self.took.saturating_mul(OUTAGE_FACTOR).max(self.policy.backoff.base)
+            self.took.saturating_mul(DELAY_FACTOR).max(self.policy.backoff.base)
         };
-        let mut rest = rest(self.claim.order, &called, self.policy, self.spacing, jitter);
-        if rest.cause == Some(RestCause::Failures) {
-            rest.time = rest.time.min(longest.max(BREAKER_PAUSE).max(self.spacing));
+        let mut pause = decide_key_pause(self.claim.order, &called, self.policy, self.spacing, jitter);
+        if pause.cause == Some(KeyPauseCause::Failures) {
+            pause.time = pause.time.min(breaker_pause_cap.max(BREAKER_PAUSE_CAP_MIN).max(self.spacing));
         }
-        rest
+        pause
     }
 
-    /// Returns how far the message is ahead of its plain schedule, within what the current policy could have caused.
-    pub(super) fn lead(&self) -> Duration {
+    pub(super) fn is_next_attempt_final(&self) -> bool {
+        self.policy.is_final(Attempt(self.attempt.0.saturating_add(1)))
+    }
+
+    /// Returns how far the message is ahead of its plain schedule. The stored value is capped at
+    /// what the current policy could have caused: one backoff delay, or one for each attempt in an
+    /// ordered topic, whose messages also spend attempts on probes.
+    pub(super) fn ahead_of_schedule(&self) -> Duration {
         let attempts = if matches!(self.claim.order, Order::ByKey { .. }) { self.policy.max_attempts } else { 1 };
-        self.past.lead().min(self.policy.backoff.max.saturating_mul(attempts))
+        self.past.ahead_of_schedule().min(self.policy.backoff.max.saturating_mul(attempts))
     }
 
     fn is_plugins_fault(&self) -> bool {
         matches!(self.outcome, Outcome::Fault { blame: Blame::Plugin, .. })
     }
 
-    /// Whether the plugin named the time of its retry by itself, as one that polls does.
+    /// Returns whether the plugin chose the retry's delay without the target asking for one, as a
+    /// plugin does that polls for a result.
     fn is_scheduled_by_plugin(&self) -> bool {
-        self.asked().is_some() && self.retry_after.is_none()
+        self.plugin_delay().is_some() && self.retry_after.is_none()
     }
 
-    fn asked(&self) -> Option<Duration> {
+    /// Returns the retry delay that the plugin asked for. Zero counts as none.
+    fn plugin_delay(&self) -> Option<Duration> {
         match self.outcome {
             Outcome::Retry { after, .. } => after.filter(|after| !after.is_zero()),
             _ => None,
         }
     }
 
-    /// Returns the delay that the plugin, the target or a rate limit requires.
-    pub(super) fn requested(&self, rest: &Rest) -> Duration {
-        let paused = if rest.cause == Some(RestCause::Failures) { self.spacing } else { rest.time };
-        self.asked().max(self.retry_after).unwrap_or_default().min(self.policy.backoff.max).max(paused)
+    /// Returns the delay that the plugin, the target or a rate limit requires. The message is not
+    /// woken before it has passed.
+    pub(super) fn required_delay(&self, pause: &KeyPause) -> Duration {
+        // The circuit breaker's pause is our own guess, so only the rate limit is required then.
+        let required_pause = if pause.cause == Some(KeyPauseCause::Failures) { self.spacing } else { pause.time };
+        let requested = self.plugin_delay().max(self.retry_after).unwrap_or_default();
+        requested.min(self.policy.backoff.max).max(required_pause)
     }
 
+    /// Returns the delay of a message that is released without using an attempt. It doubles with
+    /// each release in a row.
     fn release_delay(&self, jitter: Jitter) -> Duration {
         let max = if self.is_failure() { self.policy.backoff.max } else { OVERLOAD_DELAY_MAX };
         let base =
             if self.is_plugins_fault() { self.policy.pause.max(self.policy.backoff.base) } else { self.policy.pause };
         let backoff = Backoff { base, max: max.min(self.policy.backoff.max), jitter: 0.5 };
-        self.before_expiry(backoff.delay(Attempt(self.past.releases().saturating_add(1)), jitter))
+        self.cap_before_expiry(backoff.delay(Attempt(self.past.releases().saturating_add(1)), jitter))
     }
 
-    /// Returns the delay in an outage, up to the longest that the message's own policy would reach.
-    fn slowed(&self, outage: Duration, jitter: Jitter) -> Duration {
+    /// Returns the delay of a retry during an outage. It grows with the outage, up to the longest
+    /// backoff delay that the message's policy would reach. Jitter takes off up to half.
+    fn outage_delay(&self, outage: Duration, jitter: Jitter) -> Duration {
         let longest = self.policy.backoff.delay(Attempt(self.policy.max_attempts.saturating_sub(1)), Jitter::new(1.0));
-        self.before_expiry(outage.saturating_mul(OUTAGE_FACTOR).min(longest).mul_f64(0.5 + jitter.share() / 2.0))
+        let delay = outage.saturating_mul(DELAY_FACTOR).min(longest);
+        self.cap_before_expiry(delay.mul_f64(0.5 + jitter.share() / 2.0))
     }
 
-    pub(super) fn before_expiry(&self, delay: Duration) -> Duration {
+    /// Caps a delay at half of the time until the message expires, so that it gets another attempt.
+    pub(super) fn cap_before_expiry(&self, delay: Duration) -> Duration {
         self.past.expires_in.map_or(delay, |left| delay.min(left.saturating_sub(self.took) / 2))
     }
 }
@@ -212,7 +268,7 @@ mod tests {
         Outcome::Fault { reason, error: "failed".into(), blame }
     }
 
-    fn after(wait: Wait, age: Duration) -> Past {
+    fn past_after(wait: Wait, age: Duration) -> Past {
         let last = LastAttempt { age, wait: Some(wait), ..LastAttempt::default() };
         Past { is_retry: true, last: Some(last.into()), expires_in: None }
     }
@@ -239,9 +295,9 @@ mod tests {
         }
     }
 
-    fn ended<'a>(claim: &'a Claim, past: &'a Past, outcome: &'a Outcome) -> Ended<'a> {
+    fn ended<'a>(claim: &'a Claim, past: &'a Past, outcome: &'a Outcome) -> EndedAttempt<'a> {
         static POLICY: LazyLock<RetryPolicy> = LazyLock::new(RetryPolicy::default);
-        Ended {
+        EndedAttempt {
             claim,
             past,
             attempt: claim.attempt,
@@ -257,16 +313,26 @@ mod tests {
         }
     }
 
-    fn concluded(outcome: &Outcome, past: &Past, outage: Option<Duration>, change: fn(&mut Ended)) -> Conclusion {
+    fn conclude_with(
+        outcome: &Outcome,
+        past: &Past,
+        outage: Option<Duration>,
+        change: fn(&mut EndedAttempt),
+    ) -> Conclusion {
         let claim = claim();
         let mut ended = ended(&claim, past, outcome);
         change(&mut ended);
         ended.conclude(outage, || Jitter::new(1.0))
     }
 
-    /// Returns the delay and the earliest wake-up, in seconds.
-    fn waits(outcome: &Outcome, past: &Past, outage: Option<Duration>, change: fn(&mut Ended)) -> (u64, u64) {
-        let wait = concluded(outcome, past, outage, change).wait.unwrap();
+    /// Returns the delay and the earliest time to wake the message, in seconds.
+    fn delay_and_earliest(
+        outcome: &Outcome,
+        past: &Past,
+        outage: Option<Duration>,
+        change: fn(&mut EndedAttempt),
+    ) -> (u64, u64) {
+        let wait = conclude_with(outcome, past, outage, change).wait.unwrap();
         (wait.delay_ms / 1000, wait.earliest_ms / 1000)
     }
 
@@ -274,35 +340,38 @@ mod tests {
     fn an_outage_lengthens_the_delay_up_to_the_policys_longest_and_half_the_time_to_expiry() {
         let (new, expiring) = (Past::default(), Past { expires_in: Some(100 * SECOND), ..Past::default() });
 
-        assert_eq!(waits(&retry(None), &new, None, |_| {}), (8, 0));
-        assert_eq!(waits(&retry(None), &new, MINUTE, |_| {}), (600, 0));
-        assert_eq!(waits(&retry(None), &new, Some(Duration::MAX), |_| {}), (3600, 0));
-        assert_eq!(waits(&retry(None), &expiring, MINUTE, |_| {}), (50, 0));
+        assert_eq!(delay_and_earliest(&retry(None), &new, None, |_| {}), (8, 0));
+        assert_eq!(delay_and_earliest(&retry(None), &new, MINUTE, |_| {}), (600, 0));
+        assert_eq!(delay_and_earliest(&retry(None), &new, Some(Duration::MAX), |_| {}), (3600, 0));
+        assert_eq!(delay_and_earliest(&retry(None), &expiring, MINUTE, |_| {}), (50, 0));
     }
 
     #[test]
-    fn a_requested_delay_is_never_shortened_and_a_plugins_own_is_kept() {
+    fn a_delay_that_the_plugin_chose_is_kept_and_retry_after_is_never_shortened() {
         let new = Past::default();
 
-        assert_eq!(waits(&retry(Some(2 * SECOND)), &new, MINUTE, |_| {}), (2, 2));
-        assert_eq!(waits(&retry(None), &new, MINUTE, |ended| ended.retry_after = Some(30 * SECOND)), (600, 30));
+        assert_eq!(delay_and_earliest(&retry(Some(2 * SECOND)), &new, MINUTE, |_| {}), (2, 2));
+        assert_eq!(
+            delay_and_earliest(&retry(None), &new, MINUTE, |ended| ended.retry_after = Some(30 * SECOND)),
+            (600, 30)
+        );
     }
 
     #[test]
     fn a_woken_message_stays_one_attempt_ahead_at_most_and_makes_up_for_it_before_its_final_one() {
-        let woken = after(Wait { plain_ms: 4000, ..Wait::default() }, SECOND);
+        let woken = past_after(Wait { plain_ms: 4000, ..Wait::default() }, SECOND);
 
-        assert_eq!(waits(&retry(None), &woken, None, |_| {}), (8, 3));
-        assert_eq!(concluded(&retry(None), &woken, None, |_| {}).wait.unwrap().plain_ms, 11_000);
-        assert_eq!(waits(&retry(None), &woken, None, |ended| ended.attempt = Attempt(24)), (3603, 3603));
+        assert_eq!(delay_and_earliest(&retry(None), &woken, None, |_| {}), (8, 3));
+        assert_eq!(conclude_with(&retry(None), &woken, None, |_| {}).wait.unwrap().plain_ms, 11_000);
+        assert_eq!(delay_and_earliest(&retry(None), &woken, None, |ended| ended.attempt = Attempt(24)), (3603, 3603));
     }
 
     #[test]
-    fn a_recovery_can_wake_a_slowed_head_whose_probes_were_far_ahead_of_its_schedule() {
+    fn a_recovery_can_wake_a_keys_head_even_if_its_probes_were_far_ahead_of_schedule() {
         let head = Claim { order: Order::ByKey { on_dead: crate::OnDead::Block }, ..claim() };
-        let past = after(Wait { plain_ms: 1_800_000, ..Wait::default() }, SECOND);
+        let past = past_after(Wait { plain_ms: 1_800_000, ..Wait::default() }, SECOND);
         let outcome = retry(None);
-        let ended = Ended { target: Target::Failed, ..ended(&head, &past, &outcome) };
+        let ended = EndedAttempt { target: Target::Failed, ..ended(&head, &past, &outcome) };
 
         for had_effects in [false, true] {
             let wait = ended.probe_sooner(ended.conclude(MINUTE, || Jitter::new(1.0)), had_effects).wait.unwrap();
@@ -316,30 +385,30 @@ mod tests {
         let head = Claim { order: Order::ByKey { on_dead: crate::OnDead::Block }, ..claim() };
         let outcome = retry(None);
         let delay = |claim: &Claim, plain_ms, attempt| {
-            let past = after(Wait { plain_ms, failing_ms: 299_000, ..Wait::default() }, SECOND);
-            let ended = Ended { attempt: Attempt(attempt), ..ended(claim, &past, &outcome) };
+            let past = past_after(Wait { plain_ms, failing_ms: 299_000, ..Wait::default() }, SECOND);
+            let ended = EndedAttempt { attempt: Attempt(attempt), ..ended(claim, &past, &outcome) };
             ended.limit_backoff_after_probes(ended.conclude(None, || Jitter::new(1.0))).wait.unwrap().delay_ms / 1000
         };
 
         assert_eq!(delay(&head, 1_801_000, 14), 300);
         assert_eq!(delay(&head, 1_801_000, 24), 5400);
         assert_eq!([delay(&head, 0, 14), delay(&claim(), 1_801_000, 14)], [3600, 3600]);
-        let past = after(Wait { plain_ms: 1_801_000, failing_ms: 299_000, ..Wait::default() }, SECOND);
+        let past = past_after(Wait { plain_ms: 1_801_000, failing_ms: 299_000, ..Wait::default() }, SECOND);
         let throttled = ended(&head, &past, &outcome).conclude_throttled(9, || Jitter::new(1.0));
         assert_eq!(throttled.unwrap().wait.unwrap().delay_ms, 300_000);
     }
 
     #[test]
-    fn the_time_since_the_first_failure_is_carried_on() {
-        let past = after(Wait { failing_ms: 60_000, ..Wait::default() }, SECOND);
+    fn the_time_since_the_first_failure_accumulates() {
+        let past = past_after(Wait { failing_ms: 60_000, ..Wait::default() }, SECOND);
 
-        assert_eq!(concluded(&retry(None), &past, None, |_| {}).wait.unwrap().failing_ms, 61_000);
+        assert_eq!(conclude_with(&retry(None), &past, None, |_| {}).wait.unwrap().failing_ms, 61_000);
     }
 
     #[test]
-    fn a_parked_versions_repeat_is_no_probe_before_its_backoff_but_a_missing_tokens_is() {
-        let past = after(Wait { releases: 5, ..Wait::default() }, SECOND);
-        let plain_ms = |outcome| concluded(&outcome, &past, None, |_| {}).wait.unwrap().plain_ms;
+    fn a_message_can_be_a_probe_at_once_after_a_missing_token_but_not_after_a_parked_versions_fault() {
+        let past = past_after(Wait { releases: 5, ..Wait::default() }, SECOND);
+        let plain_ms = |outcome| conclude_with(&outcome, &past, None, |_| {}).wait.unwrap().plain_ms;
 
         assert_eq!(plain_ms(fault(Reason::Trap, Blame::Plugin)), 32_000);
         assert_eq!(plain_ms(fault(Reason::Denied, Blame::Host)), 0);
@@ -347,8 +416,8 @@ mod tests {
 
     #[test]
     fn repeated_releases_back_off_but_a_shutdown_does_not() {
-        let released = |releases| after(Wait { releases, ..Wait::default() }, SECOND);
-        let delay = |outcome, releases| waits(&outcome, &released(releases), None, |_| {}).0;
+        let released = |releases| past_after(Wait { releases, ..Wait::default() }, SECOND);
+        let delay = |outcome, releases| delay_and_earliest(&outcome, &released(releases), None, |_| {}).0;
 
         assert_eq!([0, 3, 99].map(|releases| delay(fault(Reason::Trap, Blame::Plugin), releases)), [1, 8, 3600]);
         assert_eq!(delay(fault(Reason::Overload, Blame::Host), 99), 30);
@@ -356,9 +425,9 @@ mod tests {
     }
 
     #[test]
-    fn a_keys_circuit_breaker_ignores_prompt_errors_and_pauses_long_only_for_a_hanging_target() {
+    fn a_keys_circuit_breaker_ignores_fast_errors_and_pauses_long_only_for_a_hanging_target() {
         let pause = |change| {
-            let rest = concluded(&retry(None), &Past::default(), None, change).rest;
+            let rest = conclude_with(&retry(None), &Past::default(), None, change).rest;
             (rest.time.as_secs(), rest.failures.unwrap())
         };
 
@@ -371,12 +440,12 @@ mod tests {
     }
 
     #[test]
-    fn a_hanging_retry_opens_the_circuit_breaker_of_no_limited_key() {
+    fn a_hanging_retry_does_not_open_a_limited_keys_circuit_breaker() {
         let failures = |is_retry| {
             let closed = Claim { key_failures: KEY_FAILURES_MAX - 1, ..claim() };
             let past = Past { is_retry, ..Past::default() };
             let outcome = retry(None);
-            let ended = Ended { target: Target::Failed, took: 5 * SECOND, ..ended(&closed, &past, &outcome) };
+            let ended = EndedAttempt { target: Target::Failed, took: 5 * SECOND, ..ended(&closed, &past, &outcome) };
             ended.conclude(None, || Jitter::new(1.0)).rest.failures.unwrap()
         };
 

@@ -1,4 +1,5 @@
-//! The event that tells the application about a dead letter.
+//! The dead-letter event: a message that outboxd publishes to tell the application that another
+//! message was dead-lettered.
 
 use std::collections::BTreeMap;
 
@@ -8,8 +9,10 @@ use crate::endpoint_rules::TENANT_HEADER;
 use crate::follow_up::DEAD_LETTER_HEADER;
 use crate::{CopyTopic, Draft, ERROR_BYTES_MAX, EndpointCopy, Message, Reason, safe_text};
 
-/// Builds the event for `topic`. Returns `None` if the message is such an event or descends from one, since a failing
-/// handler of events would otherwise loop. `error` must be redacted.
+/// Builds the event about `message`, to be published to `topic`. `error` must already be redacted.
+///
+/// Returns `None` if the message is itself a dead-letter event or descends from one. Otherwise a
+/// failing handler of these events would cause an endless loop.
 pub fn dead_letter_event(topic: &str, message: &Message, reason: Reason, error: &str) -> Option<Draft> {
     if has_header(message, DEAD_LETTER_HEADER) {
         return None;
@@ -38,7 +41,8 @@ pub fn dead_letter_event(topic: &str, message: &Message, reason: Reason, error: 
     })
 }
 
-/// Returns whether a message is such an event or a copy of one. A handler's follow-up is neither.
+/// Returns whether a message is a dead-letter event or a copy of one. A follow-up of an event
+/// inherits its header, but doesn't count.
 pub fn is_dead_letter_event(message: &Message) -> bool {
     has_header(message, DEAD_LETTER_HEADER) && !has_header(message, Draft::CAUSE_HEADER)
 }
@@ -54,7 +58,7 @@ mod tests {
     use super::*;
     use crate::{MessageId, Payload};
 
-    fn published(draft: Draft) -> Message {
+    fn publish(draft: Draft) -> Message {
         let (id, payload) = (MessageId(Uuid::nil()), Payload::Bytes(draft.payload.into_bytes()));
         let headers = draft.headers.into_iter().collect();
         Message { id, topic: draft.topic.into(), key: draft.key, payload, headers, created_at_ms: 0 }
@@ -62,12 +66,12 @@ mod tests {
 
     #[test]
     fn neither_an_event_nor_its_descendants_cause_another() {
-        let dies = |message: &Message| dead_letter_event("dead", message, Reason::Trap, "failed");
-        let event = published(dies(&published(Draft::default())).unwrap());
-        let child = published(Draft::default().caused_by(&event, 9).unwrap());
-        let grandchild = published(Draft::default().caused_by(&child, 9).unwrap());
+        let event_about = |message: &Message| dead_letter_event("dead", message, Reason::Trap, "failed");
+        let event = publish(event_about(&publish(Draft::default())).unwrap());
+        let child = publish(Draft::default().caused_by(&event, 9).unwrap());
+        let grandchild = publish(Draft::default().caused_by(&child, 9).unwrap());
 
-        assert_eq!([&event, &child, &grandchild].map(dies), [None, None, None]);
+        assert_eq!([&event, &child, &grandchild].map(event_about), [None, None, None]);
         assert_eq!([&event, &child].map(is_dead_letter_event), [true, false]);
     }
 }

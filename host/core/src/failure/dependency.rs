@@ -1,4 +1,7 @@
-//! What a call depends on, and so how far its failure reaches.
+//! What a call depends on, such as an HTTP origin, a credential or a broker.
+//!
+//! Failures are counted for each dependency, so an outage of one doesn't slow the messages that
+//! don't use it.
 
 use std::fmt::{self, Write};
 
@@ -6,8 +9,8 @@ use serde::{Deserialize, Serialize};
 
 /// Something that many messages of a plugin need, and that can fail for all of them.
 ///
-/// It is a hash of the name, which is the same on every relay. A name could contain a secret, and a collision only
-/// makes some retries early or late.
+/// It is stored as a hash of its name, because a name could contain a secret. The hash is the same
+/// on every relay. A collision only makes some retries early or late.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Dependency(u32);
 
@@ -15,7 +18,8 @@ impl Dependency {
     /// The plugin's own code and settings.
     pub const PLUGIN: Dependency = Dependency(0);
 
-    /// The message's own content. No success shows that this has recovered.
+    /// The message's own content. The success of another message never counts as a recovery of this
+    /// cause.
     #[doc(hidden)]
     pub const MESSAGE: Dependency = Dependency(1);
 
@@ -37,7 +41,7 @@ impl Dependency {
         Dependency::named(format_args!("endpoint {id}"))
     }
 
-    /// Returns a part of this one, such as a path of an origin.
+    /// Derives a narrower dependency from this one, such as one path of an origin.
     pub(crate) fn part(self, name: &str) -> Dependency {
         let mut hash = Fnv1a(self.0);
         // Hashing cannot fail.
@@ -45,7 +49,8 @@ impl Dependency {
         Dependency(hash.0)
     }
 
-    /// Returns the combination of two.
+    /// Combines two dependencies into one, such as an origin and the credential that is used for
+    /// it.
     pub(crate) fn with(self, other: Dependency) -> Dependency {
         Dependency(self.0.rotate_left(5) ^ other.0)
     }
@@ -58,6 +63,7 @@ impl Dependency {
     }
 }
 
+/// The 32-bit FNV-1a hash. It implements `Write`, so that a name is hashed without allocating.
 struct Fnv1a(u32);
 
 impl Write for Fnv1a {
@@ -67,7 +73,8 @@ impl Write for Fnv1a {
     }
 }
 
-/// What a program's own handler reports about a call beside its outcome.
+/// What a handler reports about a call in addition to its outcome, in a Rust program that embeds
+/// the relay.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct CallDetails {
     pub contacts: Contacts,
@@ -80,18 +87,20 @@ pub struct CallDetails {
 pub struct Contacts(Vec<Dependency>);
 
 impl Contacts {
-    /// Records a use, which becomes the last one.
+    /// Records that the call has used `dependency`, and moves it to the end of the list.
     pub fn add(&mut self, dependency: Dependency) {
         self.0.retain(|known| *known != dependency);
         self.0.push(dependency);
     }
 
-    /// Returns the likely cause if the call has failed: what it used last.
+    /// Returns the likely cause of a failed call: the dependency that it used last, or else the
+    /// plugin itself.
     pub fn cause(&self) -> Dependency {
         self.0.last().copied().unwrap_or(Dependency::PLUGIN)
     }
 
-    /// Returns everything that works if the call has succeeded.
+    /// Returns every dependency that the call has used, including the plugin. If the call has
+    /// succeeded, all of them work.
     pub fn all(&self) -> impl Iterator<Item = Dependency> {
         self.0.iter().copied().chain([Dependency::PLUGIN])
     }

@@ -1,4 +1,7 @@
-//! Decides whether a plugin version fails in general, and whether its faults use attempts.
+//! Decides whether a plugin version is broken, and so whether its faults use up attempts.
+//!
+//! A *fault* is a call in which the plugin itself failed, for example with a trap. If the version
+//! is broken, the messages aren't to blame and should keep their attempts. See [`Health`].
 
 use std::time::{Duration, Instant};
 
@@ -6,42 +9,44 @@ use super::Streak;
 use crate::{Blame, MessageId};
 
 /// A version that has worked is parked after it faults on this many new messages in a row.
-const MESSAGES_MAX: u32 = 3;
+const PARKED_AFTER_MESSAGES: u32 = 3;
 
-/// The interval between final attempts on a parked version whose faults have effects.
+/// The interval between final attempts, if the version is parked and its faults have effects.
 const FINAL_ATTEMPT_EVERY: Duration = Duration::from_secs(1);
 
-/// A throttled version pauses after a call that took at least this long. A shorter pause is not worth a poll.
+/// After a call that exhausted its CPU or memory, a parked version pauses for as long as the call
+/// ran. It doesn't pause after a call shorter than this, which isn't worth another poll.
 const PAUSE_MIN: Duration = Duration::from_millis(100);
 
 /// Whether a plugin version may get messages now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Admission {
+    /// The version is not parked.
     Open,
-    /// It is parked. It still gets messages, and each is a probe.
+    /// The version is parked, but still gets messages. Each call is a probe of whether it works.
     Trial,
-    /// It is parked and keeps exhausting its CPU or memory, so it gets no message until this time.
-    Parked {
-        until: Instant,
-    },
+    /// The version is parked and keeps exhausting its CPU or memory, so it gets no message until
+    /// this time.
+    Parked { until: Instant },
 }
 
 /// A call in which the plugin itself failed.
 #[derive(Clone, Copy, Debug)]
 pub struct Fault {
     pub message: MessageId,
-    /// Its history shows no fault on this version.
+    /// The message's history shows no earlier fault on this version.
     pub is_new_message: bool,
     /// The call may have changed something outside the relay.
     pub had_effects: bool,
-    /// Its last request failed or was rejected, which the plugin may simply have thrown.
+    /// The call's last request failed or was rejected. The plugin may simply have thrown that
+    /// error.
     pub target_failed: bool,
     /// The CPU time of the call, if it exhausted its CPU or memory.
     pub exhausted: Option<Duration>,
 }
 
 impl Fault {
-    /// A crash on a new message, before any request.
+    /// Describes a crash on a new message, before the call made any request.
     pub const fn on(message: MessageId) -> Fault {
         Fault { message, is_new_message: true, had_effects: false, target_failed: false, exhausted: None }
     }
@@ -49,20 +54,23 @@ impl Fault {
 
 /// Distinguishes a broken plugin version from a poison message.
 ///
-/// A version is *parked* if it faults before it has ever succeeded, or on three new messages in a row. One success
-/// ends that. Its faults then use no attempt unless they had effects, so a bad deploy dead-letters nothing.
+/// A version is *parked* if it faults before it has ever succeeded, or on three new messages in a
+/// row. A message is new if the version hasn't faulted on it before. While a version is parked, its
+/// faults use no attempt unless they had effects, so a bad deploy dead-letters nothing. One success
+/// unparks it.
 #[derive(Debug, Default)]
 pub struct Health {
+    /// The version has succeeded in this process.
     succeeded: bool,
-    /// It has succeeded here, on another relay, or before a restart.
-    is_proven: bool,
-    /// It was denied a host or a secret before its first success in this process.
+    /// The version has succeeded in this process, on another relay, or before a restart.
+    is_known_to_work: bool,
+    /// The version was denied a host or a secret before its first success in this process.
     was_denied: bool,
-    faults: Option<Streak>,
-    /// The first new messages of the streak.
-    messages: Vec<MessageId>,
-    /// The first attempts that asked for a retry before any request.
-    unaided_retries: u32,
+    fault_streak: Option<Streak>,
+    /// The first few new messages of the streak, so that none of them is counted twice.
+    faulted_messages: Vec<MessageId>,
+    /// How many first attempts have asked for a retry without making a request.
+    retries_without_request: u32,
     /// The earliest time of the next final attempt, if a fault of the streak had effects.
     next_final_attempt: Option<Instant>,
     /// The earliest time of the next call, if the last fault exhausted the CPU or memory.
@@ -72,21 +80,21 @@ pub struct Health {
 impl Health {
     /// Records a success, which clears all earlier faults.
     pub fn succeeded(&mut self) {
-        *self = Health { succeeded: true, is_proven: true, ..Health::default() };
+        *self = Health { succeeded: true, is_known_to_work: true, ..Health::default() };
     }
 
     /// Notes that the version has delivered a message in another process. Unlike a success, that clears no faults.
     #[doc(hidden)]
-    pub fn prove(&mut self) {
-        self.is_proven = !self.was_denied;
+    pub fn note_success_elsewhere(&mut self) {
+        self.is_known_to_work = !self.was_denied;
     }
 
-    /// Notes that it was denied a host or a secret. This process may lack a secret that the others had, so their
-    /// successes no longer count.
+    /// Notes that the version was denied a host or a secret. This process may lack a secret that
+    /// other processes had, so their successes no longer count.
     #[doc(hidden)]
     pub fn note_denial(&mut self) {
         self.was_denied = !self.succeeded;
-        self.is_proven = self.succeeded;
+        self.is_known_to_work = self.succeeded;
     }
 
     /// Whether this version has delivered a message in this process.
@@ -96,14 +104,15 @@ impl Health {
 
     /// Records a fault and returns who is to blame. Don't call it for deadlines, which the target may have caused.
     pub fn record(&mut self, fault: Fault, now: Instant) -> Blame {
+        // The plugin probably threw the target's error, which says nothing about the version.
         if fault.had_effects && fault.target_failed {
             return Blame::Message;
         }
-        let is_new_message = fault.is_new_message && !self.messages.contains(&fault.message);
-        if is_new_message && self.messages.len() < MESSAGES_MAX as usize {
-            self.messages.push(fault.message);
+        let is_new_message = fault.is_new_message && !self.faulted_messages.contains(&fault.message);
+        if is_new_message && self.faulted_messages.len() < PARKED_AFTER_MESSAGES as usize {
+            self.faulted_messages.push(fault.message);
         }
-        self.faults = Some(Streak::after(self.faults, is_new_message, now));
+        self.fault_streak = Some(Streak::after(self.fault_streak, is_new_message, now));
         // A pause as long as the call leaves at least half of a core to other plugins.
         self.next_call = fault.exhausted.map(|cpu| if cpu < PAUSE_MIN { now } else { now + cpu });
         if fault.had_effects {
@@ -118,15 +127,19 @@ impl Health {
         self.record(Fault::on(message), now)
     }
 
-    /// Records a retry that the plugin asked for before any request, and returns whether it counts as a fault. On a
-    /// version that has never succeeded it suggests a wrong setting, but only once it repeats or would be fatal.
+    /// Records that the plugin asked for a retry without making a request, and returns whether that
+    /// counts as a fault.
+    ///
+    /// On a version that has never succeeded, such a retry suggests a wrong setting. It counts once
+    /// it has happened on three first attempts, or if it would dead-letter the message.
     pub fn suspects_retry(&mut self, is_first_attempt: bool, is_final_attempt: bool) -> bool {
-        self.unaided_retries = self.unaided_retries.saturating_add(is_first_attempt.into());
-        !self.is_proven && (is_final_attempt || self.unaided_retries >= MESSAGES_MAX)
+        self.retries_without_request = self.retries_without_request.saturating_add(is_first_attempt.into());
+        !self.is_known_to_work && (is_final_attempt || self.retries_without_request >= PARKED_AFTER_MESSAGES)
     }
 
-    /// Returns whether a message may make its final attempt now, and counts it. A parked version whose faults have
-    /// effects would otherwise dead-letter a backlog at full speed.
+    /// Returns whether a message may make its final attempt now. If so, the next one may have to
+    /// wait. Without this limit, a parked version whose faults have effects would dead-letter a
+    /// backlog at full speed.
     pub fn admits_final_attempt(&mut self, now: Instant) -> bool {
         match self.next_final_attempt.filter(|_| self.is_parked()) {
             Some(next) if now < next => return false,
@@ -145,40 +158,41 @@ impl Health {
     }
 
     pub fn is_parked(&self) -> bool {
-        self.faults.is_some_and(|faults| !self.is_proven || faults.messages >= MESSAGES_MAX)
+        self.fault_streak.is_some_and(|streak| !self.is_known_to_work || streak.messages >= PARKED_AFTER_MESSAGES)
     }
 
-    /// Returns whether it keeps exhausting its CPU or memory, and so gets one call at a time.
+    /// Returns whether the version keeps exhausting its CPU or memory, and so gets one call at a
+    /// time.
     pub fn is_throttled(&self) -> bool {
         self.is_parked() && self.next_call.is_some()
     }
 
-    /// Returns whether it has failed so often that logging each call would flood the log.
+    /// Returns whether the version has failed so often that logging each call would flood the log.
     pub fn is_noisy(&self) -> bool {
-        self.faults.is_some_and(Streak::is_long)
+        self.fault_streak.is_some_and(Streak::is_long)
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::failure::moment;
+    use crate::failure::test_start;
 
     const SECOND: Duration = Duration::from_secs(1);
 
-    fn new(message: u128) -> Fault {
+    fn first_fault(message: u128) -> Fault {
         Fault::on(MessageId(uuid::Uuid::from_u128(message)))
     }
 
-    fn again(message: u128) -> Fault {
-        Fault { is_new_message: false, ..new(message) }
+    fn repeated_fault(message: u128) -> Fault {
+        Fault { is_new_message: false, ..first_fault(message) }
     }
 
     fn after_a_send(message: u128) -> Fault {
-        Fault { had_effects: true, ..new(message) }
+        Fault { had_effects: true, ..first_fault(message) }
     }
 
-    fn proven() -> Health {
+    fn after_a_success() -> Health {
         let mut health = Health::default();
         health.succeeded();
         health
@@ -186,46 +200,48 @@ mod tests {
 
     #[test]
     fn a_version_that_never_succeeded_is_parked_at_its_first_fault_and_still_gets_messages() {
-        let (mut health, now) = (Health::default(), moment());
+        let (mut health, now) = (Health::default(), test_start());
 
-        assert_eq!(health.record(new(1), now), Blame::Plugin);
+        assert_eq!(health.record(first_fault(1), now), Blame::Plugin);
         assert_eq!(health.admission(now), Admission::Trial);
     }
 
     #[test]
-    fn a_proof_from_another_process_blames_a_lone_message_but_not_many() {
+    fn after_a_success_in_another_process_single_messages_are_blamed_until_three_fail() {
         let mut health = Health::default();
-        health.record(new(1), moment());
+        health.record(first_fault(1), test_start());
 
-        health.prove();
+        health.note_success_elsewhere();
 
-        let blamed = [again(1), new(2), new(3)].map(|fault| health.record(fault, moment()));
+        let blamed =
+            [repeated_fault(1), first_fault(2), first_fault(3)].map(|fault| health.record(fault, test_start()));
         assert_eq!(blamed, [Blame::Message, Blame::Message, Blame::Plugin]);
     }
 
     #[test]
     fn retries_of_bad_messages_never_park_a_version_that_has_worked() {
-        let mut health = proven();
+        let mut health = after_a_success();
 
-        assert!((0..100).all(|n| health.record(new(0), moment()) == Blame::Message
-            && health.record(again(n), moment()) == Blame::Message));
-        assert_eq!(health.admission(moment()), Admission::Open);
+        assert!((0..100).all(|n| health.record(first_fault(0), test_start()) == Blame::Message
+            && health.record(repeated_fault(n), test_start()) == Blame::Message));
+        assert_eq!(health.admission(test_start()), Admission::Open);
     }
 
     #[test]
     fn three_new_messages_in_a_row_park_a_version_until_a_success() {
-        let mut health = proven();
+        let mut health = after_a_success();
 
-        let blamed = [new(1), new(2), new(3), again(1)].map(|fault| health.record(fault, moment()));
+        let blamed = [first_fault(1), first_fault(2), first_fault(3), repeated_fault(1)]
+            .map(|fault| health.record(fault, test_start()));
         health.succeeded();
 
         assert_eq!(blamed, [Blame::Message, Blame::Message, Blame::Plugin, Blame::Plugin]);
-        assert_eq!(health.record(new(1), moment()), Blame::Message);
+        assert_eq!(health.record(first_fault(1), test_start()), Blame::Message);
     }
 
     #[test]
     fn a_fault_with_effects_always_uses_an_attempt_and_final_attempts_are_then_paced() {
-        let (mut health, now) = (Health::default(), moment());
+        let (mut health, now) = (Health::default(), test_start());
 
         assert_eq!(health.record(after_a_send(1), now), Blame::Message);
 
@@ -236,19 +252,19 @@ mod tests {
     }
 
     #[test]
-    fn throwing_a_targets_rejection_says_nothing_about_the_version() {
+    fn rethrowing_a_targets_rejection_does_not_park_the_version() {
         let mut health = Health::default();
 
-        (0..30).for_each(|n| _ = health.record(Fault { target_failed: true, ..after_a_send(n) }, moment()));
+        (0..30).for_each(|n| _ = health.record(Fault { target_failed: true, ..after_a_send(n) }, test_start()));
 
-        assert!(!health.is_parked() && health.admits_final_attempt(moment()));
+        assert!(!health.is_parked() && health.admits_final_attempt(test_start()));
     }
 
     #[test]
     fn a_version_that_keeps_exhausting_its_cpu_pauses_as_long_as_it_ran() {
-        let (mut health, now) = (Health::default(), moment());
+        let (mut health, now) = (Health::default(), test_start());
 
-        health.record(Fault { exhausted: Some(SECOND), ..new(1) }, now);
+        health.record(Fault { exhausted: Some(SECOND), ..first_fault(1) }, now);
 
         assert!(health.is_throttled());
         assert_eq!(health.admission(now), Admission::Parked { until: now + SECOND });
@@ -256,13 +272,13 @@ mod tests {
     }
 
     #[test]
-    fn a_retry_before_any_request_is_suspect_only_if_it_repeats_or_is_fatal() {
+    fn a_retry_without_a_request_is_a_fault_only_if_it_repeats_or_is_the_final_attempt() {
         let mut health = Health::default();
 
         let suspected = [true, false, false, true, true].map(|is_first| health.suspects_retry(is_first, false));
 
         assert_eq!(suspected, [false, false, false, false, true]);
         assert!(Health::default().suspects_retry(true, true));
-        assert!(!proven().suspects_retry(true, true));
+        assert!(!after_a_success().suspects_retry(true, true));
     }
 }

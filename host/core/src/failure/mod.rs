@@ -1,36 +1,43 @@
-//! The failure policy: what a failed call may do to other messages.
+//! The failure policy: how a failed call may affect other messages.
 //!
-//! Any guess at who is to blame can be wrong, so a wrong guess has to be harmless. The policy therefore slows retries,
-//! and never first attempts:
+//! When a call fails, the relay has to guess whether the message, the plugin or the target is to
+//! blame. Any guess can be wrong, so a wrong guess has to be harmless. The policy therefore slows
+//! retries, and never first attempts. These are its rules, with the code that implements them:
 //!
-//! 1. Other messages' failures don't hold back a first attempt ([`RetryShare`], [`Ended::conclude`] for keys).
-//! 2. A call that may have had an effect uses an attempt ([`Health`]), and repeated releases back off.
-//! 3. A failure reaches only as far as its cause ([`Dependency`], [`Outages`]).
-//! 4. A bad deploy that has no effects dead-letters nothing, while a lone poison message still dies ([`Health`]).
-//! 5. When a cause has recovered, the messages that failed for it are retried ([`Sleepers`]).
+//! 1. The failures of other messages don't delay a first attempt ([`RetryShare`], and
+//!    [`EndedAttempt::conclude`] for messages with a key).
+//! 2. A call that may have had an effect uses an attempt ([`Health`]). A message that is repeatedly
+//!    released without using one backs off.
+//! 3. A failure only affects the messages that depend on its cause ([`Dependency`], [`Outages`]).
+//! 4. A bad deploy whose calls have no effects dead-letters nothing, while a single poison message
+//!    is still dead-lettered ([`Health`]).
+//! 5. When a cause has recovered, the messages that failed because of it are retried early
+//!    ([`EarlyRetries`]).
 //! 6. No message is dead-lettered sooner than its retry policy implies ([`Wait`]).
-//! 7. Whatever waits is visible: it is `pending` or `held`, and its history says why.
-//! 8. A message that its target would accept isn't notably later than in a plain queue.
-//! 9. A target that says "slow down" is obeyed ([`crate::pacing`]), and a throttled call uses no attempt.
-//! 10. A target whose first attempts time out gets fewer calls at a time ([`crate::concurrency`]).
+//! 7. Every waiting message is visible: it is `pending` or `held`, and its history says why.
+//! 8. A message that its target would accept isn't delivered much later than by a plain queue.
+//! 9. If a target asks us to slow down, we do ([`crate::pacing`]), and a throttled call uses no
+//!    attempt.
+//! 10. A target whose first attempts time out gets fewer concurrent calls ([`crate::concurrency`]).
 //! 11. A slow destination doesn't take the slots of the others.
-//! 12. Only evidence about load slows a destination.
+//! 12. A destination is only slowed if there is evidence that it is overloaded.
 
 mod conclude;
 mod dead_letter;
 mod dependency;
+mod early_retries;
 mod health;
 mod off_schedule;
 mod outages;
 mod previous;
-mod share;
-mod sleepers;
+mod retry_share;
 mod streak;
 mod wait;
 
-pub use conclude::{Conclusion, Ended};
+pub use conclude::{Conclusion, EndedAttempt};
 pub use dead_letter::{dead_letter_event, is_dead_letter_event};
 pub use dependency::{CallDetails, Contacts, Dependency};
+pub use early_retries::{DelayedMessage, EarlyRetries, Position};
 pub use health::{Admission, Fault, Health};
 #[doc(hidden)]
 pub use off_schedule::{HELD_BACK, HOLD_MAX};
@@ -38,14 +45,18 @@ pub use outages::{Outage, Outages};
 #[doc(hidden)]
 pub use previous::{Carryover, Previous};
 #[doc(hidden)]
-pub use share::SlotUse;
-pub use share::{Pick, RetryShare, retry_slots};
-pub use sleepers::{Position, Sleeper, Sleepers};
+pub use retry_share::SlotUse;
+pub use retry_share::{Pick, RetryShare, retry_slots};
 pub use streak::Streak;
 pub use wait::{LastAttempt, Past, Wait};
 
-/// A moment for a test to start from.
+/// The earlier name of this type, which released programs use.
+pub use conclude::EndedAttempt as Ended;
+/// The earlier names of these types, which released programs use.
+pub use early_retries::{DelayedMessage as Sleeper, EarlyRetries as Sleepers};
+
+/// Returns an instant for a test to start from.
 #[cfg(test)]
-pub(crate) fn moment() -> std::time::Instant {
+pub(crate) fn test_start() -> std::time::Instant {
     std::time::Instant::now()
 }

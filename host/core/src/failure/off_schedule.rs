@@ -1,112 +1,133 @@
-//! Concludes the attempts that don't follow the plain schedule: those that were held back or throttled, and the head of an
-//! ordered key whose target is down.
+//! Concludes the attempts that ordinary backoff doesn't suit. There are three cases:
+//!
+//! - The message was *held back*: it sent nothing, because its destination had no room.
+//! - The call was *throttled* by its target, and is repeated without using an attempt.
+//! - The message is the *head* (the first unfinished message) of an ordered key, and its target is
+//!   down. It is retried more often than backoff would, to *probe* whether the target is back.
+//!
+//! [`Wait`] explains the plain schedule, and what it means to wake a message.
 
 use std::time::Duration;
 
-use super::conclude::{Conclusion, Ended, milliseconds};
+use super::conclude::{Conclusion, EndedAttempt, milliseconds};
 use super::{Dependency, Wait};
-use crate::{Attempt, Blame, Jitter, Order, Outcome, Reason, Rest, RetryPolicy, Target, Transition};
+use crate::{Attempt, Blame, Jitter, KeyPause, Order, Outcome, Reason, RetryPolicy, Target, Transition};
 
-/// The most throttled calls of a message that use no attempt.
+/// How many times a message's throttled call is repeated without using an attempt.
 const THROTTLED_REPEATS_MAX: u8 = 10;
 
-/// The longest that a message is held back at once.
+/// The longest delay that a held-back message is given.
 pub const HOLD_MAX: Duration = Duration::from_secs(24 * 3600);
 
-/// How the error in the history of a held-back message starts.
+/// The start of the error that is stored in a held-back message's history.
 pub const HELD_BACK: &str = "held back until its turn";
 
 /// The shortest interval between the probes of an ordered key.
-const PROBE_EVERY: Duration = Duration::from_secs(15);
+const PROBE_INTERVAL_MIN: Duration = Duration::from_secs(15);
 
 #[doc(hidden)]
-impl Ended<'_> {
-    /// Releases a message until its turn in the line `cause`, which is expected `within` this time.
+impl EndedAttempt<'_> {
+    /// Releases a held-back message without using an attempt. `cause` identifies the
+    /// [`crate::pacing::Line`] that it waits in, and `within` is how soon its destination is
+    /// expected to have room for it.
     pub fn conclude_held_back(&self, cause: Dependency, within: Duration) -> Conclusion {
-        let after = self.before_expiry(within.min(HOLD_MAX)).max(Duration::from_secs(1));
+        let after = self.cap_before_expiry(within.min(HOLD_MAX)).max(Duration::from_secs(1));
         let wait = Wait {
             cause,
             delay_ms: milliseconds(after),
-            // Only its turn wakes it, not a recovery.
+            // A recovery must not wake the message. It is only woken when its destination has room.
             earliest_ms: milliseconds(after),
-            plain_ms: milliseconds(self.past.lead()),
+            plain_ms: milliseconds(self.past.ahead_of_schedule()),
             failing_ms: milliseconds(self.past.failing_for()),
             releases: self.past.releases(),
             is_slowed: false,
         };
         let transition = Transition::Released { after, reason: Reason::Overload, error: HELD_BACK.into() };
-        Conclusion { transition, rest: Rest::default(), wait: Some(wait) }
+        Conclusion { transition, rest: KeyPause::default(), wait: Some(wait) }
     }
 
-    /// Repeats a throttled call like a retry, but without using an attempt. Returns `None` if the message has had too many
-    /// `repeats`, or the plugin has finished it.
-    pub fn conclude_throttled(&self, repeats: u8, draw: impl FnMut() -> Jitter) -> Option<Conclusion> {
+    /// Schedules a throttled call like a retry, but without using an attempt. `repeats` is how
+    /// often that was done for the message before.
+    ///
+    /// Returns `None` if the message has had too many repeats, or if the outcome is not one that is
+    /// retried with backoff.
+    pub fn conclude_throttled(&self, repeats: u8, draw_jitter: impl FnMut() -> Jitter) -> Option<Conclusion> {
         let is_retry = matches!(self.outcome, Outcome::Retry { .. } | Outcome::Fault { blame: Blame::Message, .. });
         if !is_retry || repeats >= THROTTLED_REPEATS_MAX {
             return None;
         }
+        // Treat each repeat as a further attempt of an endless policy, so that the delay grows and
+        // the message is never dead-lettered.
         let policy = RetryPolicy { max_attempts: u32::MAX, ..self.policy.clone() };
         let attempt = Attempt(self.attempt.0.saturating_add(repeats.into()));
-        let repeat = Ended { policy: &policy, attempt, ..*self };
-        let mut conclusion = repeat.limit_backoff_after_probes(repeat.conclude(None, draw));
+        let repeat = EndedAttempt { policy: &policy, attempt, ..*self };
+        let mut conclusion = repeat.limit_backoff_after_probes(repeat.conclude(None, draw_jitter));
         if let Transition::Pending { after, reason, error } = conclusion.transition {
             conclusion.transition = Transition::Released { after, reason, error };
         }
         Some(conclusion)
     }
 
-    /// Brings the retry of an ordered key's head forward while its target is down. The key's other messages are held, so
-    /// nothing else would notice that the target is back.
+    /// Retries the head of an ordered key sooner while its target is down. The key's other messages
+    /// are held, so nothing else would notice that the target is back.
     ///
-    /// A probe that sent nothing uses no attempt. One that did borrows its attempt, so those come more rarely, and the last
-    /// attempts make up for the time.
+    /// A probe that had no effects uses no attempt, as long as the message is ahead of its plain
+    /// schedule. Any other probe uses a later attempt early. Probes with effects are therefore
+    /// rarer, and the last attempts wait longer to make up for the time.
     pub fn probe_sooner(&self, mut conclusion: Conclusion, had_effects: bool) -> Conclusion {
         let (Transition::Pending { after, reason, error }, Some(wait)) =
             (&mut conclusion.transition, &mut conclusion.wait)
         else {
             return conclusion;
         };
-        if !self.is_head() || self.target != Target::Failed || self.past.expires_in.is_some_and(|left| left < *after) {
+        let expires_before_retry = self.past.expires_in.is_some_and(|left| left < *after);
+        if !self.is_head_of_ordered_key() || self.target != Target::Failed || expires_before_retry {
             return conclusion;
         }
-        let requested = self.requested(&conclusion.rest);
+        let required = self.required_delay(&conclusion.rest);
         let shortest = self.shortest_probe_delay(&conclusion.rest);
+        // The longer the message has been failing, the rarer its probes get.
         let interval = shortest.max(self.past.failing_for() / if had_effects { 2 } else { 60 });
-        let lead = self.lead();
+        let ahead = self.ahead_of_schedule();
         let attempts_left = self.policy.max_attempts.saturating_sub(self.attempt.0);
-        let is_free = !had_effects && !lead.is_zero();
-        let probe_after = if is_free {
-            wait.plain_ms = milliseconds(lead.saturating_sub(self.took));
-            interval.min(lead).max(requested)
+        let uses_no_attempt = !had_effects && !ahead.is_zero();
+        let probe_after = if uses_no_attempt {
+            wait.plain_ms = milliseconds(ahead.saturating_sub(self.took));
+            interval.min(ahead).max(required)
         } else if attempts_left > 1 {
-            interval.min(*after + self.before_expiry(lead / attempts_left))
+            // Spread the time that has to be made up over the remaining attempts.
+            interval.min(*after + self.cap_before_expiry(ahead / attempts_left))
         } else {
             return conclusion;
         };
         if wait.is_slowed {
-            // Other messages probe now. The time that this one has borrowed must not keep a recovery from waking it.
+            // Many messages are failing, so others serve as probes and this one keeps its long
+            // delay. A recovery must still be able to wake it, however far ahead of schedule it is.
             wait.earliest_ms = wait.earliest_ms.min(milliseconds(probe_after));
         } else {
             *after = probe_after;
             wait.delay_ms = milliseconds(probe_after);
-            wait.earliest_ms = milliseconds(requested.min(probe_after));
+            wait.earliest_ms = milliseconds(required.min(probe_after));
         }
-        if is_free {
+        if uses_no_attempt {
             conclusion.transition =
                 Transition::Released { after: *after, reason: *reason, error: std::mem::take(error) };
         }
         conclusion
     }
 
-    /// Limits the delay of an ordered key's head to the time that it has been failing, if its probes have borrowed more than
-    /// that. They raised its attempt's number, so one more failure after an outage would block the key for the longest delay.
+    /// Caps the delay of an ordered key's head at the time for which it has been failing, if probes
+    /// have put it further ahead of its plain schedule than that.
+    ///
+    /// The probes have raised its attempt number. Without the cap, one more failure after an outage
+    /// would block the key for the longest backoff delay.
     pub fn limit_backoff_after_probes(&self, mut conclusion: Conclusion) -> Conclusion {
         let longest = self.shortest_probe_delay(&conclusion.rest).max(self.past.failing_for());
         if let (Transition::Pending { after, .. }, Some(wait)) = (&mut conclusion.transition, &mut conclusion.wait)
-            && self.is_head()
+            && self.is_head_of_ordered_key()
             && !wait.is_slowed
-            && self.lead() > longest
-            && !self.policy.is_final(Attempt(self.attempt.0.saturating_add(1)))
+            && self.ahead_of_schedule() > longest
+            && !self.is_next_attempt_final()
         {
             *after = longest.min(*after);
             wait.delay_ms = milliseconds(*after);
@@ -115,11 +136,11 @@ impl Ended<'_> {
         conclusion
     }
 
-    fn is_head(&self) -> bool {
+    fn is_head_of_ordered_key(&self) -> bool {
         matches!(self.claim.order, Order::ByKey { .. }) && self.claim.message.key.is_some()
     }
 
-    fn shortest_probe_delay(&self, rest: &Rest) -> Duration {
-        PROBE_EVERY.max(self.policy.backoff.base).max(self.requested(rest)).max(rest.time)
+    fn shortest_probe_delay(&self, pause: &KeyPause) -> Duration {
+        PROBE_INTERVAL_MIN.max(self.policy.backoff.base).max(self.required_delay(pause)).max(pause.time)
     }
 }

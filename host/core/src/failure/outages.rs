@@ -1,4 +1,11 @@
 //! Tracks which of each plugin's dependencies are down, and when they recovered.
+//!
+//! Failures in a row, over at least five seconds, have two thresholds:
+//!
+//! - After five failures, a dependency is *down*. Its next success is a recovery, which wakes the
+//!   messages that wait for it. If no call tries it for a while, one of them is woken as a *probe*.
+//! - After the first attempts of twenty messages have failed, it has an *outage*. Retries are then
+//!   *slowed*: they get longer delays than their backoff would give them.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -6,34 +13,38 @@ use std::time::{Duration, Instant};
 
 use super::{Contacts, Dependency, LastAttempt, Streak};
 
-/// Failures in a row mean nothing until they have lasted this long.
-const LASTING: Duration = Duration::from_secs(5);
+/// Failures in a row are ignored until they have lasted this long.
+const STREAK_DURATION_MIN: Duration = Duration::from_secs(5);
 /// A dependency is down after this many failures in a row. Its next success then wakes the messages that wait for it.
-pub(super) const DOWN_AFTER: u32 = 5;
+pub(super) const DOWN_AFTER_FAILURES: u32 = 5;
 /// Retries are slowed after the first attempts of this many messages in a row have failed.
-const SLOWED_AFTER: u32 = 20;
-/// The shortest and the longest interval between probes. It is a sixtieth of the outage so far.
-const PROBE_EVERY: (Duration, Duration) = (Duration::from_secs(3), Duration::from_secs(15));
-/// A dependency is forgotten after this long without a call or a look at it.
+const SLOWED_AFTER_MESSAGES: u32 = 20;
+/// The interval between probes is a sixtieth of the outage so far, within these bounds.
+const PROBE_INTERVAL_MIN: Duration = Duration::from_secs(3);
+const PROBE_INTERVAL_MAX: Duration = Duration::from_secs(15);
+/// A dependency is forgotten if it hasn't failed, and nobody has asked whether to wake its
+/// messages, for this long.
 const FORGOTTEN_AFTER: Duration = Duration::from_secs(3600);
 /// The most dependencies of one plugin that are tracked. Messages may name any number of origins.
 const DEPENDENCIES_MAX: usize = 100_000;
 
-/// What one relay has seen of the dependencies that failed lately. Its outboxes share it.
+/// What one relay knows about the dependencies that have failed recently, by plugin. All of the
+/// relay's outboxes share it.
 #[derive(Debug, Default)]
 pub struct Outages {
-    plugins: BTreeMap<Arc<str>, BTreeMap<Dependency, Record>>,
+    plugins: BTreeMap<Arc<str>, BTreeMap<Dependency, DependencyState>>,
     next_cleanup: Option<Instant>,
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Record {
+struct DependencyState {
     streak: Option<Streak>,
     /// The rows of waiting messages show that it was down, and this relay has seen no success since.
     was_down: bool,
     is_slowed: bool,
+    /// When a call last failed, or a probe was last woken.
     last_call: Instant,
-    last_look: Instant,
+    last_checked: Instant,
     succeeded_at: Option<Instant>,
     recovered_at: Option<Instant>,
 }
@@ -41,114 +52,131 @@ struct Record {
 /// The state of a dependency after a failure.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Outage {
-    /// How long it has been failing for all messages, if it has.
+    /// How long the dependency has been failing for all messages, or `None` if it has no outage.
     pub lasted: Option<Duration>,
-    /// Whether this failure is the first that is slowed.
+    /// Whether this failure starts the outage, and so is the first whose retry is slowed.
     pub is_new: bool,
-    /// Whether it has failed so often that logging each failure would flood the log.
+    /// Whether the dependency has failed so often that logging each failure would flood the log.
     pub is_noisy: bool,
 }
 
 /// What to do with the messages that wait for a dependency.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Status {
-    Wait,
-    /// It is down, and no call has tried it lately.
+pub(super) enum WakeDecision {
+    KeepWaiting,
+    /// The dependency is down, and no call has tried it recently. Wake one message to try it.
     Probe,
+    /// The dependency recovered at this time. Wake its messages.
     Recovered(Instant),
 }
 
 impl Outages {
     /// Records a failed attempt.
     pub fn failed(&mut self, plugin: &Arc<str>, cause: Dependency, is_first_attempt: bool, now: Instant) -> Outage {
-        let Some(record) = self.record(plugin, cause, now) else { return Outage::default() };
-        let streak = Streak::after(record.streak, is_first_attempt, now);
-        let lasted = Some(streak.lasted(now)).filter(|lasted| streak.messages >= SLOWED_AFTER && *lasted >= LASTING);
-        let is_new = lasted.is_some() && !record.is_slowed;
-        *record =
-            Record { streak: Some(streak), is_slowed: lasted.is_some(), last_call: now, last_look: now, ..*record };
+        let Some(state) = self.state_mut(plugin, cause, now) else { return Outage::default() };
+        let streak = Streak::after(state.streak, is_first_attempt, now);
+        let is_outage = streak.messages >= SLOWED_AFTER_MESSAGES && streak.lasted(now) >= STREAK_DURATION_MIN;
+        let lasted = is_outage.then_some(streak.lasted(now));
+        let is_new = lasted.is_some() && !state.is_slowed;
+        *state = DependencyState {
+            streak: Some(streak),
+            is_slowed: lasted.is_some(),
+            last_call: now,
+            last_checked: now,
+            ..*state
+        };
         Outage { lasted, is_new, is_noisy: streak.is_long() }
     }
 
-    /// Records a success, and returns how long the outage that it ends had lasted, if retries were slowed.
+    /// Records a success of every dependency in `contacts`. If that ends an outage, returns how
+    /// long the outage lasted.
     pub fn succeeded(&mut self, plugin: &str, contacts: &Contacts, now: Instant) -> Option<Duration> {
         self.clean_up(now);
-        let (records, mut ended) = (self.plugins.get_mut(plugin)?, None);
+        let (states, mut ended_outage) = (self.plugins.get_mut(plugin)?, None);
         for dependency in contacts.all() {
-            let Some(record) = records.get_mut(&dependency) else { continue };
-            if record.is_down(now) {
-                record.recovered_at = Some(now);
+            let Some(state) = states.get_mut(&dependency) else { continue };
+            if state.is_down(now) {
+                state.recovered_at = Some(now);
             }
-            ended = ended.max(record.streak.filter(|_| record.is_slowed).map(|streak| streak.lasted(now)));
-            *record = Record { streak: None, was_down: false, is_slowed: false, succeeded_at: Some(now), ..*record };
+            ended_outage = ended_outage.max(state.streak.filter(|_| state.is_slowed).map(|streak| streak.lasted(now)));
+            *state =
+                DependencyState { streak: None, was_down: false, is_slowed: false, succeeded_at: Some(now), ..*state };
         }
-        ended
+        ended_outage
     }
 
     /// Returns whether every call that used the dependency has failed for a while.
     #[doc(hidden)]
     pub fn is_down(&self, plugin: &str, cause: Dependency, now: Instant) -> bool {
-        self.plugins.get(plugin).and_then(|records| records.get(&cause)).is_some_and(|record| record.is_down(now))
+        self.plugins.get(plugin).and_then(|states| states.get(&cause)).is_some_and(|state| state.is_down(now))
     }
 
-    /// Returns whether a message keeps failing although the dependency works for others. `last` is its attempt before the one
-    /// that has just failed.
+    /// Returns whether a message keeps failing although the dependency works for other messages.
+    /// `last` is the message's attempt before the one that has just failed.
     #[doc(hidden)]
     pub fn fails_alone(&self, plugin: &str, cause: Dependency, last: &LastAttempt, now: Instant) -> bool {
-        let Some(record) = self.plugins.get(plugin).and_then(|records| records.get(&cause)) else { return false };
-        let is_since_last = |at: Option<Instant>| at.is_some_and(|at| now.saturating_duration_since(at) < last.age);
-        // The backlog of an outage may take its target down again, which takes a while to notice.
+        let Some(state) = self.plugins.get(plugin).and_then(|states| states.get(&cause)) else { return false };
+        let is_after_last_attempt =
+            |at: Option<Instant>| at.is_some_and(|at| now.saturating_duration_since(at) < last.age);
+        // The backlog of an outage may overload the target again, which takes a while to notice. So
+        // a message of that backlog is not blamed.
         let was_in_outage = last.wait.is_some_and(|wait| {
-            wait.awaits_recovery() || (wait.cause != Dependency::MESSAGE && is_since_last(record.recovered_at))
+            wait.awaits_recovery() || (wait.cause != Dependency::MESSAGE && is_after_last_attempt(state.recovered_at))
         });
-        last.attempt >= DOWN_AFTER && is_since_last(record.succeeded_at) && !was_in_outage && !record.is_down(now)
+        last.attempt >= DOWN_AFTER_FAILURES
+            && is_after_last_attempt(state.succeeded_at)
+            && !was_in_outage
+            && !state.is_down(now)
     }
 
-    /// Notes that a message has been waiting for `age` for a dependency that was down, perhaps for another relay.
-    pub(super) fn adopt(&mut self, plugin: &Arc<str>, cause: Dependency, age: Duration, now: Instant) {
-        let Some(record) = self.record(plugin, cause, now) else { return };
-        record.was_down |= record.recovered_at.is_none_or(|at| now.saturating_duration_since(at) > age);
+    /// Notes a stored message which shows that the dependency was down `age` ago. Another relay may
+    /// have written it. It is ignored if this relay has seen a recovery since then.
+    pub(super) fn note_stored_outage(&mut self, plugin: &Arc<str>, cause: Dependency, age: Duration, now: Instant) {
+        let Some(state) = self.state_mut(plugin, cause, now) else { return };
+        state.was_down |= state.recovered_at.is_none_or(|at| now.saturating_duration_since(at) > age);
     }
 
-    /// Notes that a message was woken as a probe, so that other topics and outboxes send none.
-    pub(super) fn probed(&mut self, plugin: &Arc<str>, cause: Dependency, now: Instant) {
-        if let Some(record) = self.record(plugin, cause, now) {
-            record.last_call = now;
+    /// Notes that a message was woken as a probe, so that other topics and outboxes don't probe
+    /// too.
+    pub(super) fn note_probe(&mut self, plugin: &Arc<str>, cause: Dependency, now: Instant) {
+        if let Some(state) = self.state_mut(plugin, cause, now) {
+            state.last_call = now;
         }
     }
 
-    pub(super) fn status(&mut self, plugin: &str, cause: Dependency, now: Instant) -> Status {
-        let Some(record) = self.plugins.get_mut(plugin).and_then(|records| records.get_mut(&cause)) else {
-            return Status::Wait;
+    pub(super) fn wake_decision(&mut self, plugin: &str, cause: Dependency, now: Instant) -> WakeDecision {
+        let Some(state) = self.plugins.get_mut(plugin).and_then(|states| states.get_mut(&cause)) else {
+            return WakeDecision::KeepWaiting;
         };
-        record.last_look = now;
-        let lasted = record.streak.map_or(Duration::ZERO, |streak| streak.lasted(now));
-        match record.recovered_at {
+        state.last_checked = now;
+        let lasted = state.streak.map_or(Duration::ZERO, |streak| streak.lasted(now));
+        let probe_interval = (lasted / 60).clamp(PROBE_INTERVAL_MIN, PROBE_INTERVAL_MAX);
+        match state.recovered_at {
             // A few failures don't end a recovery, since some of the woken messages may be bad.
-            Some(at) if !record.was_down && !record.streak.is_some_and(Streak::is_long) => Status::Recovered(at),
-            _ if record.is_down(now) && now >= record.last_call + (lasted / 60).clamp(PROBE_EVERY.0, PROBE_EVERY.1) => {
-                Status::Probe
-            }
-            _ => Status::Wait,
+            Some(at) if !state.was_down && !state.streak.is_some_and(Streak::is_long) => WakeDecision::Recovered(at),
+            _ if state.is_down(now) && now >= state.last_call + probe_interval => WakeDecision::Probe,
+            _ => WakeDecision::KeepWaiting,
         }
     }
 
-    fn record(&mut self, plugin: &Arc<str>, cause: Dependency, now: Instant) -> Option<&mut Record> {
+    /// Returns the state of a dependency, and starts to track it if it is new. Returns `None` if
+    /// the plugin has too many dependencies for that.
+    fn state_mut(&mut self, plugin: &Arc<str>, cause: Dependency, now: Instant) -> Option<&mut DependencyState> {
         self.clean_up(now);
-        let records = self.plugins.entry(plugin.clone()).or_default();
-        if records.len() >= DEPENDENCIES_MAX {
-            return records.get_mut(&cause);
+        let states = self.plugins.entry(plugin.clone()).or_default();
+        if states.len() >= DEPENDENCIES_MAX {
+            return states.get_mut(&cause);
         }
-        let new = Record {
+        let new = DependencyState {
             streak: None,
             was_down: false,
             is_slowed: false,
             last_call: now,
-            last_look: now,
+            last_checked: now,
             succeeded_at: None,
             recovered_at: None,
         };
-        Some(records.entry(cause).or_insert(new))
+        Some(states.entry(cause).or_insert(new))
     }
 
     fn clean_up(&mut self, now: Instant) {
@@ -156,24 +184,26 @@ impl Outages {
             return;
         }
         self.next_cleanup = Some(now + FORGOTTEN_AFTER / 60);
-        self.plugins.retain(|_, records| {
-            records.retain(|_, record| now < record.last_look + FORGOTTEN_AFTER);
-            !records.is_empty()
+        self.plugins.retain(|_, states| {
+            states.retain(|_, state| now < state.last_checked + FORGOTTEN_AFTER);
+            !states.is_empty()
         });
     }
 }
 
-impl Record {
+impl DependencyState {
     fn is_down(&self, now: Instant) -> bool {
         self.was_down
-            || self.streak.is_some_and(|streak| streak.failures >= DOWN_AFTER && streak.lasted(now) >= LASTING)
+            || self.streak.is_some_and(|streak| {
+                streak.failures >= DOWN_AFTER_FAILURES && streak.lasted(now) >= STREAK_DURATION_MIN
+            })
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::failure::{Wait, moment};
+    use crate::failure::{Wait, test_start};
 
     fn using(dependency: Dependency) -> Contacts {
         let mut contacts = Contacts::default();
@@ -182,82 +212,98 @@ mod tests {
     }
 
     #[test]
-    fn only_lasting_failures_of_many_first_attempts_are_an_outage() {
-        let (plugin, cause, now) = ("shop".into(), Dependency::PLUGIN, moment());
+    fn an_outage_needs_many_failed_first_attempts_over_several_seconds() {
+        let (plugin, cause, now) = ("shop".into(), Dependency::PLUGIN, test_start());
         let after = |is_first, lasted| {
             let mut outages = Outages::default();
-            (0..SLOWED_AFTER).for_each(|_| _ = outages.failed(&plugin, cause, is_first, now));
+            (0..SLOWED_AFTER_MESSAGES).for_each(|_| _ = outages.failed(&plugin, cause, is_first, now));
             outages.failed(&plugin, cause, is_first, now + lasted).lasted
         };
 
         assert_eq!(
-            [after(true, LASTING), after(true, LASTING / 2), after(false, LASTING)],
-            [Some(LASTING), None, None]
+            [after(true, STREAK_DURATION_MIN), after(true, STREAK_DURATION_MIN / 2), after(false, STREAK_DURATION_MIN)],
+            [Some(STREAK_DURATION_MIN), None, None]
         );
     }
 
     #[test]
     fn an_outage_ends_only_with_a_success_that_used_its_dependency() {
-        let (plugin, now, mut outages) = ("shop".into(), moment(), Outages::default());
-        let (down, other, later) = (Dependency::origin(&"a"), Dependency::origin(&"b"), now + LASTING);
-        (0..DOWN_AFTER).for_each(|_| _ = outages.failed(&plugin, down, true, now));
+        let (plugin, now, mut outages) = ("shop".into(), test_start(), Outages::default());
+        let (down, other, later) = (Dependency::origin(&"a"), Dependency::origin(&"b"), now + STREAK_DURATION_MIN);
+        (0..DOWN_AFTER_FAILURES).for_each(|_| _ = outages.failed(&plugin, down, true, now));
 
         outages.succeeded(&plugin, &using(other), later);
         outages.succeeded("mail", &using(down), later);
-        assert_eq!(outages.status(&plugin, down, later), Status::Probe);
+        assert_eq!(outages.wake_decision(&plugin, down, later), WakeDecision::Probe);
 
         outages.succeeded(&plugin, &using(down), later);
-        assert_eq!(outages.status(&plugin, down, later), Status::Recovered(later));
+        assert_eq!(outages.wake_decision(&plugin, down, later), WakeDecision::Recovered(later));
     }
 
     #[test]
     fn a_message_fails_alone_only_if_it_has_failed_often_and_others_have_succeeded_meanwhile() {
         let plugin = "shop".into();
         let cause = Dependency::PLUGIN;
-        let now = moment();
+        let now = test_start();
         let fails_alone = |outages: &Outages, attempt, age| {
-            outages.fails_alone("shop", cause, &LastAttempt { attempt, age, ..LastAttempt::default() }, now + LASTING)
+            outages.fails_alone(
+                "shop",
+                cause,
+                &LastAttempt { attempt, age, ..LastAttempt::default() },
+                now + STREAK_DURATION_MIN,
+            )
         };
         let mut outages = Outages::default();
 
         outages.failed(&plugin, cause, false, now);
-        assert!(!fails_alone(&outages, DOWN_AFTER, 2 * LASTING), "nothing has succeeded");
+        assert!(!fails_alone(&outages, DOWN_AFTER_FAILURES, 2 * STREAK_DURATION_MIN), "nothing has succeeded");
 
         outages.succeeded(&plugin, &Contacts::default(), now);
-        assert!(fails_alone(&outages, DOWN_AFTER, 2 * LASTING));
-        assert!(!fails_alone(&outages, DOWN_AFTER - 1, 2 * LASTING), "it may just be unlucky");
-        assert!(!fails_alone(&outages, DOWN_AFTER, LASTING / 2), "the success came before its last attempt");
+        assert!(fails_alone(&outages, DOWN_AFTER_FAILURES, 2 * STREAK_DURATION_MIN));
+        assert!(!fails_alone(&outages, DOWN_AFTER_FAILURES - 1, 2 * STREAK_DURATION_MIN), "it may just be unlucky");
+        assert!(
+            !fails_alone(&outages, DOWN_AFTER_FAILURES, STREAK_DURATION_MIN / 2),
+            "the success came before its last attempt"
+        );
 
-        (0..DOWN_AFTER).for_each(|_| _ = outages.failed(&plugin, cause, true, now));
-        assert!(!fails_alone(&outages, DOWN_AFTER, 2 * LASTING), "an outage has begun");
+        (0..DOWN_AFTER_FAILURES).for_each(|_| _ = outages.failed(&plugin, cause, true, now));
+        assert!(!fails_alone(&outages, DOWN_AFTER_FAILURES, 2 * STREAK_DURATION_MIN), "an outage has begun");
     }
 
     #[test]
-    fn a_target_that_goes_down_again_makes_no_message_of_its_backlog_fail_alone() {
+    fn a_backlog_that_takes_its_target_down_again_is_not_blamed_on_its_messages() {
         let plugin = "shop".into();
         let cause = Dependency::PLUGIN;
-        let now = moment();
+        let now = test_start();
         let fails_alone = |failures_seen, wait| {
             let mut outages = Outages::default();
             (0..failures_seen).for_each(|_| _ = outages.failed(&plugin, cause, true, now));
-            outages.succeeded(&plugin, &Contacts::default(), now + LASTING);
-            let last = LastAttempt { attempt: DOWN_AFTER, age: LASTING, wait: Some(wait), ..LastAttempt::default() };
-            outages.fails_alone(&plugin, cause, &last, now + LASTING)
+            outages.succeeded(&plugin, &Contacts::default(), now + STREAK_DURATION_MIN);
+            let last = LastAttempt {
+                attempt: DOWN_AFTER_FAILURES,
+                age: STREAK_DURATION_MIN,
+                wait: Some(wait),
+                ..LastAttempt::default()
+            };
+            outages.fails_alone(&plugin, cause, &last, now + STREAK_DURATION_MIN)
         };
 
-        assert!(!fails_alone(DOWN_AFTER, Wait::default()));
+        assert!(!fails_alone(DOWN_AFTER_FAILURES, Wait::default()));
         assert!(!fails_alone(1, Wait { is_slowed: true, ..Wait::default() }), "another relay saw the outage");
-        assert!(fails_alone(DOWN_AFTER, Wait { cause: Dependency::MESSAGE, ..Wait::default() }), "it was bad before");
+        assert!(
+            fails_alone(DOWN_AFTER_FAILURES, Wait { cause: Dependency::MESSAGE, ..Wait::default() }),
+            "it was bad before"
+        );
     }
 
     #[test]
-    fn scattered_failures_leave_nothing_behind() {
-        let (plugin, now, mut outages) = ("shop".into(), moment(), Outages::default());
+    fn isolated_failures_are_forgotten() {
+        let (plugin, now, mut outages) = ("shop".into(), test_start(), Outages::default());
 
         outages.failed(&plugin, Dependency::PLUGIN, true, now);
         outages.failed(&plugin, Dependency::origin(&"never used again"), true, now);
         outages.succeeded(&plugin, &Contacts::default(), now);
-        assert_eq!(outages.status(&plugin, Dependency::PLUGIN, now), Status::Wait);
+        assert_eq!(outages.wake_decision(&plugin, Dependency::PLUGIN, now), WakeDecision::KeepWaiting);
 
         outages.succeeded(&plugin, &Contacts::default(), now + FORGOTTEN_AFTER);
         assert!(outages.plugins.is_empty());

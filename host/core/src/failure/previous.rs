@@ -1,4 +1,7 @@
-//! What one attempt leaves for the next, in the last entry of the message's history.
+//! What a claim returns about a message's earlier attempts.
+//!
+//! Most of it is read from the last entry of the message's history. [`Past`] is released API and
+//! can't get new fields, so [`Previous`] wraps it and adds the newer ones.
 
 use std::time::Duration;
 
@@ -6,7 +9,8 @@ use serde::{Deserialize, Serialize};
 
 use super::Past;
 
-/// All that a claim knows of a message's earlier attempts. The default is a new message.
+/// Everything that a claim knows about a message's earlier attempts. The default describes a new
+/// message.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Previous {
     pub past: Past,
@@ -15,17 +19,19 @@ pub struct Previous {
     pub age: Duration,
 }
 
-/// The stored facts that older relays ignore.
+/// State that one attempt passes to the next through the history. Older relays ignore it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Carryover {
-    /// It waits for its turn at a paced destination, which is the cause of its [`super::Wait`].
+    /// The message is held back for a paced destination. The `cause` of its [`super::Wait`]
+    /// identifies the [`crate::pacing::Line`] that it waits in.
     #[serde(skip_serializing_if = "is_default")]
     pub held_back: bool,
-    /// How many of its calls were throttled and used no attempt.
+    /// How many of the message's calls were throttled and used no attempt.
     #[serde(skip_serializing_if = "is_default")]
     pub throttled: u8,
-    /// The most messages in its next batch, after one that a single message may have made fail.
+    /// The maximum size of the message's next batch. It is set when a batch has failed and a single
+    /// bad message may be the reason.
     #[serde(skip_serializing_if = "is_default")]
     pub batch_max: Option<usize>,
 }

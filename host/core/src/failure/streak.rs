@@ -3,28 +3,28 @@
 use std::time::{Duration, Instant};
 
 /// A streak of more failures than this is long.
-const LONG: u32 = 20;
+const LONG_STREAK_FAILURES: u32 = 20;
 
 /// Failures in a row, without a success in between.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Streak {
     since: Instant,
     pub failures: u32,
-    /// How many of them were a message's first. Only these suggest that all messages fail, since a bad message fails
-    /// again and again.
+    /// How many of the failures were a message's first. Only these suggest that all messages fail,
+    /// because one bad message can fail again and again.
     pub messages: u32,
 }
 
 impl Streak {
-    /// Returns `before` with one more failure.
+    /// Returns the streak `before` with one more failure, or starts a new streak if it is `None`.
     pub fn after(before: Option<Streak>, is_new_message: bool, now: Instant) -> Streak {
         let Streak { since, failures, messages } = before.unwrap_or(Streak { since: now, failures: 0, messages: 0 });
         Streak { since, failures: failures.saturating_add(1), messages: messages.saturating_add(is_new_message.into()) }
     }
 
-    /// Returns whether there were too many failures to put down to a few bad messages.
+    /// Returns whether there were more failures than a few bad messages would explain.
     pub fn is_long(self) -> bool {
-        self.failures > LONG
+        self.failures > LONG_STREAK_FAILURES
     }
 
     /// Returns the time since the first failure.

@@ -1,4 +1,7 @@
-//! What a message's row remembers of its last failure, so that any relay can continue from it.
+//! What a message's row stores about its last failure, so that any relay can continue from there.
+//!
+//! A relay can *wake* a waiting message, which makes it due before its delay has passed. It does so
+//! when the cause of the failure has recovered, for example. [`Wait`] holds the limits for that.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,31 +10,35 @@ use serde::{Deserialize, Serialize};
 
 use super::Dependency;
 
-/// Why a message waits, and how early it may be woken. It is stored in the last entry of the history, and its times
-/// count from that entry.
+/// Why a message waits, and how early it may be woken. It is stored in the last entry of the
+/// history. `delay_ms`, `earliest_ms` and `plain_ms` count from when that entry was written.
 ///
-/// A message's *plain schedule* is the times at which backoff alone would have made its attempts. It is never woken
-/// more than one attempt ahead of that, however many relays wake it.
+/// A message's *plain schedule* is the times at which its attempts would happen with backoff alone.
+/// A message is never woken more than one attempt ahead of that schedule, however many relays wake
+/// it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Wait {
+    /// The dependency that the failure is attributed to.
     pub cause: Dependency,
-    /// When it is due unless it is woken.
+    /// When the message is due, unless it is woken.
     pub delay_ms: u64,
-    /// When it may be woken.
+    /// The earliest time at which the message may be woken.
     pub earliest_ms: u64,
-    /// When its plain schedule makes it due.
+    /// When the message would be due on its plain schedule.
     pub plain_ms: u64,
-    /// How long the message had been failing before. The history keeps too few entries to tell.
+    /// How long the message had already been failing. The history keeps too few entries to work
+    /// that out.
     pub failing_ms: u64,
-    /// How many times in a row it was released without using an attempt.
+    /// How many times in a row the message was released without using an attempt.
     pub releases: u32,
-    /// Whether the delay is longer than its backoff, because the cause has an outage.
+    /// Whether the delay is longer than the backoff delay, because the cause has an outage.
     pub is_slowed: bool,
 }
 
 impl Wait {
-    /// Returns whether it is meant to end when its cause recovers, as opposed to an ordinary backoff delay.
+    /// Returns whether the wait should end when its cause recovers, unlike an ordinary backoff
+    /// delay.
     pub fn awaits_recovery(&self) -> bool {
         self.is_slowed || self.releases > 0
     }
@@ -40,18 +47,18 @@ impl Wait {
 /// The last entry of a message's history.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LastAttempt {
-    /// The time since it was written, on the database's clock.
+    /// The time since the entry was written, on the database's clock.
     pub age: Duration,
     pub attempt: u32,
-    /// The version that was called.
+    /// The digest of the plugin version that was called.
     pub digest: Option<Arc<str>>,
     /// Whether the plugin itself failed.
     pub was_fault: bool,
-    /// `None` if it was written by an older relay, or the message was finished.
+    /// `None` if an older relay wrote the entry, or if the attempt finished the message.
     pub wait: Option<Wait>,
 }
 
-/// What a claim knows of a message's earlier attempts. The default is a new message.
+/// What a claim knows about a message's earlier attempts. The default describes a new message.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Past {
     /// Whether a plugin was called with the message before.
@@ -62,21 +69,23 @@ pub struct Past {
 }
 
 impl Past {
-    /// Returns whether a fault of this version would be its first on the message.
+    /// Returns whether the message is new to the plugin version `digest`. It is, unless its last
+    /// attempt was a fault of that version.
     pub fn is_new_to(&self, digest: &str) -> bool {
         !self.last.as_ref().is_some_and(|last| last.was_fault && last.digest.as_deref() == Some(digest))
     }
 
-    /// Returns how far this attempt is ahead of the plain schedule.
-    pub(super) fn lead(&self) -> Duration {
-        let plain = |last: &LastAttempt| Some(Duration::from_millis(last.wait?.plain_ms).saturating_sub(last.age));
-        self.last.as_deref().and_then(plain).unwrap_or_default()
+    /// Returns how much earlier this attempt runs than it would on the plain schedule.
+    pub(super) fn ahead_of_schedule(&self) -> Duration {
+        let time_left = |last: &LastAttempt| Some(Duration::from_millis(last.wait?.plain_ms).saturating_sub(last.age));
+        self.last.as_deref().and_then(time_left).unwrap_or_default()
     }
 
     /// Returns the time since the message's first failure.
     pub(super) fn failing_for(&self) -> Duration {
-        let since = |last: &LastAttempt| Some(Duration::from_millis(last.wait?.failing_ms).saturating_add(last.age));
-        self.last.as_deref().and_then(since).unwrap_or_default()
+        let failing_time =
+            |last: &LastAttempt| Some(Duration::from_millis(last.wait?.failing_ms).saturating_add(last.age));
+        self.last.as_deref().and_then(failing_time).unwrap_or_default()
     }
 
     /// Returns how often in a row the message was released without using an attempt.

@@ -1,11 +1,13 @@
-//! A relay with `[outboxes]`. `supervisor.rs` follows the list of outboxes, `member.rs` runs one of them from its
-//! opening to its removal, and `once.rs` is `run --once` for all.
+//! A relay with several outboxes (`[outboxes]`), which the code calls a fleet. `supervisor.rs`
+//! tracks which outboxes exist, `runner.rs` runs each from its opening to its removal, and
+//! `once.rs` implements `run --once` for all of them.
 //!
-//! Nothing here waits for one outbox on behalf of another, and no outbox's error ends the process.
+//! The outboxes are independent: none waits for another, and an error in one never ends the
+//! process.
 
 mod discovery_gauge;
-mod member;
 mod once;
+mod runner;
 mod shared;
 mod supervisor;
 

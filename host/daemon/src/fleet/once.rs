@@ -1,4 +1,5 @@
-//! `outboxd run --once` for all outboxes. One that fails doesn't stop the others, but it fails the command.
+//! `outboxd run --once` for a relay with several outboxes. An outbox that fails doesn't stop the
+//! others, but the command then fails.
 
 use std::sync::Arc;
 
@@ -10,7 +11,7 @@ use outboxd_relay::metrics::Recent;
 use tokio_util::sync::CancellationToken;
 use tracing::{Instrument as _, error};
 
-use super::shared::{Shared, log_unpublished, span, worse};
+use super::shared::{Shared, log_unpublished, span, worse_outcome};
 use crate::delivery::Delivery;
 use crate::loading::RequiredPlugins;
 use crate::once::deliver_due;
@@ -19,7 +20,7 @@ use crate::process::logging;
 use crate::tasks::Tasks;
 use outboxd_config::{OutboxConfig, OutboxSource, Settings};
 
-/// Delivers what is due in every outbox, and says on stderr what came of it.
+/// Delivers what is due in every outbox, and prints a summary on stderr.
 pub async fn deliver_all_once(
     Settings { config, limits, .. }: &Settings,
     required: RequiredPlugins,
@@ -29,69 +30,71 @@ pub async fn deliver_all_once(
     let tasks = Tasks::default();
     delivery.shared_limits(None, &tasks).apply(config, limits);
     let shared = Shared::new(config, &delivery);
-    shared.protect_all().await;
+    shared.protect_all_servers().await;
     let entries = join_all(config.outboxes.iter().map(|source| run_entry(&shared, source, shutdown))).await;
-    shutdown.run_until_cancelled(delivery.loading.ended()).await;
-    tasks.end().await;
+    shutdown.run_until_cancelled(delivery.loading.wait_until_finished()).await;
+    tasks.stop().await;
     delivery.finish_traces().await;
 
     let (total, mut stopped, mut failed) = (Recent::default(), Stopped::Drained, Vec::new());
-    for Ran { name, outbox, result } in entries.into_iter().flatten() {
+    for OutboxRun { name, outbox, result } in entries.into_iter().flatten() {
         outbox.iter().for_each(|outbox| total.add_totals(&outbox.recent));
         match result {
-            Some(result) => stopped = worse(stopped, result),
+            Some(result) => stopped = worse_outcome(stopped, result),
             None => failed.push(name),
         }
     }
     let schedules = shared.handlers.schedules();
     log_unpublished(&schedules, &config.outboxes, &[]);
-    let unnamed = schedules.iter().filter(|schedule| schedule.outbox.is_none());
-    failed.extend(unnamed.map(|schedule| format!("schedule {:?}", schedule.name)));
+    let without_outbox = schedules.iter().filter(|schedule| schedule.outbox.is_none());
+    failed.extend(without_outbox.map(|schedule| format!("schedule {:?}", schedule.name)));
     logging::say(&format!("outboxd: {}", total.summary()));
     match failed.as_slice() {
         [] => delivery.loading.check_required().map(|()| stopped).map_err(anyhow::Error::msg),
-        [one] => bail!("{one} failed; see the log above"),
+        [name] => bail!("{name} failed; see the log above"),
         [first, others @ ..] => bail!("{first} and {} more failed; see the log above", others.len()),
     }
 }
 
-/// The end of an outbox's run, or of a discovery that failed.
-struct Ran {
+/// The result of running one outbox, or of a discovery that failed.
+struct OutboxRun {
     name: String,
-    /// It stays open until all have ended, so that a second name for its table is rejected.
+    /// The outbox stays open until all runs have finished, so that another outbox that names the
+    /// same table is rejected.
     outbox: Option<OpenOutbox>,
     /// `None` after an error, which has been logged.
     result: Option<Stopped>,
 }
 
-async fn run_entry(shared: &Arc<Shared>, source: &OutboxSource, shutdown: &CancellationToken) -> Vec<Ran> {
-    let failed = || Ran { name: format!("outboxes.{}", source.name()), outbox: None, result: None };
+/// Discovers the outboxes of one entry of `[outboxes]`, and runs them concurrently.
+async fn run_entry(shared: &Arc<Shared>, source: &OutboxSource, shutdown: &CancellationToken) -> Vec<OutboxRun> {
+    let failed = || OutboxRun { name: format!("outboxes.{}", source.name()), outbox: None, result: None };
     let Ok(mut watcher) = shared.watcher(source).inspect_err(|error| error!("{error:#}")) else {
         return vec![failed()];
     };
     let Some(changes) = shutdown.run_until_cancelled(watcher.refresh()).await else { return Vec::new() };
     let skips_shards = matches!(source, OutboxSource::Citus(_)) && !watcher.problems().is_empty();
-    shared.tenants.update(&changes.added, &[]);
+    shared.stamps.update(&changes.added, &[]);
     let runs = changes.added.into_iter().map(|outbox| {
         let span = span(&outbox.name);
         tokio::spawn(run_outbox(shared.clone(), outbox, shutdown.clone()).instrument(span))
     });
-    let ran = join_all(runs).await.into_iter().map(|ran| ran.unwrap_or_else(|_| failed()));
-    ran.chain((watcher.has_failed() || skips_shards).then(failed)).collect()
+    let finished = join_all(runs).await.into_iter().map(|run| run.unwrap_or_else(|_| failed()));
+    finished.chain((watcher.has_failed() || skips_shards).then(failed)).collect()
 }
 
-async fn run_outbox(shared: Arc<Shared>, settings: OutboxConfig, shutdown: CancellationToken) -> Ran {
+async fn run_outbox(shared: Arc<Shared>, settings: OutboxConfig, shutdown: CancellationToken) -> OutboxRun {
     let mut outbox = None;
     let result: anyhow::Result<Stopped> = async {
         let open = shared.open(&settings).await.with_context(|| format!("cannot open {}", settings.described()))?;
         let open = &*outbox.insert(open);
-        let is_own = |schedule: &Schedule| schedule.names(&settings.name) && settings.placement.is_none();
+        let should_publish = |schedule: &Schedule| schedule.names(&settings.name) && settings.placement.is_none();
         let relay = shared.relay(open, &settings.name.as_str().into());
         let (stopped, scheduled) =
-            deliver_due(open, &relay, &*shared.handlers, &shared.loading, is_own, &shutdown).await?;
+            deliver_due(open, &relay, &*shared.handlers, &shared.loading, should_publish, &shutdown).await?;
         scheduled.map(|()| stopped)
     }
     .await;
     let result = result.inspect_err(|error| error!("{error:#}")).ok();
-    Ran { name: format!("outbox {:?}", settings.name), outbox, result }
+    OutboxRun { name: format!("outbox {:?}", settings.name), outbox, result }
 }

@@ -16,25 +16,26 @@ use tracing::{Span, error, error_span, info, warn};
 
 use crate::delivery::Delivery;
 use crate::discovery::Watcher;
-use crate::environment::{StampGuard, Tenants};
+use crate::environment::{EnvironmentGuard, SiblingStamps};
 use crate::loading::Loading;
-use crate::open::warn_of_old_version;
+use crate::open::warn_about_old_schema;
 use crate::options::outbox_options;
 use crate::outbox::OpenOutbox;
 use outboxd_config::{Config, MigrateMode, OutboxConfig, OutboxSource};
 
-/// The longest time that name lookups may delay the first delivery.
-const LOOKUPS_WITHIN: Duration = Duration::from_secs(1);
+/// How long the DNS lookups of the database servers may delay the first delivery.
+const DNS_LOOKUPS_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub struct Shared {
     pub config: Config,
     pub handlers: Arc<dyn Handlers>,
     pub metrics: Arc<FleetMetrics>,
     pub loading: Loading,
-    pub tenants: Tenants,
+    pub stamps: SiblingStamps,
     plugins: Arc<PluginHost>,
     servers: Servers,
-    /// The addresses that plugins cannot reach. Every connection attempt adds to them.
+    /// The addresses of the databases, which plugins are not allowed to connect to. Every
+    /// connection attempt adds to them.
     databases: SeenAddresses,
     dispatcher: Arc<Dispatcher>,
 }
@@ -47,7 +48,7 @@ impl Shared {
             handlers: delivery.handlers.clone(),
             metrics: Arc::default(),
             loading: delivery.loading.clone(),
-            tenants: Tenants::default(),
+            stamps: SiblingStamps::default(),
             plugins: delivery.plugins.clone(),
             servers: Servers::new(ServerOptions { connections_max, poll_interval }),
             databases: delivery.databases.clone(),
@@ -56,20 +57,22 @@ impl Shared {
     }
 
     pub fn watcher(&self, source: &OutboxSource) -> anyhow::Result<Watcher> {
-        Watcher::new(&self.config, source, |options| self.guarded(options))
+        Watcher::new(&self.config, source, |options| self.with_address_tracking(options))
     }
 
-    /// Keeps plugins from reaching the servers of all entries, before any of them delivers.
-    pub async fn protect_all(&self) {
-        let _ = timeout(LOOKUPS_WITHIN, join_all(self.config.outboxes.iter().map(|source| self.protect(source)))).await;
+    /// Keeps plugins from connecting to the database server of any entry of `[outboxes]`. Call it
+    /// before any outbox delivers.
+    pub async fn protect_all_servers(&self) {
+        let _ = timeout(DNS_LOOKUPS_TIMEOUT, join_all(self.config.outboxes.iter().map(|source| self.protect_server(source)))).await;
     }
 
-    /// Keeps plugins from reaching an entry's server, also while it is down or no outbox was discovered on it. This only
-    /// looks up its name. An invalid URL is reported when an outbox is opened.
-    pub async fn protect(&self, source: &OutboxSource) {
+    /// Keeps plugins from connecting to an entry's database server. It only resolves the server's
+    /// name, so it also works while the server is down or has no outbox yet. An invalid URL is
+    /// ignored here, and reported when an outbox is opened.
+    pub async fn protect_server(&self, source: &OutboxSource) {
         let outbox = match source {
             OutboxSource::Fixed(outbox) => Some(OutboxConfig::clone(outbox)),
-            // A discovered name cannot change the host.
+            // A discovered name cannot change the host, so any name gives the right server.
             OutboxSource::Discovered(discovery) => discovery.outbox("any").ok(),
             // Workers are added when their shards are opened.
             OutboxSource::Citus(cluster) => Some(cluster.coordinator.clone()),
@@ -84,19 +87,21 @@ impl Shared {
     /// Tries once to open the outbox. Its table is created or updated first, if its settings allow that.
     pub async fn open(&self, outbox: &OutboxConfig) -> Result<OpenOutbox, StoreError> {
         let connected = self.servers.connect_as(&outbox.name, &self.options(outbox)?).await;
-        let store = connected.inspect_err(|_| self.tenants.tried(&outbox.name))?;
-        let guard = StampGuard::new(store.admin.clone(), &self.config).among(&self.tenants, outbox);
+        let store = connected.inspect_err(|_| self.stamps.mark_attempted(&outbox.name))?;
+        let guard = EnvironmentGuard::new(store.admin.clone(), &self.config).with_siblings(&self.stamps, outbox);
         guard.check_before_migrating().await?;
-        self.tenants.tried(&outbox.name);
-        self.prepare(outbox).await?;
+        self.stamps.mark_attempted(&outbox.name);
+        self.prepare_schema(outbox).await?;
         guard.check_at_start().await?;
         self.databases.add(store.addresses.iter().copied());
         Ok(OpenOutbox::new(Some(&outbox.name), store, guard, &self.plugins, self.dispatcher.clone(), &self.config)
             .await)
     }
 
-    /// A role that may not migrate, or a table that stays locked, stops no outbox whose schema is new enough to deliver.
-    pub async fn prepare(&self, outbox: &OutboxConfig) -> Result<(), StoreError> {
+    /// Migrates the outbox, or only checks its version if `migrate` is off. If the migration fails
+    /// for lack of privileges or because the table stays locked, the outbox still opens, provided
+    /// that its schema is new enough to deliver.
+    pub async fn prepare_schema(&self, outbox: &OutboxConfig) -> Result<(), StoreError> {
         let options = &self.options(outbox)?;
         let check = || self.servers.prepare(options, Prepare::Check);
         if outbox.migrate == MigrateMode::Off {
@@ -107,7 +112,7 @@ impl Shared {
                 info!("table {} did not exist and was created in {}", outbox.table, outbox.described());
             }
             Err(error @ (StoreError::Broken(_) | StoreError::Locked(_))) => match check().await {
-                Ok(found) if found.from < found.to => warn_of_old_version(options, &found, &error),
+                Ok(found) if found.from < found.to => warn_about_old_schema(options, &found, &error),
                 _ => return Err(error),
             },
             migrated => drop(migrated?),
@@ -117,14 +122,16 @@ impl Shared {
 
     fn options(&self, outbox: &OutboxConfig) -> Result<StoreOptions, StoreError> {
         let options = outbox_options(&self.config, outbox).map_err(|error| StoreError::Broken(format!("{error:#}")))?;
-        Ok(self.guarded(options))
+        Ok(self.with_address_tracking(options))
     }
 
+    /// Builds the outbox's delivery loop, whose metrics are labelled with its name.
     pub fn relay(&self, outbox: &OpenOutbox, name: &Arc<str>) -> Relay {
         outbox.relay(|metered| metered.in_fleet(&self.metrics, name.clone()))
     }
 
-    fn guarded(&self, options: StoreOptions) -> StoreOptions {
+    /// Makes a store add the addresses of its connections to `databases`.
+    fn with_address_tracking(&self, options: StoreOptions) -> StoreOptions {
         StoreOptions { seen_addresses: self.databases.clone(), ..options }
     }
 }
@@ -134,14 +141,15 @@ pub fn span(outbox: &str) -> Span {
     error_span!(parent: None, "relay", outbox = %outbox)
 }
 
-/// Logs why schedules are not published, unless the line is in `logged`, and returns all such lines.
+/// Logs each schedule that the configuration keeps from being published, unless its line is in
+/// `logged`. Returns all such lines, to pass as `logged` next time.
 pub fn log_unpublished(schedules: &[Schedule], sources: &[OutboxSource], logged: &[String]) -> Vec<String> {
     let mut lines = Vec::new();
     for schedule in schedules {
-        let Some(line) = unpublished(schedule, sources) else { continue };
+        let Some(line) = why_unpublished(schedule, sources) else { continue };
         match schedule.outbox {
             _ if logged.contains(&line) => {}
-            // Another relay may serve that outbox.
+            // This is only a warning, because another relay may serve that outbox.
             Some(_) => warn!("{line}"),
             None => error!("{line}"),
         }
@@ -151,7 +159,7 @@ pub fn log_unpublished(schedules: &[Schedule], sources: &[OutboxSource], logged:
 }
 
 /// Says why the configuration keeps a schedule from being published, if it does.
-pub fn unpublished(schedule: &Schedule, sources: &[OutboxSource]) -> Option<String> {
+pub fn why_unpublished(schedule: &Schedule, sources: &[OutboxSource]) -> Option<String> {
     let entry = |outbox: &str| sources.iter().find(|source| outbox.split('/').next() == Some(source.name()));
     let why = match schedule.outbox.as_deref() {
         Some(outbox) if matches!(entry(outbox), Some(OutboxSource::Citus(_))) => {
@@ -164,9 +172,9 @@ pub fn unpublished(schedule: &Schedule, sources: &[OutboxSource]) -> Option<Stri
     Some(format!("schedule {:?} is not published: {why}", schedule.name))
 }
 
-/// Combines how two outboxes stopped.
-pub fn worse(one: Stopped, other: Stopped) -> Stopped {
-    match (one, other) {
+/// Returns the worse of two ways in which outboxes stopped. Interrupted calls are added up.
+pub fn worse_outcome(first: Stopped, second: Stopped) -> Stopped {
+    match (first, second) {
         (Stopped::Unsettled, _) | (_, Stopped::Unsettled) => Stopped::Unsettled,
         (Stopped::Interrupted { calls }, Stopped::Interrupted { calls: more }) => {
             Stopped::Interrupted { calls: calls + more }

@@ -1,4 +1,8 @@
-//! Starts and stops outboxes as discovery finds them, and as SIGHUP adds and removes entries of `[outboxes]`.
+//! Starts and stops the outboxes of a fleet.
+//!
+//! Each entry of `[outboxes]` has a task that discovers its outboxes, and each outbox has a task
+//! that delivers from it. SIGHUP can add and remove entries. Dropping the guard of an entry or an
+//! outbox cancels its task.
 
 use std::collections::HashMap;
 use std::panic::AssertUnwindSafe;
@@ -18,23 +22,23 @@ use tokio_util::task::TaskTracker;
 use tracing::{Instrument as _, error, warn};
 
 use super::discovery_gauge::DiscoveryGauge;
-use super::member::Members;
-use super::shared::{Shared, log_unpublished, span, unpublished, worse};
-use crate::admin_server::AdminSources;
+use super::runner::OutboxRunner;
+use super::shared::{Shared, log_unpublished, span, why_unpublished, worse_outcome};
+use crate::admin_server::SharedAdminState;
 use crate::delivery::Delivery;
 use crate::retention::LiveRetention;
 use crate::tasks::Tasks;
 use outboxd_config::{Config, OutboxConfig, OutboxSource};
 
 /// How often the schedules are compared with the outboxes that have been discovered.
-const SCHEDULES_EVERY: Duration = Duration::from_secs(2);
+const SCHEDULES_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
 pub struct Supervisor {
-    members: Members,
+    runner: OutboxRunner,
     /// The entries of `[outboxes]`.
     sources: watch::Sender<Vec<OutboxSource>>,
     running: TaskTracker,
-    /// How the outboxes stopped that were running at shutdown.
+    /// The worst outcome among the outboxes that were running at shutdown.
     stopped: Mutex<Stopped>,
 }
 
@@ -43,18 +47,18 @@ impl Supervisor {
     pub fn new(
         config: &Config,
         delivery: &Delivery,
-        admin: Option<AdminSources>,
+        admin: Option<SharedAdminState>,
         retention: LiveRetention,
         tasks: &Tasks,
         shutdown: CancellationToken,
     ) -> Arc<Self> {
         let (shared, handlers) = (Shared::new(config, delivery), &delivery.handlers);
-        let (known, schedules) = watch::channel(handlers.schedules());
-        tasks.start(|end| scheduler::follow_until(handlers.clone(), known, end));
+        let (schedules_sender, schedules) = watch::channel(handlers.schedules());
+        tasks.start(|end| scheduler::follow_until(handlers.clone(), schedules_sender, end));
         tasks.start(|end| shared.metrics.clone().export_until(handlers.clone(), end));
         let (outboxes, names) = (Outboxes::default(), Mutex::default());
         Arc::new(Supervisor {
-            members: Members { shared, retention, schedules, admin, outboxes, names, shutdown },
+            runner: OutboxRunner { shared, retention, schedules, admin, outboxes, names, shutdown },
             sources: watch::Sender::new(config.outboxes.clone()),
             running: TaskTracker::new(),
             stopped: Mutex::new(Stopped::Drained),
@@ -63,32 +67,33 @@ impl Supervisor {
 
     /// Returns the admin UI and the API for all outboxes, if the relay has an admin address.
     pub fn router(&self) -> Option<axum::Router> {
-        let Members { admin, outboxes, .. } = &self.members;
-        Some(outboxd_admin::fleet_router(admin.as_ref()?.of_all(outboxes.clone())))
+        let OutboxRunner { admin, outboxes, .. } = &self.runner;
+        Some(outboxd_admin::fleet_router(admin.as_ref()?.for_fleet(outboxes.clone())))
     }
 
-    /// Returns the list of entries. Those that are added to it start, and those that are removed stop.
+    /// Returns the sender through which a reload replaces the entries. Added entries start, and
+    /// removed ones stop.
     pub fn sources(&self) -> watch::Sender<Vec<OutboxSource>> {
         self.sources.clone()
     }
 
     /// Delivers until shutdown, and then waits for every outbox to stop.
     pub async fn run(self: Arc<Self>) -> Stopped {
-        self.members.shared.protect_all().await;
-        let (mut sources, mut schedules) = (self.sources.subscribe(), self.members.schedules.clone());
-        let (mut entries, mut logged, mut stopped) = (HashMap::new(), Vec::new(), StoppedSchedules::default());
+        self.runner.shared.protect_all_servers().await;
+        let (mut sources, mut schedules) = (self.sources.subscribe(), self.runner.schedules.clone());
+        let (mut entries, mut logged, mut stopped_schedules) = (HashMap::new(), Vec::new(), StoppedSchedules::default());
         loop {
             let current = sources.borrow_and_update().clone();
-            self.apply(&current, &mut entries);
+            self.sync_entries(&current, &mut entries);
             let loaded = schedules.borrow_and_update().clone();
             logged = log_unpublished(&loaded, &current, &logged);
-            stopped
-                .set(&loaded, |schedule| unpublished(schedule, &current).is_some() || !self.has_outbox_for(schedule));
+            stopped_schedules
+                .set(&loaded, |schedule| why_unpublished(schedule, &current).is_some() || !self.has_outbox_for(schedule));
             tokio::select! {
-                () = self.members.shutdown.cancelled() => break,
+                () = self.runner.shutdown.cancelled() => break,
                 Ok(()) = sources.changed() => {}
                 Ok(()) = schedules.changed() => {}
-                () = sleep(SCHEDULES_EVERY), if !loaded.is_empty() => {}
+                () = sleep(SCHEDULES_CHECK_INTERVAL), if !loaded.is_empty() => {}
             }
         }
         self.running.close();
@@ -97,40 +102,41 @@ impl Supervisor {
     }
 
     fn has_outbox_for(&self, schedule: &Schedule) -> bool {
-        self.members.names.lock().iter().any(|name| schedule.names(name))
+        self.runner.names.lock().iter().any(|name| schedule.names(name))
     }
 
-    /// Starts the entries that are not in `entries`. Dropping an entry's guard stops its outboxes.
-    fn apply(self: &Arc<Self>, sources: &[OutboxSource], entries: &mut HashMap<String, DropGuard>) {
+    /// Starts the entries of `sources` that are not running, and stops those that are no longer
+    /// listed. `entries` has the guards of the running ones.
+    fn sync_entries(self: &Arc<Self>, sources: &[OutboxSource], entries: &mut HashMap<String, DropGuard>) {
         entries.retain(|name, _| sources.iter().any(|source| source.name() == name));
         for source in sources {
             entries.entry(source.name().to_owned()).or_insert_with(|| {
-                let stop = self.members.shutdown.child_token();
-                self.running.spawn(self.clone().follow(source.clone(), stop.clone()));
+                let stop = self.runner.shutdown.child_token();
+                self.running.spawn(self.clone().run_entry(source.clone(), stop.clone()));
                 stop.drop_guard()
             });
         }
     }
 
     /// Keeps the outboxes of one entry running until `stop`.
-    async fn follow(self: Arc<Self>, source: OutboxSource, stop: CancellationToken) {
-        let (entry, gauge, mut outboxes) = (source.name(), DiscoveryGauge::of(&source), HashMap::new());
-        let mut watcher = match self.members.shared.watcher(&source) {
+    async fn run_entry(self: Arc<Self>, source: OutboxSource, stop: CancellationToken) {
+        let (entry, gauge, mut outboxes) = (source.name(), DiscoveryGauge::new(&source), HashMap::new());
+        let mut watcher = match self.runner.shared.watcher(&source) {
             Ok(watcher) => watcher,
             Err(error) => {
                 let problem = format!("outboxes.{entry} is not served: {error:#}");
                 warn!("{problem}");
-                self.members.outboxes.set_problems(entry, vec![problem]);
-                gauge.show_failure();
+                self.runner.outboxes.set_problems(entry, vec![problem]);
+                gauge.set_failed();
                 stop.cancelled().await;
-                return self.members.outboxes.set_problems(entry, Vec::new());
+                return self.runner.outboxes.set_problems(entry, Vec::new());
             }
         };
-        while stop.run_until_cancelled(self.members.shared.protect(&source)).await.is_some() {
+        while stop.run_until_cancelled(self.runner.shared.protect_server(&source)).await.is_some() {
             let Some(changes) = stop.run_until_cancelled(watcher.refresh()).await else { break };
-            self.members.outboxes.set_problems(entry, watcher.problems().to_vec());
-            gauge.show(&watcher);
-            self.members.shared.tenants.update(&changes.added, &changes.removed);
+            self.runner.outboxes.set_problems(entry, watcher.problems().to_vec());
+            gauge.update(&watcher);
+            self.runner.shared.stamps.update(&changes.added, &changes.removed);
             for name in changes.removed {
                 outboxes.remove(&name);
             }
@@ -144,12 +150,12 @@ impl Supervisor {
                 None => stop.cancelled().await,
             }
         }
-        self.members.outboxes.set_problems(entry, Vec::new());
+        self.runner.outboxes.set_problems(entry, Vec::new());
     }
 
     async fn run_outbox(self: Arc<Self>, outbox: OutboxConfig, stop: CancellationToken) {
-        let shutdown = &self.members.shutdown;
-        let run = AssertUnwindSafe(self.members.run(outbox, stop)).catch_unwind();
+        let shutdown = &self.runner.shutdown;
+        let run = AssertUnwindSafe(self.runner.run(outbox, stop)).catch_unwind();
         let stopped = run.await.unwrap_or_else(|_| {
             // Otherwise the relay would look healthy while this outbox is never delivered again.
             error!("outboxd itself failed, please report it; the relay stops");
@@ -157,8 +163,8 @@ impl Supervisor {
             Stopped::Unsettled
         });
         if shutdown.is_cancelled() {
-            let mut all = self.stopped.lock();
-            *all = worse(*all, stopped);
+            let mut combined = self.stopped.lock();
+            *combined = worse_outcome(*combined, stopped);
         }
     }
 }

@@ -19,7 +19,8 @@ impl<'writer> FormatFields<'writer> for SafeFields {
     }
 }
 
-/// Many events name their message in their text. The field is for those who read the log as JSON.
+/// Removes the field `message.id` from a text line that already contains the ID. The field is only
+/// needed in the JSON log.
 fn without_repeated_id(mut line: String) -> String {
     const FIELD: &str = " message.id=";
     const ID_BYTES: usize = 36;
@@ -57,7 +58,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_line_has_its_messages_id_once() {
+    fn a_message_id_appears_once_in_a_line() {
         let id = "019b76da-a800-7c31-9a0e-3f6d5c1e09af";
         let other = format!("the guest's own line message.id={id}");
 

@@ -14,8 +14,8 @@ use tracing_subscriber::fmt::MakeWriter;
 
 use super::log_format::{self, SafeFields};
 
-/// The queue's capacity. Further lines are dropped. Bytes.
-const WAITING_BYTES_MAX: usize = 1 << 20;
+/// The queue's capacity. Further lines are dropped.
+const QUEUE_BYTES_MAX: usize = 1 << 20;
 
 /// How long the process waits at exit for queued lines to be written.
 const FLUSH_TIMEOUT: Duration = Duration::from_millis(500);
@@ -24,7 +24,7 @@ const FLUSH_TIMEOUT: Duration = Duration::from_millis(500);
 /// them.
 const QUIET_CLIENTS: &str = "lapin=off,async_nats=off,rdkafka=off,redis=off";
 
-/// `json` for one object a line. Default: text.
+/// The log format: `json` for one object per line, or text by default.
 static FORMAT: LazyLock<String> = LazyLock::new(|| std::env::var("OUTBOXD_LOG_FORMAT").unwrap_or_default());
 
 static QUEUE: OnceLock<Arc<Queue>> = OnceLock::new();
@@ -36,8 +36,8 @@ pub fn start() {
 
     let queue = QUEUE.get_or_init(|| {
         let queue = Arc::new(Queue::default());
-        let written = queue.clone();
-        std::thread::spawn(move || written.write_to(io::stderr()));
+        let writer_queue = queue.clone();
+        std::thread::spawn(move || writer_queue.write_to(io::stderr()));
         queue
     });
     let filter = std::env::var("OUTBOXD_LOG").ok().filter(|filter| !filter.trim().is_empty());
@@ -60,7 +60,7 @@ pub fn start() {
 }
 
 /// Formats a line like a log event, bypassing the filter.
-fn formatted(level: &str, text: &str) -> String {
+fn format_line(level: &str, text: &str) -> String {
     match FORMAT.as_str() {
         "json" => {
             let timestamp = humantime::format_rfc3339_micros(SystemTime::now()).to_string();
@@ -71,7 +71,7 @@ fn formatted(level: &str, text: &str) -> String {
     }
 }
 
-/// Writes a line to stderr, after the log lines that wait.
+/// Writes a line to stderr, after the queued log lines and regardless of the log filter.
 pub fn say(text: &str) {
     say_at("INFO", text);
 }
@@ -79,10 +79,10 @@ pub fn say(text: &str) {
 /// Like [`say`], with a level for the JSON format.
 pub fn say_at(level: &str, text: &str) {
     match QUEUE.get() {
-        Some(queue) => queue.push(formatted(level, text).as_bytes()),
+        Some(queue) => queue.push(format_line(level, text).as_bytes()),
         // An error is ignored: there is nowhere else to report it.
         None => {
-            let _ = write!(io::stderr(), "{}", formatted(level, text));
+            let _ = write!(io::stderr(), "{}", format_line(level, text));
         }
     }
 }
@@ -90,7 +90,7 @@ pub fn say_at(level: &str, text: &str) {
 /// Waits a moment until all lines are written. Must be called before the process ends.
 pub fn flush() {
     if let Some(queue) = QUEUE.get() {
-        queue.drained(FLUSH_TIMEOUT);
+        queue.wait_until_empty(FLUSH_TIMEOUT);
     }
 }
 
@@ -113,7 +113,7 @@ impl Queue {
     /// Adds a line, or drops it if the queue is full. Never waits for stderr.
     fn push(&self, line: &[u8]) {
         let mut lines = self.lines.lock();
-        if lines.bytes + line.len() > WAITING_BYTES_MAX {
+        if lines.bytes + line.len() > QUEUE_BYTES_MAX {
             lines.dropped += 1;
             metrics::counter!("outboxd_log_lines_dropped_total").increment(1);
             return;
@@ -130,13 +130,14 @@ impl Queue {
             let _ = out.write_all(&line);
             if dropped > 0 {
                 let notice = format!("outboxd: {dropped} log lines were dropped: stderr was blocked");
-                let _ = out.write_all(formatted("WARN", &notice).as_bytes());
+                let _ = out.write_all(format_line("WARN", &notice).as_bytes());
             }
             self.lines.lock().writing = false;
             self.changed.notify_all();
         }
     }
 
+    /// Waits for the next line. Also returns the number of dropped lines to report after it.
     fn take(&self) -> (Vec<u8>, u64) {
         let mut lines = self.lines.lock();
         loop {
@@ -151,11 +152,11 @@ impl Queue {
         }
     }
 
-    fn drained(&self, at_most: Duration) {
-        let until = Instant::now() + at_most;
+    fn wait_until_empty(&self, timeout: Duration) {
+        let deadline = Instant::now() + timeout;
         let mut lines = self.lines.lock();
         while lines.writing || !lines.waiting.is_empty() {
-            if self.changed.wait_until(&mut lines, until).timed_out() {
+            if self.changed.wait_until(&mut lines, deadline).timed_out() {
                 return;
             }
         }
@@ -205,15 +206,15 @@ mod tests {
 
     use super::*;
 
-    /// A reader that takes a line for each message of `go`.
-    struct Reader {
-        go: mpsc::Receiver<()>,
+    /// A stderr that accepts one write for each message on `permits`.
+    struct SlowStderr {
+        permits: mpsc::Receiver<()>,
         read: mpsc::Sender<String>,
     }
 
-    impl Write for Reader {
+    impl Write for SlowStderr {
         fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-            self.go.recv().map_err(io::Error::other)?;
+            self.permits.recv().map_err(io::Error::other)?;
             let _ = self.read.send(String::from_utf8_lossy(bytes).into_owned());
             Ok(bytes.len())
         }
@@ -224,40 +225,40 @@ mod tests {
     }
 
     #[test]
-    fn a_reader_that_hangs_stops_nobody_and_learns_how_many_lines_were_dropped() {
+    fn a_blocked_stderr_does_not_block_logging_and_dropped_lines_are_reported() {
         let queue = Arc::new(Queue::default());
-        let (go, wait) = mpsc::channel();
-        let (read, heard) = mpsc::channel();
-        let written = queue.clone();
-        std::thread::spawn(move || written.write_to(Reader { go: wait, read }));
+        let (permits, wait) = mpsc::channel();
+        let (read, output) = mpsc::channel();
+        let writer_queue = queue.clone();
+        std::thread::spawn(move || writer_queue.write_to(SlowStderr { permits: wait, read }));
         let line = vec![b'x'; 100 << 10];
 
         (0..30).for_each(|_| queue.push(&line));
-        queue.drained(Duration::from_millis(10));
+        queue.wait_until_empty(Duration::from_millis(10));
 
         for _ in 0..1000 {
-            let _ = go.send(());
+            let _ = permits.send(());
         }
-        let lines: Vec<String> = std::iter::from_fn(|| heard.recv_timeout(Duration::from_secs(10)).ok())
+        let lines: Vec<String> = std::iter::from_fn(|| output.recv_timeout(Duration::from_secs(10)).ok())
             .take_while(|line| !line.contains("dropped"))
             .collect();
         assert!((10..=11).contains(&lines.len()), "{}", lines.len());
-        queue.drained(Duration::from_secs(10));
+        queue.wait_until_empty(Duration::from_secs(10));
         assert_eq!(queue.lines.lock().bytes, 0);
     }
 
     #[test]
-    fn a_reader_that_is_gone_is_no_error() {
+    fn a_closed_stderr_is_not_an_error() {
         let queue = Arc::new(Queue::default());
-        let (go, wait) = mpsc::channel();
+        let (permits, wait) = mpsc::channel();
         let (read, _) = mpsc::channel();
-        drop(go);
-        let written = queue.clone();
-        std::thread::spawn(move || written.write_to(Reader { go: wait, read }));
+        drop(permits);
+        let writer_queue = queue.clone();
+        std::thread::spawn(move || writer_queue.write_to(SlowStderr { permits: wait, read }));
 
         queue.push(b"nobody hears this\n");
 
-        queue.drained(Duration::from_secs(10));
+        queue.wait_until_empty(Duration::from_secs(10));
         assert!(queue.lines.lock().waiting.is_empty());
     }
 }

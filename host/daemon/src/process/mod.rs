@@ -1,4 +1,4 @@
-//! The process and its surroundings: the log, signals and systemd.
+//! The concerns of the whole process: logging, panics, proxy variables, signals and systemd.
 
 mod log_format;
 pub mod logging;

@@ -1,12 +1,13 @@
-//! Lists a panic as a problem. It may have ended a background task, while the process keeps running.
+//! Adds a panic to the relay's list of problems. A panic may end a background task while the
+//! process keeps running, which would otherwise go unnoticed.
 
 use outboxd_base::problems::Reports;
 
-pub(crate) fn report_from_now_on() {
+pub(crate) fn install_hook() {
     let report = Reports::of_process().add("internal");
-    let print = std::panic::take_hook();
+    let previous_hook = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
-        print(panic);
+        previous_hook(panic);
         report.set(Some(
             "outboxd itself failed, and a task may have ended; restart the relay, and please report its log".into(),
         ));
@@ -19,7 +20,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_task_that_panics_is_a_problem() {
-        report_from_now_on();
+        install_hook();
 
         tokio::spawn(async { panic!("on purpose") }).await.unwrap_err();
 

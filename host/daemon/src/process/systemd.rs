@@ -13,7 +13,8 @@ pub fn ready() {
     notify("READY=1\nSTATUS=");
 }
 
-/// Ends the start although the database is down, which would otherwise keep the machine's boot from completing.
+/// Reports readiness although the database is down. Otherwise systemd would wait for the database
+/// before it finishes booting the machine.
 pub fn waiting() {
     notify("READY=1\nSTATUS=waiting for the database");
 }
@@ -31,16 +32,16 @@ pub fn reloading() {
 
 /// Pings the watchdog twice per `WatchdogSec` until `end` is cancelled. The pings stop if the runtime hangs.
 pub async fn alive_until(end: CancellationToken) {
-    let Some(within) = watchdog(std::env::var("WATCHDOG_USEC").ok(), std::env::var("WATCHDOG_PID").ok()) else {
+    let Some(timeout) = watchdog_timeout(std::env::var("WATCHDOG_USEC").ok(), std::env::var("WATCHDOG_PID").ok()) else {
         return;
     };
-    while end.run_until_cancelled(tokio::time::sleep(within / 2)).await.is_some() {
+    while end.run_until_cancelled(tokio::time::sleep(timeout / 2)).await.is_some() {
         notify("WATCHDOG=1");
     }
 }
 
 /// Returns the watchdog's timeout, or `None` if it is not enabled for this process.
-fn watchdog(micros: Option<String>, pid: Option<String>) -> Option<Duration> {
+fn watchdog_timeout(micros: Option<String>, pid: Option<String>) -> Option<Duration> {
     if pid.is_some_and(|pid| pid != std::process::id().to_string()) {
         return None;
     }
@@ -71,12 +72,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_watchdog_of_another_process_gets_no_signs() {
+    fn a_watchdog_for_another_process_is_ignored() {
         let one_second = || Some("1000000".to_owned());
 
-        assert_eq!(watchdog(one_second(), None), Some(Duration::from_secs(1)));
-        assert_eq!(watchdog(one_second(), Some(std::process::id().to_string())), Some(Duration::from_secs(1)));
-        assert_eq!(watchdog(one_second(), Some("1".into())), None);
-        assert_eq!(watchdog(None, None), None);
+        assert_eq!(watchdog_timeout(one_second(), None), Some(Duration::from_secs(1)));
+        assert_eq!(watchdog_timeout(one_second(), Some(std::process::id().to_string())), Some(Duration::from_secs(1)));
+        assert_eq!(watchdog_timeout(one_second(), Some("1".into())), None);
+        assert_eq!(watchdog_timeout(None, None), None);
     }
 }

@@ -1,4 +1,8 @@
-//! Turns headers and bodies into redacted text for the record of an attempt.
+//! Captures the start of a body, and turns bodies and headers into redacted text for the record of
+//! an attempt.
+//!
+//! A request body is often just the message's payload, which the outbox already stores. A record
+//! then has a checksum of the payload instead of a second copy.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -9,13 +13,14 @@ use outboxd_core::transcript::{Content, checksum, truncate};
 
 use crate::http::compression::Compression;
 
-/// The most that a full record keeps of one body.
+/// The most bytes of one body that are captured, and that a full record stores.
 pub(super) const BODY_BYTES_MAX: usize = 16 << 10;
 
 const HEADER_BYTES_MAX: usize = 500;
 
-/// These names are known to be no secret, and to name none.
-const USUAL_HEADERS: [&str; 9] = [
+/// These common header names contain no secret, and don't mark their value as a credential. So the
+/// names need no redaction, and the values are redacted like ordinary text.
+const HARMLESS_HEADERS: [&str; 9] = [
     "connection",
     "content-length",
     "content-type",
@@ -27,109 +32,124 @@ const USUAL_HEADERS: [&str; 9] = [
     "webhook-timestamp",
 ];
 
-/// The start of a body that arrives in pieces.
+/// The start of a body that arrives in chunks.
 #[derive(Clone, Default)]
-pub(super) struct KeptBody {
-    pub start: Vec<u8>,
-    pub bytes: usize,
+pub(super) struct CapturedBody {
+    /// The first bytes of the body, up to [`BODY_BYTES_MAX`].
+    pub prefix: Vec<u8>,
+    /// The number of bytes so far, including those that weren't captured.
+    pub total_bytes: usize,
     pub has_ended: bool,
     pub compression: Option<Compression>,
+    /// Whether a sent body has differed from the message's payload so far.
     pub differs_from_payload: bool,
 }
 
-/// A body as a record has it.
+/// A body in the form that a record stores.
 #[derive(Default)]
-pub(super) struct Redacted {
+pub(super) struct RedactedBody {
+    /// `None` if the body is empty or binary.
     pub text: Option<String>,
-    /// The numbers of its masks.
+    /// A number for each of the first values that were masked in `text`. Equal values have equal
+    /// numbers.
     pub masks: Vec<u8>,
-    /// Something is missing.
-    pub is_cut: bool,
+    /// Whether `text` lacks some of the body.
+    pub is_truncated: bool,
 }
 
-impl KeptBody {
+impl CapturedBody {
     pub fn push(&mut self, data: &[u8]) {
-        self.start.extend_from_slice(&data[..data.len().min(BODY_BYTES_MAX - self.start.len())]);
-        self.bytes += data.len();
+        let room = BODY_BYTES_MAX - self.prefix.len();
+        self.prefix.extend_from_slice(&data[..data.len().min(room)]);
+        self.total_bytes += data.len();
     }
 
+    /// Adds a chunk of a body that is sent, and compares it with the same range of the payload.
     pub fn push_sent(&mut self, data: &[u8], payload: &[u8]) {
-        self.differs_from_payload |= !payload.get(self.bytes..).is_some_and(|rest| rest.starts_with(data));
+        let matches_payload = payload.get(self.total_bytes..).is_some_and(|remaining| remaining.starts_with(data));
+        self.differs_from_payload |= !matches_payload;
         self.push(data);
     }
 
-    /// Returns the checksum for a record, if the whole body is known to have no secret.
+    /// Returns the checksum to store in a record, but only if the whole body is known to contain no
+    /// secret. A few checksums would be enough to guess a password.
     pub(super) fn public_checksum(&self, payload: &[u8], has_no_secret: impl Fn(&str) -> bool) -> Option<u16> {
-        let checksum = self.checksum(payload).filter(|_| self.bytes <= BODY_BYTES_MAX && self.compression.is_none())?;
-        has_no_secret(&String::from_utf8_lossy(&self.start)).then_some(checksum as u16)
+        let checksum = self.checksum(payload).filter(|_| self.total_bytes <= BODY_BYTES_MAX && self.compression.is_none())?;
+        has_no_secret(&String::from_utf8_lossy(&self.prefix)).then_some(checksum as u16)
     }
 
-    /// Returns the body without compression, with at most `bytes_max` of its start.
-    pub fn content(&self, bytes_max: usize) -> Cow<'_, KeptBody> {
-        let decoded = self.compression.map(|compression| compression.decode(&self.start, bytes_max + 1));
-        // A server may declare a compression that it hasn't applied.
+    /// Returns the body decompressed, and truncated to `bytes_max`.
+    pub fn decompressed(&self, bytes_max: usize) -> Cow<'_, CapturedBody> {
+        let decoded = self.compression.map(|compression| compression.decode(&self.prefix, bytes_max + 1));
+        // A server may declare a compression that it hasn't applied. If nothing can be decoded, the
+        // bytes are used as they are.
         let mut content = match decoded.filter(|(content, is_valid)| *is_valid || !content.is_empty()) {
-            Some((start, is_valid)) => {
-                KeptBody { bytes: start.len(), start, has_ended: is_valid && self.is_whole(), ..KeptBody::default() }
+            Some((prefix, is_valid)) => {
+                CapturedBody { total_bytes: prefix.len(), prefix, has_ended: is_valid && self.is_complete(), ..CapturedBody::default() }
             }
-            None if self.start.len() <= bytes_max => return Cow::Borrowed(self),
+            None if self.prefix.len() <= bytes_max => return Cow::Borrowed(self),
             None => self.clone(),
         };
-        content.start.truncate(bytes_max);
+        content.prefix.truncate(bytes_max);
         Cow::Owned(content)
     }
 
+    /// Returns whether the body has ended, isn't empty, and equals the payload.
     pub fn is_payload(&self, payload: &[u8]) -> bool {
-        self.has_ended && !self.differs_from_payload && self.bytes == payload.len() && self.bytes > 0
+        self.has_ended && !self.differs_from_payload && self.total_bytes == payload.len() && self.total_bytes > 0
     }
 
-    /// Returns the checksum of a sent body's start, unless the body is empty, unfinished or the payload.
+    /// Returns the checksum of the captured bytes, unless the body is empty, hasn't ended or equals
+    /// the payload.
     pub fn checksum(&self, payload: &[u8]) -> Option<u32> {
-        (self.has_ended && self.bytes > 0 && !self.is_payload(payload)).then(|| checksum(&self.start))
+        (self.has_ended && self.total_bytes > 0 && !self.is_payload(payload)).then(|| checksum(&self.prefix))
     }
 
-    fn is_whole(&self) -> bool {
-        self.has_ended && self.start.len() == self.bytes
+    /// Returns whether the body has ended and all of it was captured.
+    fn is_complete(&self) -> bool {
+        self.has_ended && self.prefix.len() == self.total_bytes
     }
 
-    /// Returns whether its text has every byte of the body.
-    pub fn is_exact(&self) -> bool {
-        self.is_whole() && str::from_utf8(&self.start).is_ok()
+    /// Returns whether the body can be stored as text without losing a byte.
+    pub fn is_lossless(&self) -> bool {
+        self.is_complete() && str::from_utf8(&self.prefix).is_ok()
     }
 
-    /// Returns `None` if it is empty or binary. Such bytes can't be searched for secrets.
+    /// Returns the captured bytes as text, or `None` if they are empty or binary. Binary data is
+    /// not recorded, because it can't be searched for secrets.
     pub fn text(&self) -> Option<Cow<'_, str>> {
-        let text: Cow<'_, str> = match str::from_utf8(&self.start) {
+        let text: Cow<'_, str> = match str::from_utf8(&self.prefix) {
             Ok(text) => text.into(),
-            Err(error) if error.error_len().is_none() && !self.is_whole() => {
-                self.start.utf8_chunks().next()?.valid().into()
+            // The capture ended in the middle of a character.
+            Err(error) if error.error_len().is_none() && !self.is_complete() => {
+                self.prefix.utf8_chunks().next()?.valid().into()
             }
-            Err(_) if is_legacy_text(&self.start) => String::from_utf8_lossy(&self.start),
+            Err(_) if is_legacy_text(&self.prefix) => String::from_utf8_lossy(&self.prefix),
             Err(_) => return None,
         };
         (!text.is_empty() && !text.contains('\0')).then_some(text)
     }
 
-    pub fn redacted(&self, redactor: &RecordRedactor<'_>) -> Redacted {
+    pub fn redacted(&self, redactor: &RecordRedactor<'_>) -> RedactedBody {
         let Some(text) = self.text() else {
-            return Redacted { is_cut: self.bytes > 0 || !self.has_ended, ..Redacted::default() };
+            return RedactedBody { is_truncated: self.total_bytes > 0 || !self.has_ended, ..RedactedBody::default() };
         };
         let (mut text, masks) = redactor.body(&text);
-        if !self.is_whole() {
+        if !self.is_complete() {
             text.push('…');
         }
-        let is_cut = truncate(&mut text, BODY_BYTES_MAX) || !self.is_exact();
-        Redacted { text: Some(text), masks, is_cut }
+        let is_truncated = truncate(&mut text, BODY_BYTES_MAX) || !self.is_lossless();
+        RedactedBody { text: Some(text), masks, is_truncated }
     }
 
-    /// Describes the body of a request or a broker message.
-    pub fn sent(&self, payload: &[u8], redactor: &RecordRedactor<'_>) -> Content {
-        let body_bytes = self.bytes as u64;
+    /// Returns what a full record stores about the body of a request or a broker message.
+    pub fn to_sent_content(&self, payload: &[u8], redactor: &RecordRedactor<'_>) -> Content {
+        let body_bytes = self.total_bytes as u64;
         if self.is_payload(payload) {
             return Content { payload: Some(checksum(payload)), body_bytes, ..Content::default() };
         }
-        let Redacted { text, is_cut, .. } = self.content(BODY_BYTES_MAX).redacted(redactor);
-        Content { body: text, body_cut: is_cut, body_bytes, ..Content::default() }
+        let RedactedBody { text, is_truncated, .. } = self.decompressed(BODY_BYTES_MAX).redacted(redactor);
+        Content { body: text, body_cut: is_truncated, body_bytes, ..Content::default() }
     }
 }
 
@@ -139,19 +159,21 @@ fn is_legacy_text(bytes: &[u8]) -> bool {
     !bytes.iter().any(is_control) && bytes.iter().filter(|byte| !byte.is_ascii()).count() <= bytes.len() / 4
 }
 
-pub(super) fn short(text: &str, redactor: &RecordRedactor<'_>) -> String {
+/// Redacts a string and truncates it to [`HEADER_BYTES_MAX`].
+pub(super) fn redact_and_truncate(text: &str, redactor: &RecordRedactor<'_>) -> String {
     safe_text(&redactor.text(text), HEADER_BYTES_MAX)
 }
 
-/// Joins the values of a repeated header.
-pub(super) fn headers(headers: &[(String, String)], redactor: &RecordRedactor<'_>) -> BTreeMap<String, String> {
-    let mut shown = BTreeMap::<String, String>::new();
+/// Redacts headers for a record, and joins the values of a repeated header.
+pub(super) fn redact_headers(headers: &[(String, String)], redactor: &RecordRedactor<'_>) -> BTreeMap<String, String> {
+    let mut redacted = BTreeMap::<String, String>::new();
     for (name, value) in headers {
-        let (name, value) = match USUAL_HEADERS.contains(&name.as_str()) {
-            true => (name.clone(), short(value, redactor)),
-            false => (short(name, redactor), safe_text(&redactor.header(name, value), HEADER_BYTES_MAX)),
+        let (name, value) = if HARMLESS_HEADERS.contains(&name.as_str()) {
+            (name.clone(), redact_and_truncate(value, redactor))
+        } else {
+            (redact_and_truncate(name, redactor), safe_text(&redactor.header(name, value), HEADER_BYTES_MAX))
         };
-        shown.entry(name).and_modify(|all| all.extend([", ", &value])).or_insert(value);
+        redacted.entry(name).and_modify(|all| all.extend([", ", &value])).or_insert(value);
     }
-    shown
+    redacted
 }

@@ -1,5 +1,8 @@
-//! When a call times out. Waiting for a CPU core doesn't count, or a burst of calls that share the cores would all time out
-//! after they have sent their requests.
+//! The time at which a call times out.
+//!
+//! Time that a call spends waiting for a CPU core extends its deadline. Otherwise, in a burst of
+//! calls that share the cores, all of them would time out after they had already sent their
+//! requests.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,7 +32,7 @@ impl CallDeadline {
         CallDeadline { initial, cpu: None }
     }
 
-    /// Returns a deadline that stays this much after this one.
+    /// Returns a deadline that is always `margin` later than this one, including its extensions.
     pub(crate) fn later_by(&self, margin: Duration) -> Self {
         CallDeadline { initial: self.initial + margin, cpu: self.cpu.clone() }
     }
@@ -51,7 +54,8 @@ impl CallDeadline {
     /// Waits until the call times out.
     pub async fn passed(&self) {
         while !self.time_left().is_zero() {
-            // A guest that uses up its task's budget in every poll must not keep the timer from firing.
+            // A guest may use up tokio's cooperative scheduling budget in every poll.
+            // `unconstrained` lets the timer fire anyway.
             tokio::task::unconstrained(sleep_until(self.at())).await;
         }
     }

@@ -1,4 +1,7 @@
 //! The errors of outgoing requests.
+//!
+//! A *refusal* means that the host didn't send a request, because of a grant or a limit. Most other
+//! errors are failures of the network or the target.
 
 use std::fmt;
 
@@ -14,7 +17,10 @@ pub enum EgressError {
     RequestsSpent,
     UrlTooLong,
     HeadersTooLarge,
+    /// The call's request bodies exceed `limits.upload`.
     UploadSpent,
+    /// The call's response bodies exceed `limits.download`, or one of them is too large for the
+    /// guest's memory.
     DownloadSpent,
     Dns(String),
     Connect(String),

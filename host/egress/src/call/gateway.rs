@@ -1,4 +1,5 @@
-//! The egress state that all calls of one plugin version share.
+//! What all calls of one plugin version share in order to send: its grants, secrets, connections
+//! and brokers.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -7,7 +8,7 @@ use outboxd_base::redact::{Values, settings_credentials};
 use outboxd_brokers::Brokers;
 
 use super::exchanges::Exchanges;
-use super::request_record::Lines;
+use super::request_record::RequestLineCache;
 use crate::credentials::Credentials;
 use crate::guard::policy::EgressPolicy;
 use crate::http::certificate_pools::CertificatePools;
@@ -22,41 +23,45 @@ use crate::secrets::Secrets;
 pub struct Gateway {
     pub(crate) policy: EgressPolicy,
     pub(crate) secrets: Secrets,
+    /// The entries of `[credentials]` in outboxd.toml.
     pub(crate) named_credentials: Credentials,
     pub(crate) certificate_pools: Arc<CertificatePools>,
     /// The string values in the manifest's `[settings]`.
     pub(crate) settings: Arc<[String]>,
-    /// The credentials among them.
-    pub(crate) credentials: Arc<Values>,
+    /// The credentials that are written into those settings, which must be redacted.
+    pub(crate) credentials_in_settings: Arc<Values>,
     pub(crate) transport: Transport,
     /// Opens HTTP connections. Its address checks also apply to raw TCP.
     pub(crate) connector: Connector,
+    /// Set if customer endpoints have grants of their own.
     pub(crate) endpoint_route: Option<EndpointRoute>,
+    /// A signature that requests to customer endpoints get in addition to the standard one.
     pub(crate) endpoint_signature: Option<SignatureFormat>,
     pub(crate) brokers: Brokers,
-    /// Records the exchanges, if recording is enabled.
+    /// Lists the requests and broker messages for display. Only the `plugin` commands set it.
     pub(crate) exchanges: Option<Arc<Exchanges>>,
-    /// Records have headers and bodies.
+    /// Whether the record of an attempt includes headers and bodies.
     pub(crate) records_in_full: bool,
-    /// `retry.at_most_once`.
+    /// The manifest's `retry.at_most_once`.
     pub(crate) at_most_once: bool,
-    pub(crate) lines: Arc<Lines>,
+    pub(crate) request_lines: Arc<RequestLineCache>,
 }
 
-/// Carries requests to their targets.
+/// Where requests go: to the network, or to mock targets.
 #[derive(Clone)]
 pub(crate) enum Transport {
     Network(Arc<Pool>),
     /// A test case supplies mock responses.
-    Script(Arc<Script>),
+    Mock(Arc<Script>),
 }
 
-/// The way to endpoints that have grants of their own.
+/// The policy and connections for customer endpoints that have grants of their own.
 #[derive(Clone)]
 pub(crate) struct EndpointRoute {
     pub(crate) policy: EgressPolicy,
     pub(crate) connector: Connector,
-    /// A connection that the handler has opened to a private address must not carry a customer's request.
+    /// A separate pool, because a connection that the handler has opened to a private address must
+    /// not carry a request to a customer's URL.
     pub(crate) pool: Arc<Pool>,
 }
 
@@ -76,7 +81,7 @@ impl Gateway {
             named_credentials,
             certificate_pools: Arc::default(),
             settings: settings.values().cloned().collect(),
-            credentials: Arc::new(settings_credentials(settings)),
+            credentials_in_settings: Arc::new(settings_credentials(settings)),
             transport: Transport::Network(Pool::new(pools)),
             connector,
             endpoint_route: None,
@@ -85,17 +90,18 @@ impl Gateway {
             exchanges: None,
             records_in_full: false,
             at_most_once: false,
-            lines: Arc::default(),
+            request_lines: Arc::default(),
         })
     }
 
-    /// Returns a gateway with the same grant and scripted responses. Secret placeholders are not filled in, and
-    /// no credential is applied.
+    /// Returns a gateway with the same grants that gets mock responses from `script`. Secret
+    /// placeholders are not filled in, and no credential is applied.
     pub fn rehearsal(&self, script: Arc<Script>) -> Arc<Self> {
-        Arc::new(Gateway { transport: Transport::Script(script), exchanges: None, ..self.clone() })
+        Arc::new(Gateway { transport: Transport::Mock(script), exchanges: None, ..self.clone() })
     }
 
-    /// Returns a gateway with the same grant that records every exchange.
+    /// Returns a gateway with the same grants that lists every request and broker message in
+    /// `exchanges`.
     pub fn watched(&self, exchanges: Arc<Exchanges>) -> Arc<Self> {
         Arc::new(Gateway { exchanges: Some(exchanges), records_in_full: true, ..self.clone() })
     }
@@ -112,9 +118,10 @@ impl Gateway {
         Arc::new(Gateway { at_most_once: true, ..self.clone() })
     }
 
-    /// Returns what a comparison makes of the guest's clock.
+    /// Returns the settings that make a call repeatable, if it is replayed to compare two plugin
+    /// versions.
     #[doc(hidden)]
     pub fn replay(&self) -> Option<crate::Replay> {
-        if let Transport::Script(script) = &self.transport { script.replay } else { None }
+        if let Transport::Mock(script) = &self.transport { script.replay } else { None }
     }
 }

@@ -1,5 +1,16 @@
-//! Compares the idempotency keys of a message's attempts. With another key a target may act twice, and with another body under
-//! the same key it may reject the request for good.
+//! Warns when a handler misuses idempotency keys, by comparing the requests of a message's
+//! attempts.
+//!
+//! There are three mistakes:
+//!
+//! - The key changes on a retry, so the target may act twice.
+//! - The body changes on a retry under the same key, so the target may reject the request
+//!   permanently.
+//! - One call sends different bodies under the same key, so the target may ignore all but the
+//!   first.
+//!
+//! [`SentKeys`] has the requests of one call. [`KeyHistory`] keeps their hashes until the message's
+//! next attempt.
 
 use std::collections::HashMap;
 use std::hash::{DefaultHasher, Hash, Hasher as _};
@@ -9,46 +20,54 @@ use outboxd_core::{MessageId, masked_request_line};
 
 /// The most requests of one call that are compared.
 const REQUESTS_MAX: usize = 32;
-/// The most failed messages that one plugin version remembers. A handler makes its mistake on every message, so a sample
-/// finds it.
+/// The most failed messages that one plugin version remembers. A handler makes the same mistake on
+/// every message, so a sample is enough to find it.
 const MESSAGES_MAX: usize = 1024;
-/// After this long, a message makes room for others. Another relay may have finished it.
+/// After this long, a message may be forgotten to make room for others. Another relay may have
+/// finished it.
 const AGE_MAX: Duration = Duration::from_secs(3600);
 const WARNING_INTERVAL: Duration = Duration::from_secs(600);
+/// The most bytes of a URL that are kept for a warning.
+const URL_BYTES_MAX: usize = 1 << 10;
 
 /// The requests of one call that carry an idempotency key.
 #[derive(Default)]
 pub struct SentKeys {
     /// The number of the last checkpoint. A later step may call the same URL for something else.
     pub step: u32,
+    /// Each request, with its method and URL for a warning.
     sent: Vec<(Fingerprint, String)>,
 }
 
-/// Hashes of a request's step, method and URL, of its key and of its body.
+/// The hashes by which a request is compared.
 #[derive(Clone, Copy)]
 struct Fingerprint {
+    /// The hash of the step, the method and the URL.
     request: u64,
-    key: Key,
+    key: KeyHash,
+    /// The checksum of the body. `None` if it is unknown, or expected to differ on a retry.
     body: Option<u32>,
 }
 
 /// The hash of a request's idempotency headers.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) struct Key(u64);
+pub(super) struct KeyHash(u64);
 
-impl Key {
-    /// Returns `None` if the request has no key, or changes nothing.
-    pub(super) fn of<'a>(method: &str, headers: impl Iterator<Item = (&'a str, &'a [u8])>) -> Option<Key> {
+impl KeyHash {
+    /// Returns `None` if the request has no idempotency key, or only reads.
+    pub(super) fn of<'a>(method: &str, headers: impl Iterator<Item = (&'a str, &'a [u8])>) -> Option<KeyHash> {
         if matches!(method, "GET" | "HEAD" | "OPTIONS") {
             return None;
         }
-        // An SDK may add its default key next to a vendor's own header.
-        headers.filter(|(name, _)| is_idempotency_header(name)).map(hash).reduce(u64::wrapping_add).map(Key)
+        // There may be several such headers, because an SDK may add its default key next to a
+        // vendor's own header. Adding their hashes makes their order irrelevant.
+        headers.filter(|(name, _)| is_idempotency_header(name)).map(hash).reduce(u64::wrapping_add).map(KeyHash)
     }
 }
 
 impl Fingerprint {
-    fn has_key_of(&self, other: &Fingerprint) -> bool {
+    /// Returns whether both have the same step, method, URL and key.
+    fn has_same_request_and_key(&self, other: &Fingerprint) -> bool {
         self.request == other.request && self.key == other.key
     }
 }
@@ -56,14 +75,14 @@ impl Fingerprint {
 impl SentKeys {
     /// Records a request if it has a key and may change something.
     pub fn note<'a>(&mut self, method: &str, url: &impl ToString, headers: impl Iterator<Item = (&'a str, &'a [u8])>) {
-        if let Some(key) = Key::of(method, headers) {
+        if let Some(key) = KeyHash::of(method, headers) {
             self.add(method, &url.to_string(), key, None);
         }
     }
 
-    pub(super) fn add(&mut self, method: &str, url: &str, key: Key, body: Option<u32>) {
+    pub(super) fn add(&mut self, method: &str, url: &str, key: KeyHash, body: Option<u32>) {
         if self.sent.len() < REQUESTS_MAX {
-            let line = [method, " ", &url[..url.floor_char_boundary(1 << 10)]].concat();
+            let line = [method, " ", &url[..url.floor_char_boundary(URL_BYTES_MAX)]].concat();
             self.sent.push((Fingerprint { request: hash((self.step, method, url)), key, body }, line));
         }
     }
@@ -73,17 +92,18 @@ impl SentKeys {
     }
 
     /// Returns the position of a request whose key this call has already sent with another body.
-    fn reused(&self) -> Option<usize> {
+    fn find_reused_key(&self) -> Option<usize> {
         let conflicts =
-            |a: &Fingerprint, b: &Fingerprint| a.has_key_of(b) && a.body.zip(b.body).is_some_and(|(a, b)| a != b);
-        (1..self.sent.len()).find(|at| self.sent[..*at].iter().any(|(other, _)| conflicts(other, &self.sent[*at].0)))
+            |a: &Fingerprint, b: &Fingerprint| a.has_same_request_and_key(b) && a.body.zip(b.body).is_some_and(|(a, b)| a != b);
+        (1..self.sent.len()).find(|index| self.sent[..*index].iter().any(|(other, _)| conflicts(other, &self.sent[*index].0)))
     }
 
     pub fn reuses_a_key(&self) -> bool {
-        self.reused().is_some()
+        self.find_reused_key().is_some()
     }
 
-    /// Returns a warning if a request of this call had another key or another body in the `earlier` call, or shares its key.
+    /// Returns a warning if a request of this call had another key or body in the `earlier` call,
+    /// or if this call sent different bodies under one key.
     pub fn changed_since(&self, earlier: &SentKeys) -> Option<String> {
         self.warning(&earlier.fingerprints())
     }
@@ -92,29 +112,32 @@ impl SentKeys {
         self.sent.iter().map(|(fingerprint, _)| *fingerprint).collect()
     }
 
-    /// A key has changed if a new one takes the place of one that is not sent again. A retry that skips some requests to
-    /// a URL, or gets further than the last attempt, changes none.
+    /// Returns a warning about the first mistake in this call's requests, given those of the
+    /// `earlier` call.
     fn warning(&self, earlier: &[Fingerprint]) -> Option<String> {
-        let now = self.fingerprints();
-        let is_among = |all: &[Fingerprint], one: &Fingerprint| all.iter().any(|other| other.has_key_of(one));
-        let replaces_a_key = |at: &usize| {
-            let is_same_request = |other: &&Fingerprint| other.request == now[*at].request;
-            let replaced =
-                earlier.iter().filter(is_same_request).nth(now[..*at].iter().filter(is_same_request).count());
-            !is_among(earlier, &now[*at]) && replaced.is_some_and(|replaced| !is_among(&now, replaced))
+        let current = self.fingerprints();
+        let is_among = |all: &[Fingerprint], fingerprint: &Fingerprint| all.iter().any(|other| other.has_same_request_and_key(fingerprint));
+        // A key has changed if a new key takes the position of one that is not sent again. So a
+        // retry that skips some requests to a URL, or gets further than the last attempt, has
+        // changed no key.
+        let replaces_a_key = |index: &usize| {
+            let is_same_request = |other: &&Fingerprint| other.request == current[*index].request;
+            let position = current[..*index].iter().filter(is_same_request).count();
+            let replaced = earlier.iter().filter(is_same_request).nth(position);
+            !is_among(earlier, &current[*index]) && replaced.is_some_and(|replaced| !is_among(&current, replaced))
         };
-        let changes_its_body = |one: &Fingerprint| {
-            let bodies = || earlier.iter().filter(|other| other.has_key_of(one)).filter_map(|other| other.body);
-            one.body.is_some_and(|body| bodies().next().is_some() && bodies().all(|other| other != body))
+        let changes_its_body = |fingerprint: &Fingerprint| {
+            let earlier_bodies = || earlier.iter().filter(|other| other.has_same_request_and_key(fingerprint)).filter_map(|other| other.body);
+            fingerprint.body.is_some_and(|body| earlier_bodies().next().is_some() && earlier_bodies().all(|other| other != body))
         };
-        let line = |at: usize| masked_request_line(&self.sent[at].1);
-        if let Some(line) = (0..now.len()).find(replaces_a_key).map(line) {
+        let line = |index: usize| masked_request_line(&self.sent[index].1);
+        if let Some(line) = (0..current.len()).find(replaces_a_key).map(line) {
             return Some(format!(
                 "the idempotency key of {line} changes on a retry, so the target may act twice; send the SDK's \
                  idempotencyKey(\"NAME\") as the key (idempotency_key in Python, Rust and C)"
             ));
         }
-        if let Some(line) = self.reused().map(line) {
+        if let Some(line) = self.find_reused_key().map(line) {
             return Some(format!(
                 "{line} is sent with different bodies under one idempotency key, so the target may ignore all but the \
                  first; give each request a name of its own, as in idempotencyKey(`item-${{sku}}`)"
@@ -123,7 +146,7 @@ impl SentKeys {
         Some(format!(
             "the body of {} changes on a retry under the same idempotency key, so the target may reject it for good; \
              take times and IDs from the message, or save them in a checkpoint first",
-            line(now.iter().position(changes_its_body)?)
+            line(current.iter().position(changes_its_body)?)
         ))
     }
 }
@@ -146,7 +169,8 @@ pub struct KeyHistory {
 }
 
 impl KeyHistory {
-    /// Records an attempt. Returns a warning if it changed a key or its body, but at most one every ten minutes.
+    /// Records an attempt. Returns a warning if it misused a key, but at most one every ten
+    /// minutes.
     pub fn note(&mut self, message: MessageId, keys: &SentKeys, is_retried: bool, now: Instant) -> Option<String> {
         let earlier = self.messages.remove(&message);
         if is_retried {
@@ -158,7 +182,11 @@ impl KeyHistory {
             }
         }
         let may_warn = self.warned_at.is_none_or(|at| now.duration_since(at) >= WARNING_INTERVAL);
-        let warning = may_warn.then(|| keys.warning(&earlier.map(|(_, earlier)| earlier).unwrap_or_default()))??;
+        if !may_warn {
+            return None;
+        }
+        let earlier_requests = earlier.map(|(_, requests)| requests).unwrap_or_default();
+        let warning = keys.warning(&earlier_requests)?;
         self.warned_at = Some(now);
         Some(warning)
     }
@@ -200,7 +228,7 @@ mod tests {
     fn another_body_under_the_same_key_is_found() {
         let sent = |bodies: &[Option<u32>]| {
             let mut keys = SentKeys::default();
-            bodies.iter().for_each(|body| keys.add("POST", "https://a.example", Key(1), *body));
+            bodies.iter().for_each(|body| keys.add("POST", "https://a.example", KeyHash(1), *body));
             keys
         };
 

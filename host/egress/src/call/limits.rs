@@ -11,7 +11,7 @@ pub struct Limits {
     pub cpu: Duration,
     /// The whole call, waiting included. Default 15 s.
     pub deadline: Duration,
-    /// Outgoing requests of one call, TCP connections and their look-ups among them. Default 32.
+    /// Outgoing requests of one call, including TCP connections and their DNS lookups. Default 32.
     pub requests: u32,
     /// Outgoing requests in flight at once. Default 4.
     pub requests_at_once: u32,
@@ -25,7 +25,7 @@ pub struct Limits {
     pub log_lines: u32,
     /// Follow-ups of one call. Default 100.
     pub publishes: u32,
-    /// The longest chain of follow-ups behind a producer's message. Default 8.
+    /// The longest chain of follow-ups that a producer's message may cause. Default 8.
     pub hops: u32,
 }
 

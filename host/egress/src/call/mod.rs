@@ -1,23 +1,30 @@
 //! The state of one plugin call's outgoing traffic.
 //!
-//! A plugin version sends through its [`gateway`]. Each call has a [`budget`] within its [`limits`], and collects
-//! [`findings`] for its error text and its outcome. Its [`recorder`] notes everything that it sends.
+//! All calls of a plugin version share a [`gateway`], which has its grants and connections. Each
+//! call has its own [`state`], with budgets that start at the plugin's [`limits`]. The other
+//! modules track what the call does:
+//!
+//! - [`observations`] and [`blame`] collect what decides the call's outcome and its error message.
+//! - [`recorder`] records everything that is sent, in a [`request_record`] or a [`send_record`].
+//! - [`target_health`] feeds the circuit breaker, and `pacing` slows requests down when a target
+//!   asks for that.
+//! - [`idempotency`] and [`at_most_once`] watch for writes that could take effect twice.
 
+pub(crate) mod at_most_once;
 pub(crate) mod blame;
-pub(crate) mod budget;
 pub(crate) mod content;
 pub(crate) mod deadline;
 pub(crate) mod error;
 pub(crate) mod exchanges;
-pub(crate) mod findings;
 pub(crate) mod gateway;
 pub(crate) mod idempotency;
 pub(crate) mod last_response;
 pub(crate) mod limits;
+pub(crate) mod observations;
 mod pacing;
 mod quota;
 pub(crate) mod recorder;
 pub(crate) mod request_record;
 pub(crate) mod send_record;
+pub(crate) mod state;
 pub(crate) mod target_health;
-pub(crate) mod writes;

@@ -1,4 +1,9 @@
-//! Connects a call's requests and broker messages to its pacing.
+//! Connects a call's requests and broker messages to pacing, which slows requests to a destination
+//! that throttles them.
+//!
+//! Each request waits for permission before it is sent, and then reports how the target responded.
+//! If a call's first request would have to wait long, the call is *held back*: the host ends it,
+//! and its message waits in the outbox table.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,49 +13,56 @@ use outboxd_core::Target;
 use outboxd_core::pacing::{Destination, Reply};
 use tokio::time::Instant;
 
-use super::budget::CallEgress;
-use super::target_health::Signal;
+use super::state::CallEgress;
+use super::target_health::HealthSignal;
 
 #[doc(hidden)]
 impl CallEgress {
     pub fn set_pacing(&self, pacing: Arc<CallPacing>) {
-        // It could have an effect at any moment.
+        // Raw TCP could have an effect at any moment, so such a call is never held back.
         if self.grants_tcp() {
             pacing.rule_out_holding();
         }
         self.pacing.get_or_init(|| pacing);
     }
 
-    /// Notes that the last response means "slow down", which only the handler could tell. `after` acts like `Retry-After`.
+    /// Records that the last response means "slow down", which only the handler could recognize.
+    /// `after` acts like `Retry-After`.
     pub fn report_throttled(&self, after: Option<Duration>) {
         self.pacing.get().inspect(|pacing| pacing.report_throttled());
-        self.writes.iter().for_each(|writes| writes.lock().report_throttled());
+        self.at_most_once_writes.iter().for_each(|writes| writes.lock().report_throttled());
         if let Some(after) = after.filter(|after| !after.is_zero()) {
-            self.target_status.lock().update(Signal { target: Target::AsksForRest(after), retry_after: Some(after) });
+            self.target_status.lock().update(HealthSignal { target: Target::AsksForRest(after), retry_after: Some(after) });
         }
     }
 
+    /// Returns how pacing affected the call, once it has ended.
     pub fn finish_pacing(&self) -> Paced {
         self.pacing.get().map_or(Paced::No, |pacing| pacing.finish(self.may_have_used_tcp()))
     }
 
-    /// Waits for a request's turn, and leaves it at least half of the time `until` its timeout. `to` gets the message's key.
-    pub(crate) async fn take_turn(
+    /// Waits until pacing allows a request. Returns its ID for [`Self::report_to_pacing`], or
+    /// `None` if the call isn't paced.
+    ///
+    /// `destination_for_key` is given the message's key, except in a batch. `until` is the
+    /// request's own timeout. The wait takes at most half of the time that the request has left.
+    pub(crate) async fn wait_for_pacing(
         &self,
-        to: impl FnOnce(Option<&str>) -> Destination,
+        destination_for_key: impl FnOnce(Option<&str>) -> Destination,
         is_write: bool,
         until: Option<Instant>,
     ) -> Option<RequestId> {
         let pacing = self.pacing.get()?;
         let message = self.claim.as_ref().filter(|_| self.batch.get().is_none()).map(|claim| &claim.message);
-        let to = to(message.and_then(|message| message.key.as_deref()));
+        let to = destination_for_key(message.and_then(|message| message.key.as_deref()));
         let ends = self.call_deadline().at();
-        let left = until.unwrap_or(ends).min(ends).saturating_duration_since(Instant::now());
-        Some(pacing.begin(to, is_write, left / 2).await)
+        let time_left = until.unwrap_or(ends).min(ends).saturating_duration_since(Instant::now());
+        Some(pacing.begin(to, is_write, time_left / 2).await)
     }
 
-    pub(crate) fn end_turn(&self, turn: Option<RequestId>, reply: Reply) {
-        if let Some((pacing, request)) = self.pacing.get().zip(turn) {
+    /// Reports how the target responded to a request.
+    pub(crate) fn report_to_pacing(&self, pacing_id: Option<RequestId>, reply: Reply) {
+        if let Some((pacing, request)) = self.pacing.get().zip(pacing_id) {
             pacing.end(request, reply);
         }
     }

@@ -1,12 +1,14 @@
-//! Reads the headers with which an API says that its quota is used up.
+//! Reads the rate limit headers with which an API says that its quota is used up, such as
+//! `x-ratelimit-remaining: 0` and `x-ratelimit-reset: 30`.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use http::header::{DATE, HeaderMap};
 
-/// Each of these is followed by `remaining` and `reset`.
+/// The prefixes of the header names, which end with `remaining` or `reset`.
 const PREFIXES: [&str; 3] = ["x-ratelimit-", "x-rate-limit-", "ratelimit-"];
-/// A reset of at least this many seconds is a Unix time, and a thousand times as much is one in milliseconds.
+/// A smaller reset value is a delay in seconds. From here on it is a Unix time in seconds, and from
+/// a thousand times as much it is a Unix time in milliseconds.
 const UNIX_TIME_MIN: f64 = 1e9;
 
 /// No quota remains.
@@ -15,6 +17,7 @@ pub(super) struct UsedUp {
     pub(super) resets_in: Option<Duration>,
 }
 
+/// Returns `None` unless the headers say that no quota remains.
 pub(super) fn used_up(headers: &HeaderMap, now: SystemTime) -> Option<UsedUp> {
     let header = |name: &str| Some(headers.get(name)?.to_str().ok()?.trim());
     // The server's clock may differ from ours.
@@ -22,7 +25,9 @@ pub(super) fn used_up(headers: &HeaderMap, now: SystemTime) -> Option<UsedUp> {
     let prefix = PREFIXES.iter().find(|prefix| header(&format!("{prefix}remaining")).is_some_and(is_zero));
     let reset = match prefix {
         Some(prefix) => header(&format!("{prefix}reset")),
-        // The IETF's draft lists policies, as in `"hour";r=0;t=30, "day";r=9;t=800`.
+        // The IETF draft has one header with a list of policies, as in
+        // `"hour";r=0;t=30, "day";r=9;t=800`. `r` is the remaining quota, and `t` the time until
+        // its reset.
         None => {
             let policy = header("ratelimit")?.split(',').find(|policy| parameter(policy, "r=").is_some_and(is_zero))?;
             parameter(policy, "t=")
@@ -39,6 +44,7 @@ fn parameter<'a>(policy: &'a str, name: &str) -> Option<&'a str> {
     policy.split(';').find_map(|parameter| parameter.trim().strip_prefix(name))
 }
 
+/// Parses a reset value, which may be a delay, a Unix time or a date.
 fn time_until(reset: &str, now: SystemTime) -> Option<Duration> {
     let at = match reset.parse::<f64>() {
         Ok(seconds) if seconds < UNIX_TIME_MIN => return Duration::try_from_secs_f64(seconds).ok(),

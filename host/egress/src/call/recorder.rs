@@ -1,4 +1,12 @@
-//! Notes everything that a call sends, before secrets and credentials are filled in, and makes its [`Transcript`].
+//! Records everything that a call sends, and turns it into a [`Transcript`] for the message's
+//! history when the call ends.
+//!
+//! Each request, broker message or TCP connection is one *exchange*. It is recorded before secrets
+//! and credentials are filled in.
+//!
+//! A batch call has several messages, and each gets its own transcript. A broker message goes into
+//! the transcript of the outbox message that its ID names. All other exchanges are *shared*: every
+//! transcript has them, but without details that may belong to another message.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,49 +17,56 @@ use outboxd_brokers::{Outgoing, Protocol};
 use outboxd_core::transcript::{Exchange, Transcript};
 use outboxd_core::{Claim, MessageId};
 
-use super::budget::CallEgress;
+use super::state::CallEgress;
 use super::idempotency::SentKeys;
-use super::request_record::{Position, Record, header_texts, split_origin};
-use super::send_record::{SendRecord, owner_of};
+use super::request_record::{Position, RequestRecord, header_texts, split_origin};
+use super::send_record::{SendRecord, outbox_message_id};
 
-/// The most exchanges of a call. Each of its messages adds one.
+/// The most exchanges that are recorded for a call, plus one for each of its messages.
 const EXCHANGES_MAX: usize = 100;
 
-/// The most exchanges that every message of a batch repeats.
+/// The most shared exchanges of a batch. They are stored again with each of its messages.
 const SHARED_MAX: usize = 5;
 
 #[derive(Default)]
 pub(crate) struct Recorder {
-    /// Each with the number of the checkpoint before it.
+    /// The exchanges in order, each with its `step`.
     entries: Vec<(u32, Entry)>,
+    /// The number of exchanges that were dropped at the limit.
     omitted: usize,
+    /// The number of the latest checkpoint.
     step: u32,
-    /// The number of entries before the handler read its checkpoint. `None` until it reads or saves one.
-    prelude: Option<usize>,
+    /// The number of entries in the *prelude*: what the handler sent before it read its checkpoint,
+    /// and so sends again on every attempt. `None` until it reads or saves a checkpoint.
+    prelude_len: Option<usize>,
 }
 
 enum Entry {
-    Request { record: Arc<Record>, is_for_endpoint: bool },
+    Request { record: Arc<RequestRecord>, is_for_endpoint: bool },
     Send(Arc<SendRecord>),
 }
 
-/// The records of a call's messages.
+/// The transcripts of a call's messages.
 #[derive(Default)]
 pub struct Transcripts {
-    /// All there is, unless the call had several messages.
+    /// The exchanges that belong to every message. With a single message, that is all of them.
     pub shared: Transcript,
-    own: BTreeMap<MessageId, Vec<Exchange>>,
+    /// The exchanges that belong to one message of a batch.
+    per_message: BTreeMap<MessageId, Vec<Exchange>>,
 }
 
 impl Transcripts {
+    /// Returns the transcript of one message.
     pub fn of(&self, message: MessageId) -> Transcript {
         let mut transcript = self.shared.clone();
-        transcript.exchanges.extend(self.own.get(&message).into_iter().flatten().cloned());
+        transcript.exchanges.extend(self.per_message.get(&message).into_iter().flatten().cloned());
         transcript
     }
 
-    /// Removes whatever may be about another message of the batch: contents, errors, and destinations if there are several.
-    fn separate(&mut self) {
+    /// Removes from the shared exchanges whatever may be about another message of the batch:
+    /// contents, errors, and all but the origin of a destination if the destinations differ or
+    /// contain an `@`.
+    fn strip_shared_exchanges(&mut self) {
         let exchanges = std::mem::take(&mut self.shared.exchanges);
         let has_one_destination = exchanges.windows(2).all(|pair| pair[0].to == pair[1].to);
         for mut exchange in exchanges {
@@ -75,36 +90,37 @@ impl CallEgress {
     /// Returns whether the record has headers, bodies and log lines.
     #[doc(hidden)]
     pub fn records_in_full(&self) -> bool {
-        self.gateway.records_in_full && !self.is_stored_with_several()
+        self.gateway.records_in_full && !self.is_stored_batch()
     }
 
-    /// Notes the number of the checkpoint that further exchanges follow.
+    /// Sets the number of the latest checkpoint, which is recorded with each later exchange.
     #[doc(hidden)]
     pub fn set_step(&self, step: u32) {
         let mut recorder = self.recorder.lock();
         recorder.step = step;
-        recorder.prelude.get_or_insert(0);
+        recorder.prelude_len.get_or_insert(0);
     }
 
-    /// Notes that the handler reads its checkpoint.
+    /// Records that the handler has read its checkpoint.
     #[doc(hidden)]
     pub fn end_prelude(&self) {
-        let Recorder { entries, prelude, .. } = &mut *self.recorder.lock();
-        prelude.get_or_insert(entries.len());
+        let Recorder { entries, prelude_len, .. } = &mut *self.recorder.lock();
+        prelude_len.get_or_insert(entries.len());
     }
 
+    /// Starts the record of an HTTP request, or of a TCP connection if there are no `headers`.
     pub(crate) fn record_request(
         &self,
         method: &Method,
         url: &str,
         headers: Option<&HeaderMap>,
         is_for_endpoint: bool,
-    ) -> Arc<Record> {
-        let as_written = |(name, value): (String, String)| (name, self.shown_url(&value).into_owned());
-        let mut record = Record::new(method, url, &self.redactor, self.only_claim().cloned());
+    ) -> Arc<RequestRecord> {
+        let with_plain_placeholders = |(name, value): (String, String)| (name, self.shown_url(&value).into_owned());
+        let mut record = RequestRecord::new(method, url, &self.redactor, self.single_claim().cloned());
         if let Some(headers) = headers {
-            record
-                .set_headers(headers, self.records_in_full().then(|| header_texts(headers).map(as_written).collect()));
+            let recorded_headers = self.records_in_full().then(|| header_texts(headers).map(with_plain_placeholders).collect());
+            record.set_headers(headers, recorded_headers);
         }
         let record = Arc::new(record);
         self.gateway.exchanges.iter().for_each(|exchanges| exchanges.add(&record));
@@ -112,9 +128,11 @@ impl CallEgress {
         record
     }
 
+    /// Starts the record of a broker message or an email.
     pub(crate) fn record_send(&self, broker: &str, message: &Outgoing) -> Arc<SendRecord> {
         let is_email = self.protocol_of(broker) == Some(Protocol::Smtp);
-        // Only a response can have handed out a credential.
+        // The message may contain a credential that the handler got from a response. Without an
+        // earlier request, there is no need to search for one.
         if self.last_response.has_request() {
             self.redactor.watch_body(message.body());
             for (name, value) in &message.headers {
@@ -133,7 +151,7 @@ impl CallEgress {
         let mut keys = SentKeys::default();
         for (step, entry) in &self.recorder.lock().entries {
             if let Entry::Request { record, .. } = entry
-                && let Some(key) = record.key
+                && let Some(key) = record.idempotency_key
             {
                 keys.step = *step;
                 keys.add(record.method.as_str(), &record.url, key, record.stable_checksum());
@@ -142,70 +160,80 @@ impl CallEgress {
         keys
     }
 
-    /// Ends the record. A call that `has_failed` keeps more of its responses.
+    /// Ends the recording, and returns the redacted transcripts. If the call `has_failed`, they
+    /// keep more of each response.
     #[doc(hidden)]
     pub fn take_transcripts(&self, has_failed: bool) -> Transcripts {
-        let Recorder { entries, omitted, prelude, .. } = std::mem::take(&mut *self.recorder.lock());
+        let Recorder { entries, omitted, prelude_len, .. } = std::mem::take(&mut *self.recorder.lock());
         let shared = Transcript { exchanges: Vec::with_capacity(entries.len()), exchanges_omitted: omitted };
-        let mut transcripts = Transcripts { shared, own: BTreeMap::new() };
-        // A send names its message by the ID that the handler saw.
+        let mut transcripts = Transcripts { shared, per_message: BTreeMap::new() };
+        // A broker message names its outbox message by the ID that the handler saw, which may
+        // differ from the ID of the row.
         let mut row_ids = BTreeMap::new();
-        if self.is_stored_with_several() {
+        if self.is_stored_batch() {
             row_ids.extend(self.messages().map(|message| (message.shown_id(), message.id)));
         }
         let count = entries.len();
-        let redactor = RecordRedactor::new(&self.redactor, self.only_claim().map(|claim| &claim.message));
+        let redactor = RecordRedactor::new(&self.redactor, self.single_claim().map(|claim| &claim.message));
         for (index, (step, entry)) in entries.into_iter().enumerate() {
             let position = match count {
                 1 => Position::Only,
                 _ if index + 1 == count => Position::Last,
                 _ => Position::Earlier,
             };
-            let (exchange, owner) = match entry {
+            let (exchange, message_id) = match entry {
                 Entry::Request { record, is_for_endpoint } => (
                     Exchange {
                         endpoint: is_for_endpoint,
-                        ..record.exchange(&redactor, &self.gateway.lines, has_failed, position)
+                        ..record.to_exchange(&redactor, &self.gateway.request_lines, has_failed, position)
                     },
                     None,
                 ),
-                Entry::Send(record) => (record.exchange(self.payload(), &redactor), record.owner),
+                Entry::Send(record) => (record.to_exchange(self.payload(), &redactor), record.message_id),
             };
-            let own = owner.and_then(|id| row_ids.get(&id)).map(|row| transcripts.own.entry(*row).or_default());
-            let prelude = prelude.is_some_and(|count| index < count);
-            own.unwrap_or(&mut transcripts.shared.exchanges).push(Exchange { step, prelude, ..exchange });
+            let exchanges = match message_id.and_then(|id| row_ids.get(&id)) {
+                Some(row_id) => transcripts.per_message.entry(*row_id).or_default(),
+                None => &mut transcripts.shared.exchanges,
+            };
+            let is_prelude = prelude_len.is_some_and(|len| index < len);
+            exchanges.push(Exchange { step, prelude: is_prelude, ..exchange });
         }
-        if self.is_stored_with_several() {
-            transcripts.separate();
+        if self.is_stored_batch() {
+            transcripts.strip_shared_exchanges();
         }
         transcripts
     }
 
-    /// The payload that a body may equal.
+    /// Returns the message's payload, to compare bodies with. It is empty unless the call has
+    /// exactly one message.
     fn payload(&self) -> &[u8] {
-        self.only_claim().map_or(&[], |claim| claim.message.payload.as_bytes())
+        self.single_claim().map_or(&[], |claim| claim.message.payload.as_bytes())
     }
 
-    /// Returns the payload of the message that a send names. A relay sorts a batch by ID.
+    /// Returns the payload of the outbox message that a broker message names. The binary search
+    /// works because a relay sorts a batch by ID.
     fn payload_in_batch(&self, send: &Outgoing) -> Option<&[u8]> {
         let batch = self.batch.get()?;
-        let index = batch.binary_search_by_key(&owner_of(send)?, |claim| claim.message.shown_id()).ok()?;
+        let index = batch.binary_search_by_key(&outbox_message_id(send)?, |claim| claim.message.shown_id()).ok()?;
         Some(batch[index].message.payload.as_bytes())
     }
 
-    fn only_claim(&self) -> Option<&Arc<Claim>> {
+    /// Returns `None` unless the call has exactly one message.
+    fn single_claim(&self) -> Option<&Arc<Claim>> {
         match self.batch.get().map_or(self.claim.as_slice(), |batch| &batch[..]) {
             [only] => Some(only),
             _ => None,
         }
     }
 
-    /// The `plugin` commands store nothing, so they show all of a batch.
-    fn is_stored_with_several(&self) -> bool {
+    /// Returns whether this is a batch whose record is stored with each of its messages. The
+    /// `plugin` commands store nothing, so they can show the whole batch.
+    fn is_stored_batch(&self) -> bool {
         self.messages().len() > 1 && self.gateway.exchanges.is_none()
     }
 
-    /// At the limit, an entry replaces the last one, since a call usually ends with what made it fail.
+    /// Adds an entry. At the limit it replaces the last one, because a call usually ends with the
+    /// request that made it fail.
     fn add_entry(&self, entry: Entry) {
         let Recorder { entries, omitted, step, .. } = &mut *self.recorder.lock();
         if entries.len() >= EXCHANGES_MAX + self.messages().len() {

@@ -1,4 +1,12 @@
-//! One request and its response. The attempt's error, its history and the `plugin` commands all read it from here.
+//! The record of one request and its response. The attempt's error message, the message's history
+//! and the `plugin` commands all read from it.
+//!
+//! A record is filled in while the request runs, and holds the data unredacted. It is redacted only
+//! when it is read, because a later request may reveal that some value in it is a credential.
+//!
+//! By default, the history gets a summary: the *request line* (method and URL), the status and the
+//! start of the response. With `record = "full"` in the manifest, it gets a *full record*, which
+//! adds the headers and the request body.
 
 use std::collections::HashMap;
 use std::sync::{Arc, OnceLock};
@@ -11,43 +19,46 @@ use outboxd_core::transcript::{Content, Exchange, Failure, Headers, RESPONSE_BYT
 use outboxd_core::{Claim, request_line, safe_text};
 use parking_lot::Mutex;
 
-use super::content::{self, BODY_BYTES_MAX, KeptBody, Redacted};
+use super::content::{self, BODY_BYTES_MAX, CapturedBody, RedactedBody};
 use super::error::EgressError;
-use super::idempotency::Key;
+use super::idempotency::KeyHash;
 use crate::http::compression::Compression;
 
-/// The start of a response that is searched for tokens and shown with an outcome.
+/// The length of a response's *excerpt*: the start of its body, which is searched for tokens and
+/// shown with the outcome.
 const EXCERPT_BYTES_MAX: usize = 1 << 10;
 
-/// The start of a response that is kept after a failure. It holds a list of validation errors.
+/// How much of a response a summary keeps after a failure. It is enough for a list of validation
+/// errors.
 const FAILED_BYTES_MAX: usize = 2 << 10;
 
 const LINE_BYTES_MAX: usize = 500;
 
 const CACHED_LINES_MAX: usize = 256;
 
-/// It holds text as it was sent or received. A later request may reveal a credential in it, so it is redacted when it is read.
-pub(crate) struct Record {
+/// One HTTP request and its response, or one TCP connection.
+pub(crate) struct RequestRecord {
     pub(super) method: Method,
     /// The URL as the guest wrote it, with placeholders for secrets.
     pub(super) url: String,
-    pub(super) key: Option<Key>,
+    pub(super) idempotency_key: Option<KeyHash>,
     pub(super) redactor: Redactor,
-    /// `None` if the call has several messages.
+    /// The call's message. `None` if it has several.
     claim: Option<Arc<Claim>>,
     started: Instant,
-    /// The result and the time until it came. A TCP connection has no status.
-    end: OnceLock<(Result<Option<StatusCode>, EgressError>, Duration)>,
-    body: Mutex<KeptBody>,
-    response: Mutex<KeptBody>,
-    /// The redacted start of the response. Only read it when the call has ended.
+    /// The status or the error, and how long it took to arrive. A TCP connection has no status.
+    completion: OnceLock<(Result<Option<StatusCode>, EgressError>, Duration)>,
+    request_body: Mutex<CapturedBody>,
+    response_body: Mutex<CapturedBody>,
+    /// The redacted start of the response. It is computed only once, so don't read it before the
+    /// call has ended.
     excerpt: OnceLock<String>,
-    /// The request's, and only in a full record.
-    headers: Option<Headers>,
+    /// Set only in a full record.
+    request_headers: Option<Headers>,
     response_headers: OnceLock<HeaderMap>,
 }
 
-/// Where an exchange is among those of its call.
+/// The position of an exchange among those of its call.
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum Position {
     Only,
@@ -55,46 +66,49 @@ pub(super) enum Position {
     Earlier,
 }
 
-impl Record {
-    pub(crate) fn new(method: &Method, url: &str, redactor: &Redactor, claim: Option<Arc<Claim>>) -> Record {
-        Record {
+impl RequestRecord {
+    pub(crate) fn new(method: &Method, url: &str, redactor: &Redactor, claim: Option<Arc<Claim>>) -> RequestRecord {
+        RequestRecord {
             method: method.clone(),
             url: url.into(),
-            key: None,
+            idempotency_key: None,
             redactor: redactor.clone(),
             claim,
             started: Instant::now(),
-            end: OnceLock::new(),
-            body: Mutex::default(),
-            response: Mutex::default(),
+            completion: OnceLock::new(),
+            request_body: Mutex::default(),
+            response_body: Mutex::default(),
             excerpt: OnceLock::new(),
-            headers: None,
+            request_headers: None,
             response_headers: OnceLock::new(),
         }
     }
 
-    /// With `kept`, it is a full record.
-    pub(super) fn set_headers(&mut self, headers: &HeaderMap, kept: Option<Headers>) {
-        self.key = Key::of(self.method.as_str(), headers.iter().map(|(name, value)| (name.as_str(), value.as_bytes())));
-        self.body.get_mut().compression = Compression::of(headers);
-        self.headers = kept;
+    /// Reads the idempotency key and the compression from the request's headers. Passing
+    /// `recorded_headers` makes this a full record.
+    pub(super) fn set_headers(&mut self, headers: &HeaderMap, recorded_headers: Option<Headers>) {
+        self.idempotency_key = KeyHash::of(self.method.as_str(), headers.iter().map(|(name, value)| (name.as_str(), value.as_bytes())));
+        self.request_body.get_mut().compression = Compression::of(headers);
+        self.request_headers = recorded_headers;
     }
 
-    pub(crate) fn lacks_body(&self) -> bool {
-        !self.body.lock().has_ended
+    pub(crate) fn is_request_body_pending(&self) -> bool {
+        !self.request_body.lock().has_ended
     }
 
-    /// Takes the next bytes of the request's body.
-    pub(crate) fn keep_sent(&self, data: &[u8], is_last: bool) {
-        let mut body = self.body.lock();
-        let was_watched = body.has_ended || body.start.len() == BODY_BYTES_MAX;
+    /// Captures the next chunk of the request's body, and lets the redactor find the credentials in
+    /// it.
+    pub(crate) fn capture_request_body(&self, data: &[u8], is_last: bool) {
+        let mut body = self.request_body.lock();
+        let was_searched = body.has_ended || body.prefix.len() == BODY_BYTES_MAX;
         body.push_sent(data, self.payload());
         body.has_ended |= is_last;
-        if !was_watched && (is_last || body.start.len() == BODY_BYTES_MAX) {
-            self.redactor.watch_body(&body.content(BODY_BYTES_MAX).start);
+        if !was_searched && (is_last || body.prefix.len() == BODY_BYTES_MAX) {
+            self.redactor.watch_body(&body.decompressed(BODY_BYTES_MAX).prefix);
         }
-        // The rest isn't kept, but it may have a credential from an earlier response.
-        if body.bytes > BODY_BYTES_MAX && body.differs_from_payload {
+        // Data beyond the limit isn't captured, but it may contain a credential from an earlier
+        // response.
+        if body.total_bytes > BODY_BYTES_MAX && body.differs_from_payload {
             self.redactor.watch_body(data);
         }
     }
@@ -103,31 +117,36 @@ impl Record {
         self.claim.as_ref().map_or(&[], |claim| claim.message.payload.as_bytes())
     }
 
-    /// Returns a checksum of the body, unless a retry is expected to send another: with a new boundary, a new signed token, or the
-    /// time of its compression.
+    /// Returns a checksum of the request's body, unless the body is expected to differ on a retry.
+    /// That is the case with a multipart boundary, a signed token, or compression, which may
+    /// include the time.
     pub(super) fn stable_checksum(&self) -> Option<u32> {
-        let body = self.body.lock();
-        let is_stable = || !body.start.starts_with(b"--") && memchr::memmem::find(&body.start, b".eyJ").is_none();
+        let body = self.request_body.lock();
+        let is_multipart = || body.prefix.starts_with(b"--");
+        let has_jwt = || memchr::memmem::find(&body.prefix, b".eyJ").is_some();
+        let is_stable = || !is_multipart() && !has_jwt();
         // The payload is the same on every attempt, so any constant will do.
-        let of_payload = (body.has_ended && body.is_payload(self.payload())).then_some(0);
-        of_payload.or_else(|| body.checksum(self.payload()).filter(|_| body.compression.is_none() && is_stable()))
+        let payload_checksum = (body.has_ended && body.is_payload(self.payload())).then_some(0);
+        payload_checksum.or_else(|| body.checksum(self.payload()).filter(|_| body.compression.is_none() && is_stable()))
     }
 
+    /// Records the result. Only the first call counts.
     pub(crate) fn end(&self, result: Result<Option<StatusCode>, EgressError>) {
-        self.end.get_or_init(|| (result, self.started.elapsed()));
+        self.completion.get_or_init(|| (result, self.started.elapsed()));
     }
 
     pub(crate) fn fail(&self, error: &EgressError) {
         self.end(Err(error.clone()));
     }
 
-    pub(crate) fn keep_head(&self, status: StatusCode, headers: &HeaderMap) {
+    pub(crate) fn capture_response_head(&self, status: StatusCode, headers: &HeaderMap) {
         self.end(Ok(Some(status)));
-        self.response.lock().compression = Compression::of(headers);
+        self.response_body.lock().compression = Compression::of(headers);
         self.response_headers.get_or_init(|| headers.clone());
     }
 
-    /// Masks a redirect's `Location` like the URL of a request, since it often repeats that URL or adds a login token.
+    /// Returns the `Location` of a redirect. It is masked like the URL of a request, because it
+    /// often repeats that URL or adds a login token.
     pub(super) fn location(&self, redactor: &RecordRedactor<'_>) -> Option<String> {
         let location = self.response_headers.get()?.get(LOCATION)?;
         if location.is_empty() || !matches!(self.status(), Some(300..400)) {
@@ -138,98 +157,108 @@ impl Record {
         Some(safe_text(&format!("{slashes}{}", redactor.request_line("", url).trim_start()), LINE_BYTES_MAX))
     }
 
-    /// Takes the next bytes of the response.
-    pub(crate) fn keep(&self, data: &[u8]) {
-        let watch = match self.end.get() {
+    /// Captures the next chunk of the response's body, and lets the redactor find the tokens in its
+    /// start.
+    pub(crate) fn capture_response_body(&self, data: &[u8]) {
+        let watch = match self.completion.get() {
             Some((Ok(Some(status)), _)) if status.is_success() => Redactor::watch_successful_response,
             _ => Redactor::watch_response,
         };
-        let mut response = self.response.lock();
-        let was_watched = response.start.len() >= EXCERPT_BYTES_MAX;
+        let mut response = self.response_body.lock();
+        let was_searched = response.prefix.len() >= EXCERPT_BYTES_MAX;
         response.push(data);
-        if !was_watched {
-            watch(&self.redactor, &response.content(BODY_BYTES_MAX).start);
+        if !was_searched {
+            watch(&self.redactor, &response.decompressed(BODY_BYTES_MAX).prefix);
         }
     }
 
     pub(crate) fn end_response(&self) {
-        self.response.lock().has_ended = true;
+        self.response_body.lock().has_ended = true;
     }
 
-    /// Returns `None` while it waits for the response.
+    /// Returns `None` while the request is waiting for its response.
     pub(super) fn result(&self) -> Option<&Result<Option<StatusCode>, EgressError>> {
-        self.end.get().map(|(result, _)| result)
+        self.completion.get().map(|(result, _)| result)
     }
 
     pub(super) fn status(&self) -> Option<u16> {
         self.result()?.as_ref().ok()?.map(u16::from)
     }
 
+    /// Returns how long the request took, or has taken so far.
     pub(super) fn ms(&self) -> u64 {
-        self.end.get().map_or_else(|| self.started.elapsed(), |(_, took)| *took).as_millis() as u64
+        self.completion.get().map_or_else(|| self.started.elapsed(), |(_, took)| *took).as_millis() as u64
     }
 
-    /// The status and the redacted start of the body.
-    pub(super) fn shown(&self) -> (Option<u16>, Option<String>) {
-        let response = self.response.lock();
-        (self.status(), (response.bytes > 0).then(|| safe_text(self.excerpt(&response), EXCERPT_BYTES_MAX)))
+    /// Returns the status and the redacted start of the response's body.
+    pub(super) fn status_and_excerpt(&self) -> (Option<u16>, Option<String>) {
+        let response = self.response_body.lock();
+        (self.status(), (response.total_bytes > 0).then(|| safe_text(self.excerpt(&response), EXCERPT_BYTES_MAX)))
     }
 
-    fn excerpt(&self, response: &KeptBody) -> &str {
+    fn excerpt(&self, response: &CapturedBody) -> &str {
         self.excerpt
-            .get_or_init(|| self.redactor.redact(&String::from_utf8_lossy(&response.content(EXCERPT_BYTES_MAX).start)))
+            .get_or_init(|| self.redactor.redact(&String::from_utf8_lossy(&response.decompressed(EXCERPT_BYTES_MAX).prefix)))
     }
 
-    /// Formats the request for readers who may not see the message, as errors and causes show it.
+    /// Returns the request line for errors and failure causes. Their readers may not be allowed to
+    /// see the message, so all query values are masked.
     pub(super) fn masked_line(&self) -> String {
         let line = request_line(self.method.as_str(), &self.url);
-        // Failures are grouped by host, so it stays even if a credential happens to contain its name.
+        // Failures are grouped by host, so the host stays readable even if a credential happens to
+        // contain its name.
         let (origin, path) = split_origin(&line);
         format!("{origin}{}", self.redactor.redact(path))
     }
 
-    /// Formats the request as the record of its message shows it.
-    pub(crate) fn line(&self) -> String {
+    /// Returns the request line as the message's history shows it. Values that come from the
+    /// message may stay readable.
+    pub(crate) fn history_line(&self) -> String {
         let redactor = self.record_redactor();
-        shown_line(&redactor.request_line(self.method.as_str(), &self.url), &redactor)
+        redact_line(&redactor.request_line(self.method.as_str(), &self.url), &redactor)
     }
 
     pub(super) fn record_redactor(&self) -> RecordRedactor<'_> {
         RecordRedactor::new(&self.redactor, self.claim.as_ref().map(|claim| &claim.message))
     }
 
-    /// `has_failed` is about the whole attempt.
-    pub(super) fn exchange(
+    /// Returns the redacted form that the message's history stores. `has_failed` refers to the
+    /// whole attempt, not to this request.
+    pub(super) fn to_exchange(
         &self,
         redactor: &RecordRedactor<'_>,
-        lines: &Lines,
+        lines: &RequestLineCache,
         has_failed: bool,
         position: Position,
     ) -> Exchange {
         let status = self.status();
-        let is_brief = matches!(status, Some(..300)) && !has_failed && self.headers.is_none();
-        let kept_max = if self.headers.is_some() { BODY_BYTES_MAX } else { FAILED_BYTES_MAX };
+        // The summary of a successful request in a successful attempt keeps only a little of the
+        // response.
+        let is_brief = matches!(status, Some(..300)) && !has_failed && self.request_headers.is_none();
+        let response_bytes_max = if self.request_headers.is_some() { BODY_BYTES_MAX } else { FAILED_BYTES_MAX };
         let response = match status {
-            None => Redacted::default(),
+            None => RedactedBody::default(),
             Some(_) if is_brief && position == Position::Only => self.excerpt_for_record(redactor),
-            Some(_) => self.response.lock().content(kept_max).redacted(redactor),
+            Some(_) => self.response_body.lock().decompressed(response_bytes_max).redacted(redactor),
         };
-        let sent = self.body.lock().public_checksum(self.payload(), |text| redactor.text(text) == text);
+        let sent = self.request_body.lock().public_checksum(self.payload(), |text| redactor.text(text) == text);
         let mut exchange = Exchange {
-            to: lines.of(redactor.request_line(self.method.as_str(), &self.url), redactor),
+            to: lines.get_or_redact(redactor.request_line(self.method.as_str(), &self.url), redactor),
             sent,
             ms: self.ms(),
             status,
             failure: self.failure(redactor),
             response: response.text,
             masks: response.masks,
-            cut: response.is_cut,
-            content: self.headers.as_ref().map(|headers| Box::new(self.content(headers, redactor))),
+            cut: response.is_truncated,
+            content: self.request_headers.as_ref().map(|headers| Box::new(self.full_content(headers, redactor))),
             ..Exchange::default()
         };
         if is_brief {
             exchange.cut_response(RESPONSE_BYTES_MIN);
         }
+        // The headers of a response may decide what the handler sends next, so a summary keeps them
+        // if another exchange follows.
         if position == Position::Earlier && exchange.content.is_none() && !exchange.cut {
             exchange.response_headers = self.response_headers(redactor);
             // A URL's query may have a token that no rule recognizes.
@@ -240,28 +269,30 @@ impl Record {
         exchange
     }
 
-    /// The only response of a success is usually the one that its outcome shows, which is then stored once.
-    fn excerpt_for_record(&self, redactor: &RecordRedactor<'_>) -> Redacted {
-        let response = self.response.lock();
-        let content = response.content(EXCERPT_BYTES_MAX);
+    /// Returns the response of a successful call that made only this request. It is usually the
+    /// same string that the outcome shows, so the history can store it once.
+    fn excerpt_for_record(&self, redactor: &RecordRedactor<'_>) -> RedactedBody {
+        let response = self.response_body.lock();
+        let content = response.decompressed(EXCERPT_BYTES_MAX);
         let text = content.text().map(|text| match self.excerpt(&response) {
             excerpt if excerpt.contains(MASK) => redactor.text(&text),
             excerpt => excerpt.to_owned(),
         });
-        Redacted { is_cut: !content.is_exact() || text.is_none() && content.bytes > 0, text, masks: Vec::new() }
+        RedactedBody { is_truncated: !content.is_lossless() || text.is_none() && content.total_bytes > 0, text, masks: Vec::new() }
     }
 
-    fn content(&self, headers: &Headers, redactor: &RecordRedactor<'_>) -> Content {
+    /// Returns the parts that only a full record has.
+    fn full_content(&self, headers: &Headers, redactor: &RecordRedactor<'_>) -> Content {
         Content {
-            headers: Vec::from_iter(content::headers(headers, redactor)),
+            headers: Vec::from_iter(content::redact_headers(headers, redactor)),
             response_headers: self.response_headers(redactor),
-            ..self.body.lock().sent(self.payload(), redactor)
+            ..self.request_body.lock().to_sent_content(self.payload(), redactor)
         }
     }
 
     fn response_headers(&self, redactor: &RecordRedactor<'_>) -> Headers {
         let received = Vec::from_iter(self.response_headers.get().into_iter().flat_map(header_texts));
-        let mut headers = content::headers(&received, redactor);
+        let mut headers = content::redact_headers(&received, redactor);
         headers.extend(self.location(redactor).map(|location| (LOCATION.to_string(), location)));
         Vec::from_iter(headers)
     }
@@ -279,7 +310,7 @@ impl Record {
             FirstByteTimeout | BetweenBytesTimeout | Timeout => "timeout",
             _ => "connect",
         };
-        Some(Box::new(Failure { kind: kind.into(), error: content::short(&error.to_string(), redactor) }))
+        Some(Box::new(Failure { kind: kind.into(), error: content::redact_and_truncate(&error.to_string(), redactor) }))
     }
 }
 
@@ -287,13 +318,15 @@ pub(super) fn header_texts(headers: &HeaderMap) -> impl Iterator<Item = (String,
     headers.iter().map(|(name, value)| (name.to_string(), String::from_utf8_lossy(value.as_bytes()).into_owned()))
 }
 
-/// Splits a request line before its path.
+/// Splits a request line into the part before its path or query, and the remainder.
 pub(super) fn split_origin(line: &str) -> (&str, &str) {
-    let host = line.find("://").map(|at| at + 3);
-    line.split_at(host.map_or(0, |host| line[host..].find(['/', '?']).map_or(line.len(), |at| host + at)))
+    let host_start = line.find("://").map(|at| at + "://".len());
+    let end_of_host = |start: usize| line[start..].find(['/', '?']).map_or(line.len(), |at| start + at);
+    line.split_at(host_start.map_or(0, end_of_host))
 }
 
-fn shown_line(line: &str, redactor: &RecordRedactor<'_>) -> String {
+/// Redacts and truncates a request line.
+fn redact_line(line: &str, redactor: &RecordRedactor<'_>) -> String {
     let (origin, path) = split_origin(line);
     // A plugin that may read a secret can put it into the method or the host too.
     let mut line = format!("{}{}", outboxd_base::redact::text(origin), redactor.text(path));
@@ -301,24 +334,25 @@ fn shown_line(line: &str, redactor: &RecordRedactor<'_>) -> String {
     line
 }
 
-/// The redacted request lines of a plugin version. Most plugins repeat a few, and redaction would cost more than the rest of a record.
+/// Caches the redacted request lines of a plugin version. Most plugins repeat the same few lines,
+/// and redacting one would cost more than all other work on a record.
 #[derive(Default)]
-pub(crate) struct Lines(Mutex<HashMap<String, String>>);
+pub(crate) struct RequestLineCache(Mutex<HashMap<String, String>>);
 
-impl Lines {
-    fn of(&self, line: String, redactor: &RecordRedactor<'_>) -> String {
-        if let Some(shown) = self.0.lock().get(&line) {
-            return shown.clone();
+impl RequestLineCache {
+    fn get_or_redact(&self, line: String, redactor: &RecordRedactor<'_>) -> String {
+        if let Some(redacted) = self.0.lock().get(&line) {
+            return redacted.clone();
         }
-        let shown = shown_line(&line, redactor);
+        let redacted = redact_line(&line, redactor);
         let mut lines = self.0.lock();
         if lines.len() >= CACHED_LINES_MAX {
             lines.clear();
         }
         if line.len() <= LINE_BYTES_MAX {
-            lines.insert(line, shown.clone());
+            lines.insert(line, redacted.clone());
         }
-        shown
+        redacted
     }
 }
 
@@ -328,13 +362,13 @@ mod tests {
 
     #[test]
     fn a_fetched_password_may_have_spaces_and_a_validation_error_stays_readable() {
-        let shown = [StatusCode::OK, StatusCode::UNPROCESSABLE_ENTITY].map(|status| {
-            let record = Record::new(&Method::GET, "https://a.example", &Redactor::default(), None);
-            record.keep_head(status, &HeaderMap::new());
-            record.keep(br#"{"password":"must be longer"}"#);
+        let redacted = [StatusCode::OK, StatusCode::UNPROCESSABLE_ENTITY].map(|status| {
+            let record = RequestRecord::new(&Method::GET, "https://a.example", &Redactor::default(), None);
+            record.capture_response_head(status, &HeaderMap::new());
+            record.capture_response_body(br#"{"password":"must be longer"}"#);
             record.redactor.redact("login: must be longer")
         });
 
-        assert_eq!(shown, ["login: [secret]", "login: must be longer"]);
+        assert_eq!(redacted, ["login: [secret]", "login: must be longer"]);
     }
 }

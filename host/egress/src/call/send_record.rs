@@ -1,4 +1,5 @@
-//! One message to a broker or a mail server, and its result.
+//! The record of one message to a broker or a mail server, and of its result. It becomes one
+//! exchange in the transcript of the attempt.
 
 use std::sync::OnceLock;
 use std::time::{Duration, Instant};
@@ -10,57 +11,65 @@ use outboxd_core::transcript::{Content, Exchange, Failure};
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::content::{self, KeptBody};
+use super::content::{self, CapturedBody};
 
 pub(crate) struct SendRecord {
     broker: String,
+    /// The destination at the broker, or an email's recipients and sender.
     to: String,
-    /// The outbox message that its ID names.
-    pub(super) owner: Option<MessageId>,
+    /// The outbox message that this one was sent for, if its ID names one.
+    pub(super) message_id: Option<MessageId>,
+    /// The checksum of the body, unless the body is the payload or may contain a secret.
     checksum: Option<u16>,
-    /// Only in a full record.
+    /// The whole message. Set only if the manifest has `record = "full"`.
     message: Option<Box<Outgoing>>,
     started: Instant,
-    end: OnceLock<(Result<(), SendError>, Duration)>,
+    /// The result, and how long it took to arrive.
+    completion: OnceLock<(Result<(), SendError>, Duration)>,
 }
 
 impl SendRecord {
     pub(super) fn new(broker: &str, message: &Outgoing, payload: &[u8], is_email: bool, is_full: bool) -> SendRecord {
         let recipients = is_email.then(|| recipients(message.body())).flatten();
+        let to = match recipients {
+            Some(recipients) => format!("{recipients} (from {})", message.destination),
+            None => message.destination.clone(),
+        };
+        let checksum = if message.body() == payload {
+            None
+        } else {
+            capture_body(message, payload).public_checksum(payload, |text| outboxd_base::redact::text(text) == text)
+        };
         SendRecord {
             broker: broker.into(),
-            to: recipients
-                .map_or_else(|| message.destination.clone(), |to| format!("{to} (from {})", message.destination)),
-            owner: owner_of(message),
-            checksum: (message.body() != payload)
-                .then(|| {
-                    kept(message, payload).public_checksum(payload, |text| outboxd_base::redact::text(text) == text)
-                })
-                .flatten(),
+            to,
+            message_id: outbox_message_id(message),
+            checksum,
             message: is_full.then(|| Box::new(message.clone())),
             started: Instant::now(),
-            end: OnceLock::new(),
+            completion: OnceLock::new(),
         }
     }
 
     pub(crate) fn end(&self, result: &Result<(), SendError>) {
-        self.end.get_or_init(|| (result.clone(), self.started.elapsed()));
+        self.completion.get_or_init(|| (result.clone(), self.started.elapsed()));
     }
 
-    pub(super) fn exchange(&self, payload: &[u8], redactor: &RecordRedactor<'_>) -> Exchange {
+    /// Returns the redacted form that the outbox message's history stores.
+    pub(super) fn to_exchange(&self, payload: &[u8], redactor: &RecordRedactor<'_>) -> Exchange {
         let (result, took) =
-            self.end.get_or_init(|| (Err(SendError::Unknown("the call ended first".into())), self.started.elapsed()));
-        let short = |text: &str| content::short(text, redactor);
+            self.completion.get_or_init(|| (Err(SendError::Unknown("the call ended first".into())), self.started.elapsed()));
+        let redact = |text: &str| content::redact_and_truncate(text, redactor);
         let failure =
-            result.as_ref().err().map(|error| Failure { kind: error.kind().into(), error: short(&error.to_string()) });
+            result.as_ref().err().map(|error| Failure { kind: error.kind().into(), error: redact(&error.to_string()) });
         let content = self.message.as_ref().map(|message| Content {
-            key: message.key.as_deref().map(short),
-            id: Some(short(&message.id)),
-            headers: Vec::from_iter(content::headers(&message.headers, redactor)),
-            ..kept(message, payload).sent(payload, redactor)
+            key: message.key.as_deref().map(redact),
+            id: Some(redact(&message.id)),
+            headers: Vec::from_iter(content::redact_headers(&message.headers, redactor)),
+            ..capture_body(message, payload).to_sent_content(payload, redactor)
         });
         Exchange {
-            to: short(&self.to),
+            to: redact(&self.to),
             sent: self.checksum,
             broker: Some(self.broker.clone()),
             ms: took.as_millis() as u64,
@@ -71,18 +80,21 @@ impl SendRecord {
     }
 }
 
-pub(super) fn owner_of(message: &Outgoing) -> Option<MessageId> {
+/// Returns the UUID at the start of a broker message's ID. A generated ID starts with the ID of the
+/// outbox message.
+pub(super) fn outbox_message_id(message: &Outgoing) -> Option<MessageId> {
     const UUID_BYTES: usize = 36;
     message.id.get(..UUID_BYTES)?.parse().ok().map(MessageId)
 }
 
-fn kept(message: &Outgoing, payload: &[u8]) -> KeptBody {
-    let mut body = KeptBody { has_ended: true, ..KeptBody::default() };
+fn capture_body(message: &Outgoing, payload: &[u8]) -> CapturedBody {
+    let mut body = CapturedBody { has_ended: true, ..CapturedBody::default() };
     body.push_sent(message.body(), payload);
     body
 }
 
-/// An email's destination is its sender. The recipients are in its body.
+/// Returns the recipients of an email, separated by commas. They are in its JSON body, because an
+/// email's `destination` is its sender.
 pub(crate) fn recipients(body: &[u8]) -> Option<String> {
     #[derive(Deserialize)]
     struct Email {
@@ -92,9 +104,8 @@ pub(crate) fn recipients(body: &[u8]) -> Option<String> {
     }
 
     let Email { to, cc, bcc } = serde_json::from_slice(body).ok()?;
-    let all = [to, cc, bcc]
-        .into_iter()
-        .flatten()
-        .flat_map(|value| if let Value::Array(list) = value { list } else { vec![value] });
-    Some(Vec::from_iter(all.map(|one| if let Value::String(text) = one { text } else { one.to_string() })).join(", "))
+    let to_list = |value: Value| if let Value::Array(list) = value { list } else { vec![value] };
+    let to_text = |value: Value| if let Value::String(text) = value { text } else { value.to_string() };
+    let addresses = [to, cc, bcc].into_iter().flatten().flat_map(to_list).map(to_text);
+    Some(Vec::from_iter(addresses).join(", "))
 }

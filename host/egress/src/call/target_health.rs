@@ -1,4 +1,13 @@
-//! Tracks the health of a call's targets for the circuit breaker.
+//! Tracks the health of a call's targets. It decides whether the message's key is paused, for
+//! `Retry-After` or by the circuit breaker.
+//!
+//! Each response gives a [`HealthSignal`], and [`TargetStatus`] combines them into one [`Target`]
+//! for the call:
+//!
+//! - `Unseen`: nothing is known about the target.
+//! - `Answered`: it responded, so it is healthy even if it rejected the request.
+//! - `Failed`: it couldn't be reached, timed out or responded with 5xx.
+//! - `AsksForRest`: it throttled the request, and asked for a pause.
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -14,35 +23,36 @@ use super::quota;
 
 /// What one response says about the health of its target.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Signal {
+pub(crate) struct HealthSignal {
     pub(crate) target: Target,
-    /// The wait before the next try. None after a success.
+    /// The delay that the target requested before a retry. `None` after a success.
     pub(crate) retry_after: Option<Duration>,
 }
 
-impl Signal {
-    /// Also returns what the response says about the load. Ignores `Retry-After` on a success, which is never retried.
-    pub(crate) fn of(status: StatusCode, headers: &HeaderMap, now: SystemTime) -> (Signal, Reply) {
+impl HealthSignal {
+    /// Interprets a response. Also returns what it says about the target's load, for pacing.
+    /// `Retry-After` is ignored on a success, which is never retried.
+    pub(crate) fn of(status: StatusCode, headers: &HeaderMap, now: SystemTime) -> (HealthSignal, Reply) {
         if status.is_success() {
             return (Target::Answered.into(), Reply::Accepted);
         }
-        let asked = headers.get_all(RETRY_AFTER).iter().find_map(|value| wait(value, now));
+        let requested_delay = headers.get_all(RETRY_AFTER).iter().find_map(|value| parse_retry_after(value, now));
         let used_up = quota::used_up(headers, now);
-        let reply = Reply::of_http(status.as_u16(), asked.is_some() || used_up.is_some());
+        let reply = Reply::of_http(status.as_u16(), requested_delay.is_some() || used_up.is_some());
         let is_throttled = reply == Reply::Throttled;
-        let retry_after = asked.or(used_up.filter(|_| is_throttled).and_then(|used_up| used_up.resets_in));
+        let retry_after = requested_delay.or(used_up.filter(|_| is_throttled).and_then(|used_up| used_up.resets_in));
         let target = match retry_after.filter(|_| is_throttled) {
             Some(time) => Target::AsksForRest(time),
             None if status.is_server_error() => Target::Failed,
             None => Target::Answered,
         };
-        (Signal { target, retry_after }, reply)
+        (HealthSignal { target, retry_after }, reply)
     }
 }
 
-impl From<Target> for Signal {
+impl From<Target> for HealthSignal {
     fn from(target: Target) -> Self {
-        Signal { target, retry_after: None }
+        HealthSignal { target, retry_after: None }
     }
 }
 
@@ -72,7 +82,7 @@ pub(crate) fn is_target_failure(error: &EgressError) -> bool {
     }
 }
 
-/// The end of an attempt to open a raw TCP connection.
+/// The result of an attempt to open a raw TCP connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum TcpAttempt {
     Connected,
@@ -83,11 +93,12 @@ pub(crate) enum TcpAttempt {
 /// regardless of later responses.
 #[derive(Debug, Default)]
 pub(crate) struct TargetStatus {
+    /// The health according to the last conclusive request.
     last: Target,
-    /// Counts the [`Awaited`].
-    awaited: usize,
+    /// The number of [`PendingResponse`]s.
+    pending_responses: usize,
     /// The longest pause that a target requested.
-    asked: Option<Duration>,
+    requested_pause: Option<Duration>,
     /// The longest `Retry-After`.
     retry_after: Option<Duration>,
     /// The last raw TCP connection failed, and no target has responded since.
@@ -96,8 +107,8 @@ pub(crate) struct TargetStatus {
 
 impl TargetStatus {
     /// Records the result of a request. `Unseen` changes nothing.
-    pub(crate) fn update(&mut self, signal: impl Into<Signal>) {
-        let Signal { target, retry_after } = signal.into();
+    pub(crate) fn update(&mut self, signal: impl Into<HealthSignal>) {
+        let HealthSignal { target, retry_after } = signal.into();
         self.retry_after = self.retry_after.max(retry_after);
         match target {
             Target::Unseen => {}
@@ -108,13 +119,13 @@ impl TargetStatus {
             }
         }
         if let Target::AsksForRest(time) = target {
-            self.asked = self.asked.max(Some(time));
+            self.requested_pause = self.requested_pause.max(Some(time));
         }
     }
 
     /// Records a raw TCP connection attempt. A successful one only clears earlier lookup and connection failures,
     /// because the host can't interpret the bytes that follow.
-    pub(crate) fn tried_tcp(&mut self, attempt: TcpAttempt) {
+    pub(crate) fn note_tcp_attempt(&mut self, attempt: TcpAttempt) {
         self.tcp_failed = attempt == TcpAttempt::Failed;
     }
 
@@ -126,8 +137,8 @@ impl TargetStatus {
     }
 
     pub(crate) fn target(&self) -> Target {
-        let last = if self.awaited > 0 || self.tcp_failed { Target::Failed } else { self.last };
-        self.asked.map_or(last, Target::AsksForRest)
+        let last = if self.pending_responses > 0 || self.tcp_failed { Target::Failed } else { self.last };
+        self.requested_pause.map_or(last, Target::AsksForRest)
     }
 
     pub(crate) fn retry_after(&self) -> Option<Duration> {
@@ -135,41 +146,42 @@ impl TargetStatus {
     }
 }
 
-/// A pending response. The target counts as failed until it arrives, because the call may end first. If this is
-/// dropped, the target stays failed.
-pub(crate) struct Awaited {
+/// A response that a request is waiting for. The target counts as failed until it arrives, because
+/// the call may end first. If this is dropped without a call to `end`, the target stays failed.
+pub(crate) struct PendingResponse {
     target_status: Arc<Mutex<TargetStatus>>,
-    signal: Signal,
+    signal: HealthSignal,
 }
 
-impl Awaited {
+impl PendingResponse {
     pub(crate) fn new(target_status: &Arc<Mutex<TargetStatus>>) -> Self {
-        target_status.lock().awaited += 1;
-        Awaited { target_status: target_status.clone(), signal: Target::Failed.into() }
+        target_status.lock().pending_responses += 1;
+        PendingResponse { target_status: target_status.clone(), signal: Target::Failed.into() }
     }
 
     /// Ends the wait with the response's signal. Pass `Unseen` if it is inconclusive or its error is already recorded.
-    pub(crate) fn end(mut self, signal: impl Into<Signal>) {
+    pub(crate) fn end(mut self, signal: impl Into<HealthSignal>) {
         self.signal = signal.into();
     }
 }
 
-impl Drop for Awaited {
+impl Drop for PendingResponse {
     fn drop(&mut self) {
         let mut target_status = self.target_status.lock();
-        target_status.awaited -= 1;
+        target_status.pending_responses -= 1;
         target_status.update(self.signal);
     }
 }
 
 /// Parses `Retry-After` as seconds or a date. Invalid values, zero and past dates are ignored. The standard has no
 /// fractions, but some APIs send them.
-pub(crate) fn wait(value: &HeaderValue, now: SystemTime) -> Option<Duration> {
+pub(crate) fn parse_retry_after(value: &HeaderValue, now: SystemTime) -> Option<Duration> {
     let value = value.to_str().ok()?.trim();
-    let time = match value.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.') {
+    let time = if value.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.') {
         // A number that does not fit means "very long".
-        true => Duration::from_secs_f64(value.parse::<f64>().ok()?.min(u32::MAX.into())),
-        false => httpdate::parse_http_date(value).ok()?.duration_since(now).ok()?,
+        Duration::from_secs_f64(value.parse::<f64>().ok()?.min(u32::MAX.into()))
+    } else {
+        httpdate::parse_http_date(value).ok()?.duration_since(now).ok()?
     };
     Some(time).filter(|time| !time.is_zero())
 }
@@ -178,18 +190,18 @@ pub(crate) fn wait(value: &HeaderValue, now: SystemTime) -> Option<Duration> {
 mod tests {
     use super::*;
 
-    fn signal(status: u16, retry_after: &str) -> Signal {
+    fn signal(status: u16, retry_after: &str) -> HealthSignal {
         let mut headers = HeaderMap::new();
         headers.insert(RETRY_AFTER, retry_after.parse().unwrap());
-        Signal::of(StatusCode::from_u16(status).unwrap(), &headers, SystemTime::UNIX_EPOCH).0
+        HealthSignal::of(StatusCode::from_u16(status).unwrap(), &headers, SystemTime::UNIX_EPOCH).0
     }
 
-    fn seen(status: u16, retry_after: &str) -> Target {
+    fn health(status: u16, retry_after: &str) -> Target {
         signal(status, retry_after).target
     }
 
     #[test]
-    fn any_answer_but_a_success_may_say_when_to_try_again_and_the_longest_wait_counts() {
+    fn retry_after_counts_except_on_a_success_and_the_longest_wins() {
         let seconds = |seconds| Some(Duration::from_secs(seconds));
         for code in [301, 403, 413, 429, 500, 503] {
             assert_eq!(signal(code, "7").retry_after, seconds(7), "{code}");
@@ -197,8 +209,8 @@ mod tests {
         assert_eq!((signal(200, "7").retry_after, signal(429, "0").retry_after), (None, None));
 
         let mut status = TargetStatus::default();
-        for answer in [signal(403, "3"), signal(503, "9"), signal(429, "5"), signal(200, "60")] {
-            status.update(answer);
+        for response in [signal(403, "3"), signal(503, "9"), signal(429, "5"), signal(200, "60")] {
+            status.update(response);
         }
 
         assert_eq!(status.retry_after(), seconds(9));
@@ -206,11 +218,11 @@ mod tests {
 
     #[test]
     fn only_a_throttling_response_pauses_a_key() {
-        assert_eq!(seen(429, "7"), Target::AsksForRest(Duration::from_secs(7)));
-        assert_eq!(seen(429, "2.5"), Target::AsksForRest(Duration::from_millis(2500)));
-        assert_eq!(seen(503, "Thu, 01 Jan 1970 00:01:00 GMT"), Target::AsksForRest(Duration::from_secs(60)));
+        assert_eq!(health(429, "7"), Target::AsksForRest(Duration::from_secs(7)));
+        assert_eq!(health(429, "2.5"), Target::AsksForRest(Duration::from_millis(2500)));
+        assert_eq!(health(503, "Thu, 01 Jan 1970 00:01:00 GMT"), Target::AsksForRest(Duration::from_secs(60)));
         assert_eq!(
-            (seen(200, "7"), seen(404, "7"), seen(500, "7")),
+            (health(200, "7"), health(404, "7"), health(500, "7")),
             (Target::Answered, Target::Answered, Target::Failed)
         );
     }
@@ -220,27 +232,27 @@ mod tests {
         let mut headers = HeaderMap::new();
         headers.insert("x-ratelimit-remaining", 0.into());
         headers.insert("x-ratelimit-reset", 30.into());
-        let read = |status| Signal::of(status, &headers, SystemTime::UNIX_EPOCH);
+        let read = |status| HealthSignal::of(status, &headers, SystemTime::UNIX_EPOCH);
         let wait = Duration::from_secs(30);
 
-        let throttled = Signal { target: Target::AsksForRest(wait), retry_after: Some(wait) };
+        let throttled = HealthSignal { target: Target::AsksForRest(wait), retry_after: Some(wait) };
         assert_eq!(read(StatusCode::FORBIDDEN), (throttled, Reply::Throttled));
         assert_eq!(read(StatusCode::NOT_FOUND), (Target::Answered.into(), Reply::Other));
         assert_eq!(read(StatusCode::OK), (Target::Answered.into(), Reply::Accepted));
     }
 
     #[test]
-    fn nonsense_asks_for_nothing() {
-        for nonsense in ["", "0", "0.0", ".", "1.2.3", "-1", "soon", "Thu, 01 Jan 1969 00:00:00 GMT"] {
-            assert_eq!((seen(429, nonsense), seen(503, nonsense)), (Target::Answered, Target::Failed), "{nonsense:?}");
+    fn an_invalid_retry_after_is_ignored() {
+        for invalid in ["", "0", "0.0", ".", "1.2.3", "-1", "soon", "Thu, 01 Jan 1969 00:00:00 GMT"] {
+            assert_eq!((health(429, invalid), health(503, invalid)), (Target::Answered, Target::Failed), "{invalid:?}");
         }
-        assert!(matches!(seen(429, "99999999999999999999999"), Target::AsksForRest(_)));
+        assert!(matches!(health(429, "99999999999999999999999"), Target::AsksForRest(_)));
     }
 
     #[test]
-    fn a_mistake_of_the_guest_tells_nothing_about_its_target() {
+    fn a_mistake_of_the_guest_does_not_change_the_targets_health() {
         let why = || "why".to_string();
-        let blames = [
+        let target_failures = [
             EgressError::Dns(why()),
             EgressError::Connect(why()),
             EgressError::ConnectTimeout,
@@ -252,7 +264,7 @@ mod tests {
             EgressError::UploadCut(200),
             EgressError::Protocol(why()),
         ];
-        let says_nothing = [
+        let inconclusive = [
             EgressError::Denied(why()),
             EgressError::RequestsSpent,
             EgressError::UrlTooLong,
@@ -269,13 +281,13 @@ mod tests {
                 status.note(error);
                 status.target()
             };
-            assert!(blames.iter().all(|error| after(error) == Target::Failed), "after {before:?}");
-            assert!(says_nothing.iter().all(|error| after(error) == before), "after {before:?}");
+            assert!(target_failures.iter().all(|error| after(error) == Target::Failed), "after {before:?}");
+            assert!(inconclusive.iter().all(|error| after(error) == before), "after {before:?}");
         }
     }
 
     #[test]
-    fn a_wish_for_rest_outlives_later_answers_and_the_longest_counts() {
+    fn the_longest_requested_pause_is_kept_despite_later_responses() {
         let seconds = |seconds| Target::AsksForRest(Duration::from_secs(seconds));
         let mut status = TargetStatus::default();
         for target in [seconds(7), seconds(3), Target::Answered] {
@@ -288,12 +300,12 @@ mod tests {
     }
 
     #[test]
-    fn a_target_counts_as_failed_until_its_answer_comes() {
+    fn a_target_counts_as_failed_until_its_response_arrives() {
         let status = Arc::<Mutex<TargetStatus>>::default();
         let target = || status.lock().target();
-        let (hangs, answers) = (Awaited::new(&status), Awaited::new(&status));
+        let (hangs, responds) = (PendingResponse::new(&status), PendingResponse::new(&status));
 
-        answers.end(Target::Answered);
+        responds.end(Target::Answered);
         assert_eq!(target(), Target::Failed);
 
         hangs.end(Target::Unseen);
@@ -301,22 +313,22 @@ mod tests {
     }
 
     #[test]
-    fn a_target_has_failed_if_nobody_waits_for_its_answer_any_more() {
+    fn a_target_stays_failed_if_a_request_is_abandoned() {
         let status = Arc::<Mutex<TargetStatus>>::default();
-        let (hangs, answers) = (Awaited::new(&status), Awaited::new(&status));
+        let (hangs, responds) = (PendingResponse::new(&status), PendingResponse::new(&status));
 
-        answers.end(Target::Answered);
+        responds.end(Target::Answered);
         drop(hangs);
 
         assert_eq!(status.lock().target(), Target::Failed);
     }
 
     #[test]
-    fn a_request_that_is_refused_makes_no_failure_of_one_that_was_under_way_with_it() {
+    fn a_refused_request_does_not_override_a_concurrent_response() {
         let status = Arc::<Mutex<TargetStatus>>::default();
-        let (answers, refused) = (Awaited::new(&status), Awaited::new(&status));
+        let (responds, refused) = (PendingResponse::new(&status), PendingResponse::new(&status));
 
-        answers.end(Target::Answered);
+        responds.end(Target::Answered);
         status.lock().note(&EgressError::BodyLength);
         refused.end(Target::Unseen);
 
@@ -324,9 +336,9 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_makes_up_for_a_tcp_connection_that_failed_before_it() {
+    fn a_response_clears_an_earlier_tcp_failure() {
         let mut status = TargetStatus::default();
-        status.tried_tcp(TcpAttempt::Failed);
+        status.note_tcp_attempt(TcpAttempt::Failed);
 
         status.update(Target::Failed);
         assert_eq!(status.target(), Target::Failed);
@@ -336,14 +348,14 @@ mod tests {
     }
 
     #[test]
-    fn a_tcp_connection_makes_up_for_what_failed_before_it() {
+    fn a_tcp_connection_clears_only_an_earlier_tcp_failure() {
         for before in [Target::Unseen, Target::Answered, Target::Failed] {
             let mut status = TargetStatus { last: before, ..TargetStatus::default() };
 
-            status.tried_tcp(TcpAttempt::Failed);
+            status.note_tcp_attempt(TcpAttempt::Failed);
             assert_eq!(status.target(), Target::Failed);
 
-            status.tried_tcp(TcpAttempt::Connected);
+            status.note_tcp_attempt(TcpAttempt::Connected);
             assert_eq!(status.target(), before);
         }
     }

@@ -1,4 +1,5 @@
-//! Temporary keys of AWS roles: from STS, from a container's agent, or from an instance's metadata service.
+//! Fetches the temporary keys of an AWS role: from STS, from a container's agent, or from an
+//! instance's metadata service.
 
 use std::time::{Duration, SystemTime};
 
@@ -7,15 +8,16 @@ use http::{Method, Request};
 use outboxd_core::one_line;
 use serde_json::Value;
 
-use super::client::{FetchError, TokenClient, explanation, xml_text};
+use super::client::{FetchError, TokenClient, error_description, xml_text};
 use super::options::{AwsRole, Endpoint};
-use super::token::Proof;
+use super::token::AuthData;
 
 /// The lifetime of keys that have already expired when they arrive. During its own outages, the metadata service
 /// returns such keys and AWS still accepts them.
-const LIFETIME_OVERDUE: Duration = Duration::from_secs(60);
+const LIFETIME_IF_EXPIRED: Duration = Duration::from_secs(60);
 
-pub(super) async fn fetch(client: &TokenClient, role: &AwsRole) -> Result<(Proof, Duration), FetchError> {
+/// Returns the role's keys and their lifetime.
+pub(super) async fn fetch(client: &TokenClient, role: &AwsRole) -> Result<(AuthData, Duration), FetchError> {
     match role {
         AwsRole::WebIdentity { endpoint, role_arn, session_name, token } => {
             let form = [
@@ -26,7 +28,7 @@ pub(super) async fn fetch(client: &TokenClient, role: &AwsRole) -> Result<(Proof
                 ("WebIdentityToken", token.expose().trim()),
             ];
             let body = client.post(endpoint, Request::builder(), &form).await?;
-            Ok(keys(endpoint, &body, SystemTime::now())?)
+            Ok(parse_keys(endpoint, &body, SystemTime::now())?)
         }
         AwsRole::Container { endpoint, token } => {
             let mut request = Request::builder();
@@ -34,17 +36,18 @@ pub(super) async fn fetch(client: &TokenClient, role: &AwsRole) -> Result<(Proof
                 request = request.header(AUTHORIZATION, token.expose().trim());
             }
             let body = client.send(endpoint, request, String::new()).await?;
-            Ok(keys(endpoint, &body, SystemTime::now())?)
+            Ok(parse_keys(endpoint, &body, SystemTime::now())?)
         }
-        AwsRole::Instance(service) => of_instance(client, service).await,
+        AwsRole::Instance(service) => fetch_for_instance(client, service).await,
     }
 }
 
-/// Uses version 2 of the metadata service, which begins with a session.
-async fn of_instance(client: &TokenClient, service: &Endpoint) -> Result<(Proof, Duration), FetchError> {
+/// Uses version 2 of the metadata service (IMDSv2). It gets a session token, then the name of the
+/// instance's role, and then that role's keys.
+async fn fetch_for_instance(client: &TokenClient, service: &Endpoint) -> Result<(AuthData, Duration), FetchError> {
     let request = Request::builder().method(Method::PUT).header("x-aws-ec2-metadata-token-ttl-seconds", "60");
     let session = client.send(&service.join("/latest/api/token")?, request, String::new()).await?;
-    client.conceal(&session);
+    client.hide_in_errors(&session);
     let request = || Request::builder().header("x-aws-ec2-metadata-token", session.trim());
     let roles = service.join("/latest/meta-data/iam/security-credentials/")?;
     let names = client.send(&roles, request(), String::new()).await;
@@ -52,16 +55,16 @@ async fn of_instance(client: &TokenClient, service: &Endpoint) -> Result<(Proof,
     let name = names.split_whitespace().next().ok_or("the instance has no role; attach an instance profile")?;
     let endpoint = roles.join(&format!("/{name}"))?;
     let body = client.send(&endpoint, request(), String::new()).await?;
-    Ok(keys(&endpoint, &body, SystemTime::now())?)
+    Ok(parse_keys(&endpoint, &body, SystemTime::now())?)
 }
 
-/// Reads keys from the XML of STS, or from the JSON of the other sources.
-pub(super) fn keys(endpoint: &Endpoint, body: &str, now: SystemTime) -> Result<(Proof, Duration), String> {
+/// Parses the keys and their lifetime, from the XML of STS or from the JSON of the other sources.
+pub(super) fn parse_keys(endpoint: &Endpoint, body: &str, now: SystemTime) -> Result<(AuthData, Duration), String> {
     let json: Value = serde_json::from_str(body).unwrap_or_default();
     let field = |name: &str| {
         let text = json[name].as_str().map(str::to_owned).or_else(|| xml_text(body, name));
         text.filter(|text| !text.is_empty()).ok_or_else(|| {
-            let advice = Some(one_line(&explanation(body), 300)).filter(|text| !text.is_empty());
+            let advice = Some(one_line(&error_description(body), 300)).filter(|text| !text.is_empty());
             format!("the response of {endpoint} has no {name}; {}", advice.as_deref().unwrap_or("check the URL"))
         })
     };
@@ -70,8 +73,8 @@ pub(super) fn keys(endpoint: &Endpoint, body: &str, now: SystemTime) -> Result<(
     let expires = humantime::parse_rfc3339_weak(field("Expiration")?.trim_end_matches("+00:00"))
         .map_err(|_| format!("the Expiration in the response of {endpoint} is not a time in UTC"))?;
     Ok((
-        Proof::aws(&key_id, &secret_key, Some(&session_token))?,
-        expires.duration_since(now).unwrap_or(LIFETIME_OVERDUE),
+        AuthData::aws(&key_id, &secret_key, Some(&session_token))?,
+        expires.duration_since(now).unwrap_or(LIFETIME_IF_EXPIRED),
     ))
 }
 
@@ -81,11 +84,11 @@ mod tests {
 
     fn lifetime(body: &str) -> Result<u64, String> {
         let now = humantime::parse_rfc3339("2030-01-01T00:00:00Z").unwrap();
-        keys(&Endpoint::parse("http://agent.test").unwrap(), body, now).map(|(_, lifetime)| lifetime.as_secs())
+        parse_keys(&Endpoint::parse("http://agent.test").unwrap(), body, now).map(|(_, lifetime)| lifetime.as_secs())
     }
 
     #[test]
-    fn keys_last_until_their_expiration_and_overdue_ones_for_a_minute() {
+    fn keys_last_until_their_expiration_or_for_a_minute_if_already_expired() {
         for (time, seconds) in
             [("2030-01-01T01:00:00Z", 3600), ("2030-01-01T00:00:09.25+00:00", 9), ("2029-12-31T23:00:00Z", 60)]
         {
@@ -97,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn an_error_behind_a_success_status_is_quoted() {
+    fn an_error_in_a_successful_response_is_quoted() {
         let error = lifetime(r#"{"Code": "AssumeRoleUnauthorizedAccess", "Message": "not trusted"}"#).unwrap_err();
 
         assert!(error.ends_with("has no AccessKeyId; AssumeRoleUnauthorizedAccess: not trusted"), "{error}");

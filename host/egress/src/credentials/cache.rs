@@ -1,4 +1,9 @@
-//! Decides whether a request uses the current token, starts a fetch, waits for one, or fails. It does no I/O.
+//! The token cache of one credential. It decides whether a request uses the current token, starts a
+//! fetch, waits for one, or fails. It does no I/O.
+//!
+//! All requests share one fetch. A token is refreshed before it expires, or early if it may have
+//! been revoked, and stays in use until the new one arrives. After a failed fetch, the next one
+//! waits for a backoff delay. During that delay, requests without a usable token fail at once.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,47 +19,55 @@ use super::token::{Freshness, Token};
 /// The backoff delay after a failed fetch doubles between these bounds.
 const BACKOFF_MIN: Duration = Duration::from_millis(500);
 const BACKOFF_MAX: Duration = Duration::from_secs(30);
-/// The longest `Retry-After` of a token endpoint that is followed.
+/// A token endpoint's `Retry-After` is capped at this.
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(3600);
 
-pub(super) type Fetched = Result<Arc<Token>, String>;
+pub(super) type FetchResult = Result<Arc<Token>, String>;
 
 #[derive(Default)]
 pub(super) struct Cache {
     token: Option<Arc<Token>>,
-    /// Receives the result of the fetch in flight. It is closed if that fetch's runtime has ended.
-    fetch: Option<watch::Receiver<Option<Fetched>>>,
+    /// Receives the result of the fetch in flight. The channel is closed if the fetch was
+    /// abandoned, because its tokio runtime has ended.
+    fetch: Option<watch::Receiver<Option<FetchResult>>>,
     /// The last error, and the earliest time for another fetch.
-    failure: Option<(FetchError, Instant)>,
-    failures: u32,
-    logins: LoginBackoff,
+    last_failure: Option<(FetchError, Instant)>,
+    /// The number of fetches in a row that have failed.
+    failure_count: u32,
+    /// The backoff for when the endpoint rejects the secret. Repeating that too often could lock
+    /// the account.
+    login_backoff: LoginBackoff,
     pub(super) replacements: Replacements,
-    doubted_at: Option<Instant>,
-    /// The token may have been revoked, and is refreshed early. It stays in use until its successor arrives.
-    is_doubted: bool,
+    /// When `note_possible_revocation` last requested a refresh.
+    revocation_noted_at: Option<Instant>,
+    /// Set if the token may have been revoked. It stays in use until the new one arrives.
+    needs_early_refresh: bool,
 }
 
-/// What a request gets.
-pub(super) enum Lookup {
-    Ready(Fetched),
-    Pending(watch::Receiver<Option<Fetched>>),
+/// The result of asking the cache for a token: a token or an error now, or a fetch to wait for.
+pub(super) enum TokenLookup {
+    Ready(FetchResult),
+    Pending(watch::Receiver<Option<FetchResult>>),
 }
 
 impl Cache {
-    /// Never returns `except`. If this also returns a sender, the caller must start a fetch and send its result.
+    /// Looks for a usable token other than `except`. If this also returns a sender, the caller must
+    /// start a fetch and send its result there.
     pub(super) fn look_up(
         &mut self,
         except: Option<&Arc<Token>>,
         now: Instant,
-    ) -> (Lookup, Option<watch::Sender<Option<Fetched>>>) {
+    ) -> (TokenLookup, Option<watch::Sender<Option<FetchResult>>>) {
         let freshness = self.token.as_ref().map_or(Freshness::Expired, |token| token.freshness());
         let is_excepted = except.is_some_and(|token| self.is_current(token));
         let usable = self.token.clone().filter(|_| freshness != Freshness::Expired && !is_excepted);
-        let backoff = self.failure.as_ref().filter(|(_, until)| now < *until);
+        let backoff = self.last_failure.as_ref().filter(|(_, until)| now < *until);
         match (usable, backoff) {
-            (Some(token), _) if freshness == Freshness::Fresh && !self.is_doubted => (Lookup::Ready(Ok(token)), None),
-            (Some(token), Some(_)) => (Lookup::Ready(Ok(token)), None),
-            (None, Some((error, _))) => (Lookup::Ready(Err(error.why.clone())), None),
+            (Some(token), _) if freshness == Freshness::Fresh && !self.needs_early_refresh => (TokenLookup::Ready(Ok(token)), None),
+            // A refresh is due, but has to wait for the backoff delay.
+            (Some(token), Some(_)) => (TokenLookup::Ready(Ok(token)), None),
+            (None, Some((error, _))) => (TokenLookup::Ready(Err(error.why.clone())), None),
+            // A fetch is needed. The request waits for it only if there is no usable token.
             (usable, None) => {
                 let (receiver, sender) = match self.fetch.clone().filter(|fetch| fetch.has_changed().is_ok()) {
                     Some(receiver) => (receiver, None),
@@ -63,7 +76,10 @@ impl Cache {
                         (self.fetch.insert(receiver).clone(), Some(sender))
                     }
                 };
-                (usable.map_or(Lookup::Pending(receiver), |token| Lookup::Ready(Ok(token))), sender)
+                match usable {
+                    Some(token) => (TokenLookup::Ready(Ok(token)), sender),
+                    None => (TokenLookup::Pending(receiver), sender),
+                }
             }
         }
     }
@@ -71,41 +87,44 @@ impl Cache {
     /// Records the result of a fetch. After a failure, the current token stays in use until it expires.
     pub(super) fn record(&mut self, fetched: &Result<Arc<Token>, FetchError>, now: Instant) {
         self.fetch = None;
-        self.is_doubted &= fetched.is_err();
+        self.needs_early_refresh &= fetched.is_err();
         match fetched {
             Ok(token) => {
                 self.token = Some(token.clone());
                 self.end_backoff();
             }
             Err(error) => {
-                let delay = BACKOFF_MIN.saturating_mul(1 << self.failures.min(16)).min(BACKOFF_MAX);
-                let until = if error.is_rejection { self.logins.note(now) } else { now + delay };
+                let delay = BACKOFF_MIN.saturating_mul(1 << self.failure_count.min(16)).min(BACKOFF_MAX);
+                let until = if error.is_rejection { self.login_backoff.note(now) } else { now + delay };
                 let requested = now + error.retry_after.min(RETRY_AFTER_MAX);
-                self.failure = Some((error.clone(), until.max(requested)));
-                self.failures = self.failures.saturating_add(1);
+                self.last_failure = Some((error.clone(), until.max(requested)));
+                self.failure_count = self.failure_count.saturating_add(1);
             }
         }
     }
 
     /// Records that `resource` responded 401 to `token`. Returns whether the request should wait for another token.
     pub(super) fn reject(&mut self, token: &Arc<Token>, resource: Resource, now: Instant) -> bool {
+        // The token has already been replaced.
         if !self.is_current(token) {
             return true;
         }
-        self.is_doubted = self.is_doubted || self.replacements.admit(resource, now);
-        self.is_doubted
+        self.needs_early_refresh = self.needs_early_refresh || self.replacements.admit(resource, now);
+        self.needs_early_refresh
     }
 
-    /// Records a failure that `token` may or may not have caused.
-    pub(super) fn doubt(&mut self, token: &Arc<Token>, now: Instant) {
-        if self.is_current(token) && self.doubted_at.is_none_or(|last| now >= last + replacements::INTERVAL_MIN) {
-            (self.is_doubted, self.doubted_at) = (true, Some(now));
+    /// Records a failure that `token` may or may not have caused. This triggers an early refresh,
+    /// at most once per [`replacements::INTERVAL_MIN`].
+    pub(super) fn note_possible_revocation(&mut self, token: &Arc<Token>, now: Instant) {
+        if self.is_current(token) && self.revocation_noted_at.is_none_or(|last| now >= last + replacements::INTERVAL_MIN) {
+            (self.needs_early_refresh, self.revocation_noted_at) = (true, Some(now));
         }
     }
 
-    /// Records that a server rejected a login with `token`. The logins' own backoff limits the fetches.
+    /// Records that a broker or database rejected a login with `token`. This needs no rate limit,
+    /// because rejected logins have their own backoff.
     pub(super) fn reject_login(&mut self, token: &Arc<Token>) {
-        self.is_doubted |= self.is_current(token);
+        self.needs_early_refresh |= self.is_current(token);
     }
 
     fn is_current(&self, token: &Arc<Token>) -> bool {
@@ -117,18 +136,18 @@ impl Cache {
     }
 
     /// The current token, if it is about to be replaced because it may have been revoked.
-    pub(super) fn doubted(&self) -> Option<Arc<Token>> {
-        self.token.clone().filter(|_| self.is_doubted)
+    pub(super) fn token_to_replace(&self) -> Option<Arc<Token>> {
+        self.token.clone().filter(|_| self.needs_early_refresh)
     }
 
     /// Whether the endpoint rejected the credential's secret in the last fetch.
     pub(super) fn is_rejected(&self) -> bool {
-        self.failure.as_ref().is_some_and(|(error, _)| error.is_rejection)
+        self.last_failure.as_ref().is_some_and(|(error, _)| error.is_rejection)
     }
 
     /// Allows a fetch immediately.
     pub(super) fn end_backoff(&mut self) {
-        (self.failure, self.failures, self.logins) = (None, 0, LoginBackoff::default());
+        (self.last_failure, self.failure_count, self.login_backoff) = (None, 0, LoginBackoff::default());
     }
 }
 
@@ -136,13 +155,13 @@ impl Cache {
 mod tests {
     use std::time::SystemTime;
 
-    use super::super::token::Proof;
+    use super::super::token::AuthData;
     use super::*;
 
     /// A token with a lifetime of 100 seconds.
     fn token(age_s: u64) -> Arc<Token> {
         let requested = (Instant::now(), SystemTime::now() - Duration::from_secs(age_s));
-        Arc::new(Token::new(Proof::header("Bearer", "t").unwrap(), Duration::from_secs(100), requested))
+        Arc::new(Token::new(AuthData::header("Bearer", "t").unwrap(), Duration::from_secs(100), requested))
     }
 
     /// Returns what a request gets, and whether it starts a fetch. That fetch is abandoned.
@@ -152,12 +171,12 @@ mod tests {
 
     fn look_up_except(cache: &mut Cache, except: Option<&Arc<Token>>, now: Instant) -> (&'static str, bool) {
         let (lookup, sender) = cache.look_up(except, now);
-        let got = match lookup {
-            Lookup::Ready(Ok(_)) => "token",
-            Lookup::Ready(Err(_)) => "error",
-            Lookup::Pending(_) => "wait",
+        let result = match lookup {
+            TokenLookup::Ready(Ok(_)) => "token",
+            TokenLookup::Ready(Err(_)) => "error",
+            TokenLookup::Pending(_) => "wait",
         };
-        (got, sender.is_some())
+        (result, sender.is_some())
     }
 
     #[test]
@@ -194,14 +213,14 @@ mod tests {
     }
 
     #[test]
-    fn a_doubted_token_is_refreshed_in_the_background_once_per_interval() {
+    fn a_possibly_revoked_token_is_refreshed_in_the_background_once_per_interval() {
         let (mut cache, now, first, second) = (Cache::default(), Instant::now(), token(0), token(0));
         cache.record(&Ok(first.clone()), now);
 
-        cache.doubt(&first, now);
+        cache.note_possible_revocation(&first, now);
         assert_eq!(look_up(&mut cache, now), ("token", true));
         cache.record(&Ok(second.clone()), now);
-        cache.doubt(&second, now);
+        cache.note_possible_revocation(&second, now);
         assert_eq!(look_up(&mut cache, now), ("token", false));
     }
 
@@ -221,7 +240,7 @@ mod tests {
     }
 
     #[test]
-    fn a_rejected_token_stays_in_use_for_others_until_it_has_a_successor() {
+    fn a_rejected_token_stays_in_use_for_other_requests_until_it_is_replaced() {
         let (now, first) = (Instant::now(), token(0));
         for is_login in [false, true] {
             let mut cache = Cache::default();

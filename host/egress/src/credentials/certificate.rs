@@ -14,6 +14,7 @@ use super::options::Identity;
 use super::pem;
 use crate::http::connector::Connector;
 
+/// A parsed client certificate with its private key and its validity period.
 pub(crate) struct ClientCertificate {
     key: Arc<CertifiedKey>,
     not_before: SystemTime,
@@ -25,20 +26,22 @@ impl ClientCertificate {
         let chain = CertificateDer::pem_slice_iter(identity.certificate.expose().as_bytes());
         let chain: Vec<CertificateDer<'static>> = chain.collect::<Result<_, _>>().unwrap_or_default();
         let key = pem::private_key("key", identity.key.expose())?;
-        let own = chain.first().and_then(|der| x509_parser::parse_x509_certificate(der).ok());
-        let (_, own) = own.ok_or("certificate contains no certificate in PEM format")?;
-        // rustls's own comparison rejects version 1 certificates, which `openssl x509 -req` makes and servers accept.
-        if key.public_key().is_some_and(|public| *public != *own.public_key().raw) {
+        let leaf = chain.first().and_then(|der| x509_parser::parse_x509_certificate(der).ok());
+        let (_, leaf) = leaf.ok_or("certificate contains no certificate in PEM format")?;
+        // Check that the key matches the certificate. rustls's own check rejects version 1
+        // certificates, which `openssl x509 -req` creates and servers accept.
+        if key.public_key().is_some_and(|public| *public != *leaf.public_key().raw) {
             return Err(
                 "key does not match certificate; the client's own certificate must come first in its file".into()
             );
         }
         let time = |time: ASN1Time| UNIX_EPOCH + Duration::from_secs(u64::try_from(time.timestamp()).unwrap_or(0));
-        let (not_before, not_after) = (time(own.validity().not_before), time(own.validity().not_after));
+        let (not_before, not_after) = (time(leaf.validity().not_before), time(leaf.validity().not_after));
         Ok(ClientCertificate { key: Arc::new(CertifiedKey::new(chain.clone(), key)), not_before, not_after })
     }
 
-    /// A target would reject a certificate outside its dates with a TLS alert that does not say why.
+    /// Fails if the certificate has expired or isn't valid yet. A target would reject it with a TLS
+    /// alert that doesn't say why.
     pub(super) fn check_dates(&self, now: SystemTime) -> Result<(), String> {
         if now > self.not_after {
             return Err(format!("its certificate expired on {}; renew it", httpdate::fmt_http_date(self.not_after)));

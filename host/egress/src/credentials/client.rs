@@ -1,7 +1,7 @@
 //! The HTTP client for token endpoints.
 //!
-//! An endpoint is operator configuration, like the database, so it may have a private address. No plugin can use this
-//! client. It follows no redirects and keeps no connections.
+//! The operator configures a token endpoint, like the database, so it may have a private address.
+//! No plugin can use this client. It follows no redirects and keeps no connections.
 
 use std::future::poll_fn;
 use std::pin::Pin;
@@ -22,10 +22,10 @@ use serde_json::Value;
 
 use super::options::Endpoint;
 use crate::call::error::EgressError;
-use crate::call::target_health::wait;
+use crate::call::target_health::parse_retry_after;
 use crate::guard::addresses::AddressGuard;
 use crate::http::body::full;
-use crate::http::carrier::Carrier;
+use crate::http::socket::Socket;
 use crate::http::connection::{Connection, SendError, to_origin_form};
 use crate::http::connector::Connector;
 use crate::http::dns::{Lookups, SystemResolver};
@@ -33,13 +33,14 @@ use crate::http::failure;
 use crate::http::proxy::Proxies;
 use crate::http::tls::{TlsRoots, client_config};
 
-const CONNECT_WITHIN: Duration = Duration::from_secs(5);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const RESPONSE_BYTES_MAX: usize = 256 << 10;
-/// An error quotes this much of an endpoint's explanation. Characters.
-const EXPLANATION_CHARS_MAX: usize = 300;
+/// The most characters of an endpoint's error description that our error quotes.
+const DESCRIPTION_CHARS_MAX: usize = 300;
 
-/// A token request is never resent, but [`Connection::send`] needs the type.
-type Reconnect = fn() -> BoxFuture<'static, Result<Carrier, EgressError>>;
+/// A token request is never resent, so it passes `None` to [`Connection::send`]. That still needs a
+/// type.
+type Reconnect = fn() -> BoxFuture<'static, Result<Socket, EgressError>>;
 
 /// The reason why a fetch got no token.
 #[derive(Clone, Debug, Default)]
@@ -63,15 +64,15 @@ impl From<&str> for FetchError {
     }
 }
 
-/// Builds the connector at the first fetch, since most commands make none.
+/// Builds the connector at the first fetch, because most commands never fetch a token.
 #[derive(Default)]
-pub(super) struct Network {
+pub(super) struct LazyConnector {
     pub(super) roots: TlsRoots,
     pub(super) proxies: Arc<Proxies>,
     pub(super) connector: OnceLock<Connector>,
 }
 
-impl Network {
+impl LazyConnector {
     pub(super) fn connector(&self) -> Result<Connector, String> {
         if let Some(connector) = self.connector.get() {
             return Ok(connector.clone());
@@ -94,8 +95,8 @@ pub(super) struct TokenClient {
 }
 
 impl TokenClient {
-    /// Keeps a value that is sent to an endpoint out of the error, which may echo it.
-    pub(super) fn conceal(&self, secret: &str) {
+    /// Redacts a value from this fetch's errors. An endpoint may echo what it was sent.
+    pub(super) fn hide_in_errors(&self, secret: &str) {
         self.redactor.watch_secret(&SecretString::from(secret));
     }
 
@@ -118,18 +119,19 @@ impl TokenClient {
         match self.exchange(endpoint, request).await {
             Ok((head, body)) if head.status.is_success() => Ok(body),
             Ok((head, body)) => Err(FetchError {
-                why: refusal(endpoint, head.status, &self.redactor.redact(&explanation(&body))),
+                why: describe_failure(endpoint, head.status, &self.redactor.redact(&error_description(&body))),
                 is_rejection: matches!(head.status.as_u16(), 400 | 401 | 403),
                 retry_after: head
                     .headers
                     .get(RETRY_AFTER)
-                    .and_then(|value| wait(value, SystemTime::now()))
+                    .and_then(|value| parse_retry_after(value, SystemTime::now()))
                     .unwrap_or_default(),
             }),
             Err(error) => Err(format!("cannot reach {endpoint}: {error}").into()),
         }
     }
 
+    /// Sends a request on a new connection, and reads the whole response.
     async fn exchange(&self, endpoint: &Endpoint, mut request: Request<Bytes>) -> Result<(Parts, String), EgressError> {
         to_origin_form(&mut request, &endpoint.destination);
         if request.method() != Method::GET {
@@ -141,8 +143,8 @@ impl TokenClient {
         headers.insert(ACCEPT_ENCODING, HeaderValue::from_static("identity"));
         headers.entry(ACCEPT).or_insert(HeaderValue::from_static("*/*"));
 
-        let carrier = self.connector.connect(&endpoint.destination, CONNECT_WITHIN).await?;
-        let mut connection = Connection::over(carrier).await?;
+        let socket = self.connector.connect(&endpoint.destination, CONNECT_TIMEOUT).await?;
+        let mut connection = Connection::handshake(socket).await?;
         let (head, mut body) = match connection.send(request.map(full), None::<Reconnect>).await {
             Ok(response) => response.into_parts(),
             Err(SendError::Unwritten(_, error) | SendError::Failed(error)) => return Err(error),
@@ -163,8 +165,9 @@ impl TokenClient {
     }
 }
 
-fn refusal(endpoint: &Endpoint, status: StatusCode, explanation: &str) -> String {
-    let explanation = match one_line(explanation, EXPLANATION_CHARS_MAX) {
+/// Describes an unsuccessful response, with advice on what to check.
+fn describe_failure(endpoint: &Endpoint, status: StatusCode, description: &str) -> String {
+    let description = match one_line(description, DESCRIPTION_CHARS_MAX) {
         text if text.is_empty() => text,
         text => format!(" ({text})"),
     };
@@ -174,11 +177,11 @@ fn refusal(endpoint: &Endpoint, status: StatusCode, explanation: &str) -> String
         400..=403 => "; check the credential's settings and secrets",
         _ => "",
     };
-    format!("{endpoint} responded {}{explanation}{advice}", status.as_u16())
+    format!("{endpoint} responded {}{description}{advice}", status.as_u16())
 }
 
 /// Returns the error code and description in a response. The rest of a body is never quoted: it may contain a token.
-pub(super) fn explanation(body: &str) -> String {
+pub(super) fn error_description(body: &str) -> String {
     let json: Value = serde_json::from_str(body).unwrap_or_default();
     let fields = ["error", "error_description", "Code", "code", "Message", "message"];
     let in_json = fields.into_iter().filter_map(|name| json[name].as_str().map(str::to_owned));

@@ -1,4 +1,10 @@
-//! One named credential: its current secrets, its certificate, and the token that all calls share.
+//! One named credential: its current secrets, its client certificate, and the token that all calls
+//! share.
+//!
+//! A token is either *static*, like a bearer token from the configuration, or fetched from a token
+//! endpoint. For a fetched token, `cache.rs` decides when to refresh it, and this file runs the
+//! refresh. Secrets that come from files are read again before each refresh, so they can be rotated
+//! without a restart.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
@@ -15,41 +21,44 @@ use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 use tracing::{debug, info, warn};
 
-use super::cache::{Cache, Fetched, Lookup};
+use super::cache::{Cache, FetchResult, TokenLookup};
 use super::certificate::ClientCertificate;
-use super::client::{FetchError, Network, TokenClient};
+use super::client::{FetchError, LazyConnector, TokenClient};
 use super::google::AccountKey;
 use super::options::{AwsRole, ClientAuth, CredentialOptions, Endpoint, GoogleAccount, Method};
 use super::replacements::{Replacements, Resource};
-use super::token::{LIFETIME_MIN, Proof, Token};
+use super::token::{LIFETIME_MIN, AuthData, Token};
 use super::{aws_roles, google, oauth2};
-use crate::guard::credentials::{CredentialGrant, is_same_resource};
+use crate::guard::credentials::{CredentialGrant, may_route_to};
 use crate::guard::destination::Destination;
 use crate::secret_value::SecretValue;
 
-/// Shorter than a call's default deadline, so that the call can report the cause.
-const FETCH_WITHIN: Duration = Duration::from_secs(8);
+/// The timeout of a fetch. It is shorter than a call's default deadline, so that the call can
+/// report the cause.
+const FETCH_TIMEOUT: Duration = Duration::from_secs(8);
 
 pub(crate) struct Credential {
     name: String,
-    network: Arc<Network>,
-    loaded: ArcSwap<Loaded>,
-    /// The files as they were last read, which may be invalid.
-    read: Mutex<CredentialOptions>,
+    lazy_connector: Arc<LazyConnector>,
+    /// The last valid options, which are in use.
+    loaded: ArcSwap<LoadedCredential>,
+    /// The options with the files' contents as they were last read, which may be invalid.
+    last_read: Mutex<CredentialOptions>,
     cache: Mutex<Cache>,
+    /// Reports failing fetches as a problem of the relay.
     outage: Mutex<Outage>,
-    /// The number of tokens in a row that arrived with no time left.
-    spent_tokens: AtomicU32,
+    /// The number of tokens in a row that arrived with a lifetime of zero.
+    zero_lifetime_count: AtomicU32,
 }
 
 /// A credential's options, with everything that can be derived from them without the network.
-pub(super) struct Loaded {
+pub(super) struct LoadedCredential {
     pub(super) options: CredentialOptions,
-    /// Differs for each load.
+    /// A number that is unique to this load, so that a change can be noticed.
     pub(super) revision: u64,
-    /// Set for the methods that fetch nothing.
-    fixed: Option<Arc<Token>>,
-    /// Set for the others.
+    /// The token, if the method doesn't fetch one.
+    static_token: Option<Arc<Token>>,
+    /// The token endpoint, if the method fetches tokens.
     endpoint: Option<Endpoint>,
     certificate: Option<Arc<ClientCertificate>>,
 }
@@ -57,27 +66,28 @@ pub(super) struct Loaded {
 impl CredentialOptions {
     /// Checks the keys and certificates. The error names the setting.
     pub fn check(&self) -> Result<(), String> {
-        Loaded::of(self.clone()).map(drop)
+        LoadedCredential::of(self.clone()).map(drop)
     }
 }
 
-impl Loaded {
-    fn of(options: CredentialOptions) -> Result<Loaded, String> {
+impl LoadedCredential {
+    fn of(options: CredentialOptions) -> Result<LoadedCredential, String> {
         static LOADS: AtomicU64 = AtomicU64::new(1);
-        let (proof, endpoint) = match &options.method {
+        let (auth_data, endpoint) = match &options.method {
             None => (None, None),
-            Some(Method::Bearer(token)) => (Some(Proof::header("Bearer", token.expose())?), None),
+            Some(Method::Bearer(token)) => (Some(AuthData::header("Bearer", token.expose())?), None),
             Some(Method::Basic { user, password }) => {
                 let pair = format!("{}:{}", user.expose(), password.as_ref().map_or("", SecretValue::expose));
-                (Some(Proof::header("Basic", &STANDARD.encode(pair))?), None)
+                (Some(AuthData::header("Basic", &STANDARD.encode(pair))?), None)
             }
             Some(Method::AwsKeys { key_id, secret_key, session_token }) => {
                 let session_token = session_token.as_ref().map(SecretValue::expose);
-                (Some(Proof::aws(key_id.expose(), secret_key.expose(), session_token)?), None)
+                (Some(AuthData::aws(key_id.expose(), secret_key.expose(), session_token)?), None)
             }
             Some(Method::OAuth2(client)) => {
                 if let ClientAuth::Assertion(assertion) = &client.client_auth {
-                    oauth2::key(assertion)?;
+                    // Only checks that the key is valid.
+                    oauth2::assertion_key(assertion)?;
                 }
                 (None, Some(client.endpoint.clone()))
             }
@@ -93,64 +103,66 @@ impl Loaded {
                 | AwsRole::Instance(endpoint),
             )) => (None, Some(endpoint.clone())),
         };
-        let fixed = proof.map(|proof| Arc::new(Token::new(proof, Duration::MAX, (Instant::now(), SystemTime::now()))));
+        let static_token = auth_data.map(|auth_data| Arc::new(Token::new(auth_data, Duration::MAX, (Instant::now(), SystemTime::now()))));
         let certificate = options.identity.as_ref().map(ClientCertificate::parse).transpose()?.map(Arc::new);
-        Ok(Loaded { options, revision: LOADS.fetch_add(1, Ordering::Relaxed), fixed, endpoint, certificate })
+        Ok(LoadedCredential { options, revision: LOADS.fetch_add(1, Ordering::Relaxed), static_token, endpoint, certificate })
     }
 }
 
 impl Credential {
-    pub(super) fn new(name: &str, options: CredentialOptions, network: Arc<Network>) -> Result<Credential, String> {
+    pub(super) fn new(name: &str, options: CredentialOptions, lazy_connector: Arc<LazyConnector>) -> Result<Credential, String> {
         Ok(Credential {
             name: name.into(),
-            network,
-            loaded: ArcSwap::from_pointee(Loaded::of(options.clone())?),
-            read: Mutex::new(options),
+            lazy_connector,
+            loaded: ArcSwap::from_pointee(LoadedCredential::of(options.clone())?),
+            last_read: Mutex::new(options),
             cache: Mutex::default(),
             outage: Mutex::new(Outage::reported(
                 Reports::of_process().add_on_demand("credentials"),
                 format!("fetching a token for credential {name:?}"),
             )),
-            spent_tokens: AtomicU32::new(0),
+            zero_lifetime_count: AtomicU32::new(0),
         })
     }
 
-    pub(super) fn loaded(&self) -> Arc<Loaded> {
+    pub(super) fn loaded(&self) -> Arc<LoadedCredential> {
         self.loaded.load_full()
     }
 
-    /// Whether its tokens come from an endpoint, so that a rejected one can be replaced.
-    pub(crate) fn is_fetched(&self) -> bool {
+    /// Returns whether tokens are fetched from an endpoint, so that a rejected one can be replaced.
+    pub(crate) fn has_token_endpoint(&self) -> bool {
         self.loaded.load().endpoint.is_some()
     }
 
     /// Checks that a grant suits this kind of credential.
     pub(crate) fn check_grant(&self, grant: &CredentialGrant) -> Result<(), String> {
         let (name, loaded) = (&self.name, self.loaded.load());
-        let is_plain = || grant.origins.iter().any(|origin| origin.is_plain_http());
+        let has_plain_http_origin = || grant.origins.iter().any(|origin| origin.is_plain_http());
         match (loaded.options.is_aws(), grant.services.is_empty()) {
             (true, true) => Err(format!(
                 "a grant of AWS keys must list their services; write `{name} = {{ hosts = […], services = [\"s3\"] }}` in [grants.credentials]"
             )),
             (false, false) => Err("its grant lists services, but it is not an AWS credential".into()),
-            _ if loaded.options.method.is_none() && is_plain() => {
+            _ if loaded.options.method.is_none() && has_plain_http_origin() => {
                 Err("a client certificate requires TLS; grant it only for https:// origins".into())
             }
             _ => Ok(()),
         }
     }
 
-    /// Whether a request would reach this credential's own token endpoint, whose response would hand the plugin a token.
+    /// Returns whether a request would reach this credential's own token endpoint. Its response
+    /// would give the plugin a token.
     pub(crate) fn is_own_endpoint(&self, destination: &Destination, path: &str, service: Option<&str>) -> bool {
         let loaded = self.loaded.load();
         let endpoint = loaded.endpoint.as_ref().filter(|endpoint| endpoint.destination == *destination);
         endpoint.is_some_and(|endpoint| match loaded.options.method {
             // An emulator serves STS and the other services at one URL.
             Some(Method::AwsRole(AwsRole::WebIdentity { .. })) => service == Some("sts"),
-            _ => is_same_resource(endpoint.uri.path(), path),
+            _ => may_route_to(endpoint.uri.path(), path),
         })
     }
 
+    /// Returns the client certificate, if there is one. Fails if it has expired or isn't valid yet.
     pub(crate) fn certificate(&self) -> Result<Option<Arc<ClientCertificate>>, String> {
         let certificate = self.loaded.load().certificate.clone();
         certificate.map(|certificate| certificate.check_dates(SystemTime::now()).map(|()| certificate)).transpose()
@@ -159,32 +171,36 @@ impl Credential {
     /// Returns the current token, or waits for one. A credential that is only a certificate has none. Safe to cancel:
     /// the fetch continues for the other callers.
     pub(crate) async fn token(self: &Arc<Self>) -> Result<Option<Arc<Token>>, String> {
-        if !self.is_fetched() {
-            return Ok(self.loaded.load().fixed.clone());
+        if !self.has_token_endpoint() {
+            return Ok(self.loaded.load().static_token.clone());
         }
-        self.fetched(None).await.map(Some)
+        self.cached_or_fetched(None).await.map(Some)
     }
 
-    /// Waits for the token that replaces `rejected`. Other callers keep using that one meanwhile.
-    pub(crate) async fn successor(self: &Arc<Self>, rejected: &Arc<Token>) -> Fetched {
-        self.fetched(Some(rejected)).await
+    /// Waits for the token that replaces `rejected`. Other callers keep using the rejected one
+    /// meanwhile.
+    pub(crate) async fn replacement(self: &Arc<Self>, rejected: &Arc<Token>) -> FetchResult {
+        self.cached_or_fetched(Some(rejected)).await
     }
 
-    async fn fetched(self: &Arc<Self>, except: Option<&Arc<Token>>) -> Fetched {
+    /// Returns a token other than `except` from the cache. It starts a fetch or waits for one if
+    /// the cache says so.
+    async fn cached_or_fetched(self: &Arc<Self>, except: Option<&Arc<Token>>) -> FetchResult {
         let (lookup, sender) = self.cache.lock().look_up(except, Instant::now());
         if let Some(sender) = sender {
             tokio::spawn(self.clone().refresh(sender));
         }
         let fetched = match lookup {
-            Lookup::Ready(fetched) => Some(fetched),
-            Lookup::Pending(mut fetch) => fetch.wait_for(Option::is_some).await.ok().and_then(|result| result.clone()),
+            TokenLookup::Ready(fetched) => Some(fetched),
+            TokenLookup::Pending(mut fetch) => fetch.wait_for(Option::is_some).await.ok().and_then(|result| result.clone()),
         };
         fetched.ok_or("the token request was interrupted")?
     }
 
-    /// Records that `resource` responded 401 to `token`. Returns whether it is worth asking for its successor.
+    /// Records that `resource` responded 401 to `token`. Returns whether the request should wait
+    /// for a replacement and try again.
     pub(crate) fn reject(&self, token: &Arc<Token>, resource: Resource) -> bool {
-        self.is_fetched() && self.cache.lock().reject(token, resource, Instant::now())
+        self.has_token_endpoint() && self.cache.lock().reject(token, resource, Instant::now())
     }
 
     /// Records that `resource` accepted a request.
@@ -192,21 +208,23 @@ impl Credential {
         self.cache.lock().replacements.note_success(resource);
     }
 
-    /// Records that `resource` accepted a request with the successor of a token that it had rejected.
-    pub(crate) fn note_help(&self, resource: Resource) {
-        self.cache.lock().replacements.note_help(resource);
+    /// Records that `resource` accepted the replacement of a token that it had rejected.
+    pub(crate) fn note_replacement_helped(&self, resource: Resource) {
+        self.cache.lock().replacements.note_replacement_helped(resource);
     }
 
-    /// Has the next request start a refresh, because a server rejected a login with `token`.
+    /// Makes the next request start a refresh, because a broker or database rejected a login with
+    /// `token`.
     pub(super) fn reject_login(&self, token: &Arc<Token>) {
         self.cache.lock().reject_login(token);
     }
 
-    /// Waits for the refresh of a token that may have been revoked. If that fails, the token stays in use.
-    pub(super) async fn replace_doubted(self: &Arc<Self>) {
-        let doubted = self.cache.lock().doubted();
-        if let Some(token) = doubted {
-            self.successor(&token).await.ok();
+    /// If the token may have been revoked, waits for its refresh. If that fails, the token stays in
+    /// use.
+    pub(super) async fn replace_if_possibly_revoked(self: &Arc<Self>) {
+        let token_to_replace = self.cache.lock().token_to_replace();
+        if let Some(token) = token_to_replace {
+            self.replacement(&token).await.ok();
         }
     }
 
@@ -215,9 +233,9 @@ impl Credential {
         self.cache.lock().is_rejected()
     }
 
-    /// Has the next request start a refresh, because `token` may have been revoked.
-    pub(crate) fn doubt(&self, token: &Arc<Token>) {
-        self.cache.lock().doubt(token, Instant::now());
+    /// Makes the next request start a refresh, because `token` may have been revoked.
+    pub(crate) fn note_possible_revocation(&self, token: &Arc<Token>) {
+        self.cache.lock().note_possible_revocation(token, Instant::now());
     }
 
     /// The token that the next request would get, if there is one.
@@ -225,8 +243,10 @@ impl Credential {
         self.cache.lock().current()
     }
 
-    async fn refresh(self: Arc<Self>, waiting: watch::Sender<Option<Fetched>>) {
-        // An identity token may have been rotated a moment ago.
+    /// Fetches a token, stores the result in the cache, and sends it to the waiting requests.
+    async fn refresh(self: Arc<Self>, waiters: watch::Sender<Option<FetchResult>>) {
+        // Read the files first, because an identity token in one of them may have just been
+        // rotated.
         let credential = self.clone();
         tokio::task::spawn_blocking(move || credential.reread()).await.ok();
         let fetched = self.fetch().await;
@@ -240,13 +260,13 @@ impl Credential {
             }
         }
         self.cache.lock().record(&fetched, Instant::now());
-        waiting.send_replace(Some(fetched.map_err(|error| error.why)));
+        waiters.send_replace(Some(fetched.map_err(|error| error.why)));
     }
 
     /// Requests a token, bypassing the cache.
     pub(super) async fn fetch(&self) -> Result<Arc<Token>, FetchError> {
         let (loaded, requested) = (self.loaded(), (Instant::now(), SystemTime::now()));
-        let mut connector = self.network.connector()?;
+        let mut connector = self.lazy_connector.connector()?;
         if let Some(certificate) = self.certificate()? {
             connector = certificate.connector(&connector);
         }
@@ -263,36 +283,40 @@ impl Credential {
                 _ => Err("it has no token endpoint".into()),
             }
         };
-        let fetched = timeout(FETCH_WITHIN, fetch).await.unwrap_or_else(|_| {
+        let fetched = timeout(FETCH_TIMEOUT, fetch).await.unwrap_or_else(|_| {
             let endpoint = loaded.endpoint.as_ref().map(Endpoint::to_string).unwrap_or_default();
-            Err(format!("{endpoint} did not respond within {} s", FETCH_WITHIN.as_secs()).into())
+            Err(format!("{endpoint} did not respond within {} s", FETCH_TIMEOUT.as_secs()).into())
         });
-        // The platforms' own services lock nobody out, and STS also responds 400 when it throttles.
-        let may_lock = !loaded.options.is_aws() && !loaded.options.is_from_metadata();
-        let (proof, lifetime) = fetched.map_err(|error| FetchError {
+        // A rejection gets a long backoff, to avoid locking the account. AWS and the metadata
+        // services never lock a client out, and STS also responds 400 when it throttles.
+        let may_lock_account = !loaded.options.is_aws() && !loaded.options.is_from_metadata();
+        let (auth_data, lifetime) = fetched.map_err(|error| FetchError {
             why: client.redactor.redact(&error.why),
-            is_rejection: error.is_rejection && may_lock,
+            is_rejection: error.is_rejection && may_lock_account,
             ..error
         })?;
-        Ok(Arc::new(Token::new(proof, self.assumed_lifetime(lifetime), requested)))
+        Ok(Arc::new(Token::new(auth_data, self.assumed_lifetime(lifetime), requested)))
     }
 
-    /// A lifetime of zero means the token's last second on some servers, and no expiry on others. Only those keep
-    /// sending it, so it counts for longer each time.
+    /// Returns the lifetime to assume for a token whose response says `stated`.
+    ///
+    /// On some servers, zero means that the token is in its last second. On others, it means that
+    /// the token doesn't expire. Only the second kind keeps sending zero, so the assumed lifetime
+    /// doubles with each zero in a row.
     fn assumed_lifetime(&self, stated: Duration) -> Duration {
         if !stated.is_zero() {
-            self.spent_tokens.store(0, Ordering::Relaxed);
+            self.zero_lifetime_count.store(0, Ordering::Relaxed);
             return stated;
         }
-        let doublings = self.spent_tokens.fetch_add(1, Ordering::Relaxed).min(16);
+        let doublings = self.zero_lifetime_count.fetch_add(1, Ordering::Relaxed).min(16);
         (LIFETIME_MIN * (1 << doublings)).min(oauth2::LIFETIME_DEFAULT)
     }
 
-    /// Reads the credential's files again. Invalid contents change nothing, because a certificate and its key are
-    /// not replaced at the same instant. Blocks.
+    /// Reads the credential's files again, which blocks. Invalid contents change nothing, because a
+    /// certificate and its key are not replaced at the same instant.
     pub(super) fn reread(&self) {
-        let (mut read, mut has_changed) = (self.read.lock(), false);
-        for value in read.values_mut() {
+        let (mut last_read, mut has_changed) = (self.last_read.lock(), false);
+        for value in last_read.values_mut() {
             if value.reread() {
                 value.redact();
                 has_changed = true;
@@ -301,7 +325,7 @@ impl Credential {
         if !has_changed {
             return;
         }
-        match Loaded::of(read.clone()) {
+        match LoadedCredential::of(last_read.clone()) {
             Ok(loaded) => {
                 self.loaded.store(Arc::new(loaded));
                 let mut cache = self.cache.lock();

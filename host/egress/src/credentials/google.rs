@@ -1,4 +1,8 @@
-//! Tokens of Google service accounts, from a key file or from the metadata server.
+//! Fetches the tokens of a Google service account.
+//!
+//! With a key file, the relay signs a JWT and exchanges it for a token. On a Google instance, it
+//! asks the metadata server instead. The token is an ID token if an audience is configured, and
+//! otherwise an access token.
 
 use std::time::{Duration, SystemTime};
 
@@ -9,9 +13,9 @@ use serde_json::{Value, json};
 
 use super::client::{FetchError, TokenClient};
 use super::jwt::JwtKey;
-use super::oauth2::{LIFETIME_DEFAULT, bearer};
+use super::oauth2::{LIFETIME_DEFAULT, parse_token_response};
 use super::options::{Endpoint, Google, GoogleAccount};
-use super::token::Proof;
+use super::token::AuthData;
 use crate::http::percent;
 
 /// The contents of a service account's key file.
@@ -39,7 +43,7 @@ impl AccountKey {
     }
 }
 
-pub(super) async fn fetch(client: &TokenClient, google: &Google) -> Result<(Proof, Duration), FetchError> {
+pub(super) async fn fetch(client: &TokenClient, google: &Google) -> Result<(AuthData, Duration), FetchError> {
     let (key, subject) = match &google.account {
         GoogleAccount::Instance(server) => return from_metadata(client, server, google).await,
         GoogleAccount::Key { file, endpoint, subject } => {
@@ -54,17 +58,18 @@ pub(super) async fn fetch(client: &TokenClient, google: &Google) -> Result<(Proo
         }
     }
     let assertion = key.key.sign(claims, SystemTime::now())?;
-    client.conceal(&assertion);
+    client.hide_in_errors(&assertion);
     let form = [("grant_type", "urn:ietf:params:oauth:grant-type:jwt-bearer"), ("assertion", assertion.as_str())];
     let body = client.post(&key.endpoint, Request::builder(), &form).await?;
-    Ok(bearer(&key.endpoint, &body, if google.audience.is_some() { "id_token" } else { "access_token" })?)
+    let token_field = if google.audience.is_some() { "id_token" } else { "access_token" };
+    Ok(parse_token_response(&key.endpoint, &body, token_field)?)
 }
 
 async fn from_metadata(
     client: &TokenClient,
     server: &Endpoint,
     google: &Google,
-) -> Result<(Proof, Duration), FetchError> {
+) -> Result<(AuthData, Duration), FetchError> {
     let encoded = |text: &str| percent::encoded(text.as_bytes(), b"-._~");
     let resource = match (&google.audience, &google.scope) {
         (Some(audience), _) => format!("identity?format=full&audience={}", encoded(audience)),
@@ -76,16 +81,19 @@ async fn from_metadata(
     match google.audience {
         Some(_) if body.trim().is_empty() => Err(format!("the response of {endpoint} is empty").into()),
         Some(_) => {
-            Ok((Proof::header("Bearer", &body)?, lifetime_of(&body, SystemTime::now()).unwrap_or(LIFETIME_DEFAULT)))
+            Ok((AuthData::header("Bearer", &body)?, lifetime_of(&body, SystemTime::now()).unwrap_or(LIFETIME_DEFAULT)))
         }
-        None => Ok(bearer(&endpoint, &body, "access_token")?),
+        None => Ok(parse_token_response(&endpoint, &body, "access_token")?),
     }
 }
 
-/// Reads how long an ID token stays valid. The metadata server returns cached ones.
+/// Reads from an ID token's `exp` claim how long it stays valid. The metadata server may return a
+/// cached token that is already old.
 fn lifetime_of(token: &str, now: SystemTime) -> Option<Duration> {
-    let claims: Value = serde_json::from_slice(&URL_SAFE_NO_PAD.decode(token.split('.').nth(1)?).ok()?).ok()?;
-    Some(Duration::from_secs(claims["exp"].as_u64()?).saturating_sub(now.duration_since(SystemTime::UNIX_EPOCH).ok()?))
+    let encoded_claims = token.split('.').nth(1)?;
+    let claims: Value = serde_json::from_slice(&URL_SAFE_NO_PAD.decode(encoded_claims).ok()?).ok()?;
+    let expires = Duration::from_secs(claims["exp"].as_u64()?);
+    Some(expires.saturating_sub(now.duration_since(SystemTime::UNIX_EPOCH).ok()?))
 }
 
 /// Wraps an access token in the three parts that Google's Managed Service for Apache Kafka expects.

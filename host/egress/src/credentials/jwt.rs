@@ -1,4 +1,5 @@
-//! Signs JSON Web Tokens: those with which a client proves its identity to a token endpoint, and those of handlers.
+//! Signs JSON Web Tokens. The relay uses them to prove its identity to a token endpoint, and
+//! handlers can have their own tokens signed.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -16,6 +17,7 @@ use super::pem;
 
 /// The supported algorithms. A key uses the first that fits it, unless the operator chooses.
 pub const ALGORITHMS: [&str; 5] = ["RS256", "PS256", "ES256", "ES384", "EdDSA"];
+/// rustls's names for [`ALGORITHMS`], in the same order.
 const SCHEMES: [SignatureScheme; 5] = [
     SignatureScheme::RSA_PKCS1_SHA256,
     SignatureScheme::RSA_PSS_SHA256,
@@ -23,9 +25,11 @@ const SCHEMES: [SignatureScheme; 5] = [
     SignatureScheme::ECDSA_NISTP384_SHA384,
     SignatureScheme::ED25519,
 ];
-/// Seconds. Servers limit this; Microsoft's limit is ten minutes.
+/// The lifetime of a JWT that the relay signs. Seconds. Servers limit it, and Microsoft's limit is
+/// ten minutes.
 const LIFETIME_S: u64 = 300;
 
+/// A private key, with the JWT header for its tokens.
 pub(super) struct JwtKey {
     signer: Box<dyn Signer>,
     header: Value,
@@ -35,9 +39,9 @@ impl JwtKey {
     /// If `pem` also contains the key's certificate, the header gets its thumbprint, as Microsoft Entra ID requires.
     pub(super) fn parse(pem: &str, algorithm: Option<&str>, key_id: Option<&str>) -> Result<JwtKey, String> {
         let key = pem::private_key("private_key", pem)?;
-        let mut wanted =
-            ALGORITHMS.into_iter().zip(SCHEMES).filter(|(name, _)| algorithm.is_none_or(|one| one == *name));
-        let chosen = wanted.find_map(|(name, scheme)| Some((name, key.choose_scheme(&[scheme])?)));
+        let mut candidates =
+            ALGORITHMS.into_iter().zip(SCHEMES).filter(|(name, _)| algorithm.is_none_or(|configured| configured == *name));
+        let chosen = candidates.find_map(|(name, scheme)| Some((name, key.choose_scheme(&[scheme])?)));
         let (algorithm, signer) = chosen.ok_or("algorithm does not fit the type of private_key; remove it")?;
         let mut header = json!({ "alg": algorithm, "typ": "JWT" });
         if let Some(key_id) = key_id {
@@ -79,15 +83,17 @@ fn signature(signer: &dyn Signer, data: &[u8]) -> Option<Vec<u8>> {
     }
 }
 
-/// Converts an ECDSA signature from DER, which TLS uses, to two integers of `width` bytes (RFC 7518, 3.4).
+/// Converts an ECDSA signature from DER, which TLS uses, to the form that JWTs use: two integers of
+/// `width` bytes each (RFC 7518, 3.4).
 fn fixed_width(der: &[u8], width: usize) -> Option<Vec<u8>> {
-    let (mut rest, mut fixed) = (der.get(2..)?, Vec::new());
-    while let [0x02, length, after @ ..] = rest {
+    // After the sequence's tag and length, each integer is the tag 0x02, a length and its bytes.
+    let (mut remaining, mut fixed) = (der.get(2..)?, Vec::new());
+    while let [0x02, length, after @ ..] = remaining {
         let (integer, after) = after.split_at_checked(usize::from(*length))?;
         let integer = &integer[integer.len().saturating_sub(width)..];
         fixed.resize(fixed.len() + width - integer.len(), 0);
         fixed.extend_from_slice(integer);
-        rest = after;
+        remaining = after;
     }
     (fixed.len() == 2 * width).then_some(fixed)
 }

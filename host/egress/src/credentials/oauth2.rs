@@ -1,4 +1,4 @@
-//! The OAuth2 client credentials grant (RFC 6749, 4.4).
+//! Fetches tokens with the OAuth2 client credentials grant (RFC 6749, 4.4).
 
 use std::time::{Duration, SystemTime};
 
@@ -10,10 +10,10 @@ use outboxd_core::one_line;
 use serde_json::{Value, json};
 use uuid::Uuid;
 
-use super::client::{FetchError, TokenClient, explanation};
+use super::client::{FetchError, TokenClient, error_description};
 use super::jwt::JwtKey;
 use super::options::{Assertion, ClientAuth, Endpoint, OAuth2};
-use super::token::Proof;
+use super::token::AuthData;
 use crate::http::percent;
 
 /// The lifetime of a token whose response does not state one. If it expires sooner, a 401 replaces it.
@@ -21,26 +21,30 @@ pub(super) const LIFETIME_DEFAULT: Duration = Duration::from_secs(600);
 const ASSERTION_TYPE: (&str, &str) =
     ("client_assertion_type", "urn:ietf:params:oauth:client-assertion-type:jwt-bearer");
 
-/// RFC 6749 (2.3.1) has the parts of a Basic header form-encoded. Otherwise a "+" in a secret arrives as a space. Many servers
-/// don't decode them, so a rejected client tries again without.
-pub(super) async fn fetch(client: &TokenClient, options: &OAuth2) -> Result<(Proof, Duration), FetchError> {
+/// Returns a token and its lifetime.
+///
+/// RFC 6749 (2.3.1) requires the client ID and secret in a Basic header to be form-encoded.
+/// Otherwise a "+" in a secret arrives as a space. But many servers don't decode them, so a
+/// rejected request is repeated once without that encoding.
+pub(super) async fn fetch(client: &TokenClient, options: &OAuth2) -> Result<(AuthData, Duration), FetchError> {
     let encoded = |part: &str| percent::encoded(part.as_bytes(), b"-._~");
-    let fetched = request(client, options, encoded).await;
+    let fetched = request_token(client, options, encoded).await;
     let ClientAuth::SecretInHeader(secret) = &options.client_auth else { return fetched };
-    let is_ambiguous = [options.client_id.as_str(), secret.expose()].iter().any(|part| encoded(part) != *part);
+    let encoding_matters = [options.client_id.as_str(), secret.expose()].iter().any(|part| encoded(part) != *part);
     match fetched {
-        Err(error) if error.is_rejection && is_ambiguous => {
-            request(client, options, str::to_owned).await.or(Err(error))
+        Err(error) if error.is_rejection && encoding_matters => {
+            request_token(client, options, str::to_owned).await.or(Err(error))
         }
         fetched => fetched,
     }
 }
 
-async fn request(
+/// Sends one token request. `encode` is applied to the client ID and the secret in a Basic header.
+async fn request_token(
     client: &TokenClient,
     options: &OAuth2,
     encode: fn(&str) -> String,
-) -> Result<(Proof, Duration), FetchError> {
+) -> Result<(AuthData, Duration), FetchError> {
     let OAuth2 { endpoint, client_id, client_auth, params } = options;
     let mut request = Request::builder().header(ACCEPT, "application/json");
     let signed;
@@ -48,46 +52,48 @@ async fn request(
     match client_auth {
         ClientAuth::SecretInHeader(secret) => {
             let basic = STANDARD.encode([client_id.as_str(), secret.expose()].map(encode).join(":"));
-            client.conceal(&basic);
-            client.conceal(secret.expose());
+            client.hide_in_errors(&basic);
+            client.hide_in_errors(secret.expose());
             request = request.header(AUTHORIZATION, format!("Basic {basic}"));
-            // Some servers reject a client that identifies itself in two places.
+            // Remove `client_id`, because some servers reject a client that identifies itself in
+            // two places.
             form.pop();
         }
         ClientAuth::SecretInForm(secret) => {
-            client.conceal(secret.expose());
+            client.hide_in_errors(secret.expose());
             form.push(("client_secret", secret.expose()));
         }
         ClientAuth::Assertion(assertion) => {
             let audience = assertion.audience.clone().unwrap_or_else(|| endpoint.uri.to_string());
             let id = Uuid::new_v4().to_string();
             let claims = json!({ "iss": client_id, "sub": client_id, "aud": audience, "jti": id });
-            signed = key(assertion)?.sign(claims, SystemTime::now())?;
-            client.conceal(&signed);
+            signed = assertion_key(assertion)?.sign(claims, SystemTime::now())?;
+            client.hide_in_errors(&signed);
             form.extend([ASSERTION_TYPE, ("client_assertion", signed.as_str())]);
         }
         ClientAuth::IssuedAssertion(issued) => form.extend([ASSERTION_TYPE, ("client_assertion", issued.expose())]),
         ClientAuth::Certificate => {}
     }
+    // The operator's `params` override our own fields.
     form.retain(|(name, _)| !params.contains_key(*name));
     for (name, value) in params {
         form.push((name.as_str(), value.as_str()));
     }
     let body = client.post(endpoint, request, &form).await?;
-    Ok(bearer(endpoint, &body, "access_token")?)
+    Ok(parse_token_response(endpoint, &body, "access_token")?)
 }
 
-pub(super) fn key(assertion: &Assertion) -> Result<JwtKey, String> {
+pub(super) fn assertion_key(assertion: &Assertion) -> Result<JwtKey, String> {
     JwtKey::parse(assertion.private_key.expose(), assertion.algorithm, assertion.key_id.as_deref())
 }
 
 /// Reads the token in `field` of a token response, and its lifetime.
-pub(super) fn bearer(endpoint: &Endpoint, body: &str, field: &str) -> Result<(Proof, Duration), String> {
+pub(super) fn parse_token_response(endpoint: &Endpoint, body: &str, field: &str) -> Result<(AuthData, Duration), String> {
     let Ok(json) = serde_json::from_str::<Value>(body.trim_start_matches('\u{feff}')) else {
         return Err(format!("the response of {endpoint} is not JSON; check the URL"));
     };
     let Some(token) = json[field].as_str().filter(|token| !token.trim().is_empty()) else {
-        let advice = Some(one_line(&explanation(body), 300)).filter(|text| !text.is_empty());
+        let advice = Some(one_line(&error_description(body), 300)).filter(|text| !text.is_empty());
         return Err(format!(
             "the response of {endpoint} has no {field}; {}",
             advice.as_deref().unwrap_or("check the URL")
@@ -98,7 +104,7 @@ pub(super) fn bearer(endpoint: &Endpoint, body: &str, field: &str) -> Result<(Pr
     let lifetime = seconds
         .filter(|seconds| *seconds != -1.0)
         .and_then(|seconds| Duration::try_from_secs_f64(seconds.max(0.0)).ok());
-    Ok((Proof::header("Bearer", token)?, lifetime.unwrap_or(LIFETIME_DEFAULT)))
+    Ok((AuthData::header("Bearer", token)?, lifetime.unwrap_or(LIFETIME_DEFAULT)))
 }
 
 #[cfg(test)]
@@ -107,7 +113,7 @@ mod tests {
 
     fn read(body: &str) -> Result<u64, String> {
         let endpoint = Endpoint::parse("https://login.test/token?key=hidden").unwrap();
-        bearer(&endpoint, body, "access_token").map(|(_, lifetime)| lifetime.as_secs())
+        parse_token_response(&endpoint, body, "access_token").map(|(_, lifetime)| lifetime.as_secs())
     }
 
     #[test]

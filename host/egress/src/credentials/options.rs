@@ -1,11 +1,11 @@
-//! One entry of `[credentials]`, as the operator wrote it.
+//! The settings of one credential: an entry of `[credentials]` in outboxd.toml.
 
 use std::collections::BTreeMap;
 use std::fmt;
 
 use http::Uri;
 
-use crate::guard::destination::{Destination, is_odd};
+use crate::guard::destination::{Destination, has_ambiguous_chars};
 use crate::secret_value::SecretValue;
 
 /// A credential has a method, a client certificate, or both.
@@ -67,6 +67,7 @@ pub struct Assertion {
     pub audience: Option<String>,
 }
 
+/// A Google service account, and the kind of token to request for it.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Google {
     pub account: GoogleAccount,
@@ -75,6 +76,7 @@ pub struct Google {
     pub audience: Option<String>,
 }
 
+/// Where a Google service account's identity comes from.
 #[derive(Clone, Debug, PartialEq)]
 pub enum GoogleAccount {
     /// A JSON key file. `endpoint` replaces its `token_uri`, and `subject` is the user to act as.
@@ -100,7 +102,7 @@ pub struct Endpoint {
 
 impl Endpoint {
     pub fn parse(text: &str) -> Result<Endpoint, String> {
-        let uri = text.parse::<Uri>().ok().filter(|uri| uri.scheme().is_some() && !is_odd(text));
+        let uri = text.parse::<Uri>().ok().filter(|uri| uri.scheme().is_some() && !has_ambiguous_chars(text));
         let uri = uri.ok_or_else(|| format!("{text:?} is not a URL such as \"https://login.example.com/token\""))?;
         Ok(Endpoint { destination: Destination::of(&uri)?, uri })
     }
@@ -111,7 +113,7 @@ impl Endpoint {
     }
 }
 
-/// Leaves out the query.
+/// Shows the URL without its query.
 impl fmt::Display for Endpoint {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}{}", self.destination, self.uri.path().trim_end_matches('/'))

@@ -1,4 +1,5 @@
-//! The credentials of a relay, by name.
+//! All credentials of a relay, by name. Plugins' requests, brokers and the database get their
+//! tokens here.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -8,22 +9,24 @@ use std::time::{Duration, SystemTime};
 use arc_swap::ArcSwap;
 use secrecy::{ExposeSecret, SecretString};
 
-use super::client::Network;
+use super::client::LazyConnector;
 use super::credential::Credential;
 use super::options::CredentialOptions;
-use super::token::{AwsKeys, Proof, Token};
+use super::token::{AwsKeys, AuthData, Token};
 use crate::guard::credentials::CredentialGrant;
 use crate::http::proxy::Proxies;
 use crate::http::tls::TlsRoots;
 
-/// How long a secret that does not expire counts as valid, so that a broker notices its rotation.
-const FIXED_VALID_FOR: Duration = Duration::from_secs(900);
+/// The validity that is reported for a secret that doesn't expire. A broker asks again after this
+/// time, and so notices a rotation.
+const STATIC_VALID_FOR: Duration = Duration::from_secs(900);
 
-/// Clones share their tokens and see the same reloads. `Debug` shows only names.
+/// The credentials of a relay. Clones share their tokens and see the same reloads. `Debug` shows
+/// only names.
 #[derive(Clone, Default)]
 pub struct Credentials {
     all: Arc<ArcSwap<BTreeMap<String, Arc<Credential>>>>,
-    network: Arc<Network>,
+    lazy_connector: Arc<LazyConnector>,
 }
 
 /// What `doctor` reports about a credential that works.
@@ -34,10 +37,11 @@ pub struct Examined {
 }
 
 impl Credentials {
-    /// Fetches nothing yet. Options that fail [`CredentialOptions::check`] are left out.
+    /// Creates the credentials without fetching any token. Options that fail
+    /// [`CredentialOptions::check`] are left out.
     pub fn new(options: BTreeMap<String, CredentialOptions>, roots: TlsRoots, proxies: Arc<Proxies>) -> Credentials {
-        let network = Arc::new(Network { roots, proxies, ..Network::default() });
-        let credentials = Credentials { all: Arc::default(), network };
+        let lazy_connector = Arc::new(LazyConnector { roots, proxies, ..LazyConnector::default() });
+        let credentials = Credentials { all: Arc::default(), lazy_connector };
         credentials.set(options);
         credentials
     }
@@ -61,14 +65,14 @@ impl Credentials {
         let new = options.into_iter().filter_map(|(name, options)| {
             let credential = match old.get(&name).filter(|old| old.loaded().options == options) {
                 Some(unchanged) => unchanged.clone(),
-                None => Arc::new(Credential::new(&name, options, self.network.clone()).ok()?),
+                None => Arc::new(Credential::new(&name, options, self.lazy_connector.clone()).ok()?),
             };
             Some((name, credential))
         });
         self.all.store(Arc::new(new.collect()));
     }
 
-    /// Picks up the files that have changed. Blocks.
+    /// Reads every credential's files again, and applies any changes. This blocks.
     pub fn reread(&self) {
         self.all.load_full().values().for_each(|credential| credential.reread());
     }
@@ -78,9 +82,10 @@ impl Credentials {
         self.granted(grant).map(drop)
     }
 
+    /// Returns the credential that a grant names, if it is of the right kind.
     pub(crate) fn granted(&self, grant: &CredentialGrant) -> Result<Arc<Credential>, String> {
         let credential = self.get(&grant.name)?;
-        credential.check_grant(grant).map_err(|why| named(&grant.name, &why))?;
+        credential.check_grant(grant).map_err(|why| credential_error(&grant.name, &why))?;
         Ok(credential)
     }
 
@@ -96,29 +101,29 @@ impl Credentials {
     /// Returns a bearer token, and how long it stays valid.
     pub async fn token(&self, name: &str) -> Result<(SecretString, Duration), String> {
         let (token, valid_for) = self.current(name).await?;
-        match &token.proof {
-            Proof::Header { header, secret } if header.as_bytes().starts_with(b"Bearer ") => {
+        match &token.auth_data {
+            AuthData::Header { header, secret } if header.as_bytes().starts_with(b"Bearer ") => {
                 Ok((secret.clone(), valid_for))
             }
-            _ => Err(named(name, "it is not a bearer, OAuth2 or Google credential")),
+            _ => Err(credential_error(name, "it is not a bearer, OAuth2 or Google credential")),
         }
     }
 
     /// Returns AWS keys, and how long they stay valid.
     pub async fn aws_keys(&self, name: &str) -> Result<(AwsKeys, Duration), String> {
         let (token, valid_for) = self.current(name).await?;
-        match &token.proof {
-            Proof::Aws(keys) => Ok((keys.clone(), valid_for)),
-            Proof::Header { .. } => Err(named(name, "it is not an AWS credential")),
+        match &token.auth_data {
+            AuthData::Aws(keys) => Ok((keys.clone(), valid_for)),
+            AuthData::Header { .. } => Err(credential_error(name, "it is not an AWS credential")),
         }
     }
 
-    /// Records that a server rejected this bearer token or AWS key ID. It stays in use until the next caller has
-    /// fetched a new one.
+    /// Records that a server rejected this bearer token or AWS key ID. The next caller starts a
+    /// refresh, and the token stays in use until that succeeds.
     pub fn reject(&self, name: &str, rejected: &SecretString) {
-        let is_it = |sent: &SecretString| sent.expose_secret() == rejected.expose_secret();
+        let is_rejected_value = |sent: &SecretString| sent.expose_secret() == rejected.expose_secret();
         if let Ok(credential) = self.get(name)
-            && let Some(token) = credential.current().filter(|token| token.proof.sent().any(is_it))
+            && let Some(token) = credential.current().filter(|token| token.auth_data.sent_secrets().any(is_rejected_value))
         {
             credential.reject_login(&token);
         }
@@ -127,7 +132,7 @@ impl Credentials {
     /// Waits until a rejected token has been replaced, or its refresh has failed.
     pub(crate) async fn replace_rejected(&self, name: &str) {
         if let Ok(credential) = self.get(name) {
-            credential.replace_doubted().await;
+            credential.replace_if_possibly_revoked().await;
         }
     }
 
@@ -143,9 +148,9 @@ impl Credentials {
 
     async fn current(&self, name: &str) -> Result<(Arc<Token>, Duration), String> {
         let credential = self.get(name)?;
-        let token = credential.token().await.map_err(|why| named(name, &why))?;
-        let token = token.ok_or_else(|| named(name, "it is only a client certificate"))?;
-        let valid_for = if credential.is_fetched() { token.valid_for() } else { FIXED_VALID_FOR };
+        let token = credential.token().await.map_err(|why| credential_error(name, &why))?;
+        let token = token.ok_or_else(|| credential_error(name, "it is only a client certificate"))?;
+        let valid_for = if credential.has_token_endpoint() { token.valid_for() } else { STATIC_VALID_FOR };
         Ok((token, valid_for))
     }
 
@@ -153,15 +158,16 @@ impl Credentials {
     pub async fn examine(&self, name: &str) -> Result<Examined, String> {
         let credential = self.get(name)?;
         let certificate_expires = credential.certificate()?.map(|certificate| certificate.not_after);
-        let token_valid_for = match credential.is_fetched() {
-            true => Some(credential.fetch().await.map_err(|error| error.why)?.valid_for()),
-            false => None,
+        let token_valid_for = if credential.has_token_endpoint() {
+            Some(credential.fetch().await.map_err(|error| error.why)?.valid_for())
+        } else {
+            None
         };
         Ok(Examined { token_valid_for, certificate_expires })
     }
 }
 
-fn named(name: &str, why: &str) -> String {
+fn credential_error(name: &str, why: &str) -> String {
     format!("credential {name:?}: {why}")
 }
 

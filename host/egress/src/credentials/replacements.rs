@@ -1,5 +1,8 @@
-//! Limits how often 401s replace a token. Token endpoints have quotas, and a new token does not help a request that the
-//! client may not make at all. It does no I/O.
+//! Limits how often a 401 response causes a new token to be fetched. It does no I/O.
+//!
+//! A 401 may mean that the token was revoked, and then a replacement helps. It may also mean that
+//! the client isn't allowed to use this *resource* (an origin and a path) at all, and then no token
+//! helps. Token endpoints have quotas, so replacements back off exponentially until one helps.
 
 use std::collections::HashSet;
 use std::hash::{DefaultHasher, Hash, Hasher as _};
@@ -7,12 +10,13 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// The time between two replacements doubles between these bounds, until one of them helps.
+/// The time between two replacements doubles between these bounds. It is reset when a replacement
+/// helps.
 pub(super) const INTERVAL_MIN: Duration = Duration::from_secs(5);
 const INTERVAL_MAX: Duration = Duration::from_secs(30 * 60);
 /// Enough to reach [`INTERVAL_MAX`].
 const DOUBLINGS_MAX: u64 = 9;
-/// All resources are forgotten when there are more.
+/// The most resources that are remembered. At this limit, all of them are forgotten.
 const RESOURCES_MAX: usize = 1024;
 
 /// The hash of a request's origin and path.
@@ -27,34 +31,40 @@ impl Resource {
     }
 }
 
-/// Resources that have accepted a token have a limit of their own. Otherwise one that always responds 401 would delay
-/// the replacement of a token that was really revoked.
+/// Resources that have accepted a token before have a separate backoff from all others. Otherwise a
+/// resource that always responds 401 would delay the replacement of a token that was really
+/// revoked.
 #[derive(Default)]
 pub(super) struct Replacements {
+    /// The resources that have accepted a token.
     accepting: HashSet<Resource>,
-    of_accepting: Limit,
-    of_others: Limit,
+    accepting_backoff: Backoff,
+    other_backoff: Backoff,
 }
 
 #[derive(Default)]
-struct Limit {
+struct Backoff {
+    /// The time of the last replacement.
     last: Option<Instant>,
+    /// How often the interval has doubled.
     doublings: u64,
 }
 
 impl Replacements {
     /// Returns whether a 401 from `resource` may cause a fetch, and counts it if so.
     pub(super) fn admit(&mut self, resource: Resource, now: Instant) -> bool {
-        let limit = self.limit(resource);
-        if let Some(last) = limit.last {
-            let since = now.saturating_duration_since(last);
-            if since < (INTERVAL_MIN * (1 << limit.doublings)).min(INTERVAL_MAX) {
+        let backoff = self.backoff(resource);
+        if let Some(last) = backoff.last {
+            let elapsed = now.saturating_duration_since(last);
+            let interval = (INTERVAL_MIN * (1 << backoff.doublings)).min(INTERVAL_MAX);
+            if elapsed < interval {
                 return false;
             }
-            let forgiven = since.as_secs() / INTERVAL_MAX.as_secs();
-            limit.doublings = (limit.doublings + 1).saturating_sub(forgiven).min(DOUBLINGS_MAX);
+            // Each `INTERVAL_MAX` without a replacement undoes one doubling.
+            let quiet_periods = elapsed.as_secs() / INTERVAL_MAX.as_secs();
+            backoff.doublings = (backoff.doublings + 1).saturating_sub(quiet_periods).min(DOUBLINGS_MAX);
         }
-        limit.last = Some(now);
+        backoff.last = Some(now);
         true
     }
 
@@ -66,13 +76,13 @@ impl Replacements {
     }
 
     /// Records that a request which got a 401 succeeded with the next token.
-    pub(super) fn note_help(&mut self, resource: Resource) {
-        self.limit(resource).doublings = 0;
+    pub(super) fn note_replacement_helped(&mut self, resource: Resource) {
+        self.backoff(resource).doublings = 0;
         self.note_success(resource);
     }
 
-    fn limit(&mut self, resource: Resource) -> &mut Limit {
-        if self.accepting.contains(&resource) { &mut self.of_accepting } else { &mut self.of_others }
+    fn backoff(&mut self, resource: Resource) -> &mut Backoff {
+        if self.accepting.contains(&resource) { &mut self.accepting_backoff } else { &mut self.other_backoff }
     }
 }
 
@@ -104,7 +114,7 @@ mod tests {
         for number in 0..20 {
             let order = Resource::of(&"api", &format!("/orders/{number}"));
             assert!(replacements.admit(order, start + INTERVAL_MIN * number));
-            replacements.note_help(order);
+            replacements.note_replacement_helped(order);
         }
     }
 }

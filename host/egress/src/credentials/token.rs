@@ -1,4 +1,8 @@
-//! What a credential adds to a request, and for how long that stays valid.
+//! A token: the data that a credential adds to a request, and its lifetime.
+//!
+//! A token is refreshed some time before it expires, so that requests don't have to wait for a new
+//! one. Shortly before it expires it is no longer used, because it could expire on the way to the
+//! target.
 
 use std::time::{Duration, SystemTime};
 
@@ -6,13 +10,15 @@ use http::HeaderValue;
 use secrecy::SecretString;
 use tokio::time::Instant;
 
-/// Some servers return the same token until it expires, with less time left at each request. A shorter lifetime would
-/// cause a fetch for every message.
+/// Shorter lifetimes are raised to this. Some servers return the same token until it expires, with
+/// less time left at each request. Without a minimum, that would cause a fetch for every message.
 pub(super) const LIFETIME_MIN: Duration = Duration::from_secs(2);
 /// Longer lifetimes are shortened to this, which also keeps the arithmetic from overflowing.
 const LIFETIME_MAX: Duration = Duration::from_secs(24 * 3600);
-/// AWS publishes a role's next keys five minutes before the current ones expire.
+/// A refresh starts at most this long before a token expires. AWS publishes a role's next keys only
+/// five minutes before the current ones expire.
 const REFRESH_MARGIN_MAX: Duration = Duration::from_secs(270);
+/// A token stops being used at most this long before it expires.
 const EXPIRY_MARGIN_MAX: Duration = Duration::from_secs(30);
 
 /// An AWS access key. A role's keys are temporary and have a session token.
@@ -23,8 +29,9 @@ pub struct AwsKeys {
     pub session_token: Option<SecretString>,
 }
 
+/// What authenticates a request: an `authorization` header, or AWS keys to sign it with.
 #[derive(Debug)]
-pub(crate) enum Proof {
+pub(crate) enum AuthData {
     /// `header` is the whole `authorization` value, and `secret` the part after its scheme.
     Header {
         header: HeaderValue,
@@ -33,25 +40,25 @@ pub(crate) enum Proof {
     Aws(AwsKeys),
 }
 
-impl Proof {
-    pub(super) fn header(scheme: &str, secret: &str) -> Result<Proof, String> {
+impl AuthData {
+    pub(super) fn header(scheme: &str, secret: &str) -> Result<AuthData, String> {
         let secret = secret.trim();
         let mut header = header_value(&format!("{scheme} {secret}"))?;
         header.set_sensitive(true);
-        Ok(Proof::Header { header, secret: secret.into() })
+        Ok(AuthData::Header { header, secret: secret.into() })
     }
 
-    pub(super) fn aws(key_id: &str, secret_key: &str, session_token: Option<&str>) -> Result<Proof, String> {
+    pub(super) fn aws(key_id: &str, secret_key: &str, session_token: Option<&str>) -> Result<AuthData, String> {
         let checked = |text: &str| header_value(text.trim()).map(|_| SecretString::from(text.trim()));
         let (key_id, secret_key) = (checked(key_id)?, checked(secret_key)?);
-        Ok(Proof::Aws(AwsKeys { key_id, secret_key, session_token: session_token.map(checked).transpose()? }))
+        Ok(AuthData::Aws(AwsKeys { key_id, secret_key, session_token: session_token.map(checked).transpose()? }))
     }
 
-    /// The values that a target receives and may echo.
-    pub(crate) fn sent(&self) -> impl Iterator<Item = &SecretString> {
+    /// Returns the secret values that a target receives, and so may echo.
+    pub(crate) fn sent_secrets(&self) -> impl Iterator<Item = &SecretString> {
         let (first, second) = match self {
-            Proof::Header { secret, .. } => (secret, None),
-            Proof::Aws(keys) => (&keys.key_id, keys.session_token.as_ref()),
+            AuthData::Header { secret, .. } => (secret, None),
+            AuthData::Aws(keys) => (&keys.key_id, keys.session_token.as_ref()),
         };
         [first].into_iter().chain(second)
     }
@@ -61,27 +68,28 @@ fn header_value(text: &str) -> Result<HeaderValue, String> {
     HeaderValue::from_str(text).map_err(|_| "the token or key contains a line break or a control character".into())
 }
 
-/// A proof with its lifetime.
+/// Authentication data with its lifetime.
 #[derive(Debug)]
 pub(crate) struct Token {
-    pub(crate) proof: Proof,
+    pub(crate) auth_data: AuthData,
     lifetime: Duration,
-    /// When it was requested, by both clocks. The monotonic one stands still while a machine is suspended.
+    /// When it was requested, by both clocks, because the monotonic clock stops while a machine is
+    /// suspended.
     requested: (Instant, SystemTime),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Freshness {
     Fresh,
-    /// Still usable while its successor is fetched.
+    /// Due for a refresh, but still usable meanwhile.
     Due,
-    /// It could expire before a request arrives.
+    /// Expired, or so close to it that it could expire before a request arrives.
     Expired,
 }
 
 impl Token {
-    pub(super) fn new(proof: Proof, lifetime: Duration, requested: (Instant, SystemTime)) -> Token {
-        Token { proof, lifetime: lifetime.clamp(LIFETIME_MIN, LIFETIME_MAX), requested }
+    pub(super) fn new(auth_data: AuthData, lifetime: Duration, requested: (Instant, SystemTime)) -> Token {
+        Token { auth_data, lifetime: lifetime.clamp(LIFETIME_MIN, LIFETIME_MAX), requested }
     }
 
     pub(super) fn freshness(&self) -> Freshness {
@@ -125,8 +133,8 @@ mod tests {
 
     #[test]
     fn time_spent_suspended_counts() {
-        let (proof, hour) = (Proof::header("Bearer", "t").unwrap(), Duration::from_secs(3600));
+        let (auth_data, hour) = (AuthData::header("Bearer", "t").unwrap(), Duration::from_secs(3600));
 
-        assert_eq!(Token::new(proof, hour, (Instant::now(), SystemTime::now() - hour)).freshness(), Expired);
+        assert_eq!(Token::new(auth_data, hour, (Instant::now(), SystemTime::now() - hour)).freshness(), Expired);
     }
 }

@@ -1,3 +1,12 @@
+//! SSRF protection: decides which IP addresses a plugin may connect to.
+//!
+//! 1. The relay's own listeners and its database are always refused.
+//! 2. A public address is allowed.
+//! 3. Any other address must be in a granted private network, or be written literally in a grant.
+//!
+//! An IPv6 address can embed an IPv4 address, as in `::ffff:127.0.0.1`. The rules apply to each
+//! embedded address too.
+
 use std::net::{IpAddr, SocketAddr};
 
 use ipnet::IpNet;
@@ -7,20 +16,22 @@ use outboxd_core::connection::SeenAddresses;
 use super::destination::{Destination, Host, HostPattern};
 use super::policy::ManifestName;
 
-/// The part of the guard that admits addresses, whatever name led there.
+/// Checks the IP address of a connection, after its host name was resolved.
 #[derive(Clone, Debug, Default)]
 pub struct AddressGuard {
     /// Granted networks that are not public.
     pub private_networks: Vec<IpNet>,
-    /// Refused whatever is granted: the relay's own listeners and the database.
+    /// The relay's own listeners and the database, which are refused regardless of any grant.
     pub refused: Vec<SocketAddr>,
-    /// Refused likewise: the addresses that the database has moved to since the start.
+    /// The addresses that the database has moved to since the relay started. They are always
+    /// refused too.
     pub database: SeenAddresses,
-    /// Addresses that a grant names literally. They may be reached as written, with that scheme and port, but not
-    /// through a name that happens to lead there.
+    /// The grants that name an IP address. A URL may use such an address with the granted scheme
+    /// and port, but a host name that resolves to it gets no such exception.
     pub literals: Vec<HostPattern>,
-    /// Error texts name the manifest, and the private networks that it may grant.
+    /// The manifest's name, for error messages.
     pub manifest: ManifestName,
+    /// The private networks that outboxd.toml allows a manifest to grant, for error messages.
     pub grantable_networks: Vec<IpNet>,
 }
 
@@ -34,8 +45,8 @@ impl AddressGuard {
         self.check(address)
     }
 
-    /// Returns the addresses of a name that may be tried: see [`usable`]. A name that leads to the relay's own listener or
-    /// database is always refused.
+    /// Filters the addresses that a name resolved to, as [`usable`] describes. Fails if any of them
+    /// is the relay's own listener or its database.
     pub(crate) fn usable(
         &self,
         addresses: Vec<SocketAddr>,
@@ -45,36 +56,39 @@ impl AddressGuard {
         usable(addresses, check)
     }
 
-    /// Checks an address that is granted literally: only the relay's own are refused.
+    /// Fails if the address is the relay's own listener or its database. This is the only check for
+    /// an address that is granted literally.
     pub(crate) fn check_refused(&self, address: SocketAddr) -> Result<(), String> {
-        if embedded_ipv4(address.ip()).into_iter().any(|face| self.is_refused(face, address.port())) {
+        if embedded_ipv4(address.ip()).into_iter().any(|ip| self.is_refused(ip, address.port())) {
             return Err(format!("{address} is the relay's own listener or its database"));
         }
         Ok(())
     }
 
-    /// Checks that a connection to `address` may be opened, whatever leads there.
+    /// Checks that `address` is public or in a granted network, and isn't the relay's own listener
+    /// or its database.
     pub fn check(&self, address: SocketAddr) -> Result<(), String> {
-        self.check_with(address, |ip| self.way_to_grant(ip))
+        self.check_with(address, |ip| self.how_to_grant(ip))
     }
 
-    /// The same for a server of the broker `name`. No manifest has a say in the relay's own connections.
+    /// Like [`Self::check`], for a server of the broker `name`. Manifests don't apply to the
+    /// relay's own connections, so the error points to outboxd.toml.
     pub fn check_broker(&self, name: &str, address: SocketAddr) -> Result<(), String> {
         self.check_with(address, |ip| format!("add \"{ip}\" to private_networks of brokers.{name} in outboxd.toml"))
     }
 
-    fn check_with(&self, address: SocketAddr, way_to_grant: impl Fn(IpAddr) -> String) -> Result<(), String> {
+    fn check_with(&self, address: SocketAddr, how_to_grant: impl Fn(IpAddr) -> String) -> Result<(), String> {
         self.check_refused(address)?;
-        for face in embedded_ipv4(address.ip()) {
-            if !is_public(face) && !self.private_networks.iter().any(|network| network.contains(&face)) {
-                return Err(format!("{address} is not a public address; to allow it, {}", way_to_grant(face)));
+        for ip in embedded_ipv4(address.ip()) {
+            if !is_public(ip) && !self.private_networks.iter().any(|network| network.contains(&ip)) {
+                return Err(format!("{address} is not a public address; to allow it, {}", how_to_grant(ip)));
             }
         }
         Ok(())
     }
 
-    /// Names the missing line, and its files.
-    fn way_to_grant(&self, ip: IpAddr) -> String {
+    /// Returns advice for an error: which line to add to which files in order to allow `ip`.
+    fn how_to_grant(&self, ip: IpAddr) -> String {
         let grantable = self.grantable_networks.iter().find(|network| network.contains(&ip));
         let network = grantable.copied().unwrap_or(IpNet::from(ip));
         let line = format!("add \"{network}\" to private_networks in [grants] of {}", self.manifest);
@@ -84,14 +98,18 @@ impl AddressGuard {
         }
     }
 
-    fn is_refused(&self, face: IpAddr, port: u16) -> bool {
-        let is_at = |refused: &SocketAddr| {
-            let own = refused.ip().to_canonical();
-            // A listener on every address of this machine is reached through each private address, and through "this
-            // host" itself.
-            own == face || (own.is_unspecified() && !is_public(face)) || (own.is_loopback() && face.is_unspecified())
+    /// Returns whether a connection to `ip` and `port` could reach the relay's own listener or its
+    /// database.
+    fn is_refused(&self, ip: IpAddr, port: u16) -> bool {
+        let may_reach = |refused: &SocketAddr| {
+            let refused_ip = refused.ip().to_canonical();
+            // A listener on 0.0.0.0 or `::` may be reached through any private address.
+            let reaches_wildcard = refused_ip.is_unspecified() && !is_public(ip);
+            // A connection to 0.0.0.0 or `::` goes to this machine's loopback address.
+            let reaches_loopback = refused_ip.is_loopback() && ip.is_unspecified();
+            refused_ip == ip || reaches_wildcard || reaches_loopback
         };
-        let matches = |refused: &SocketAddr| refused.port() == port && is_at(refused);
+        let matches = |refused: &SocketAddr| refused.port() == port && may_reach(refused);
         self.refused.iter().any(matches) || self.database.any(matches)
     }
 }
@@ -105,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_that_is_not_public_is_admitted_in_any_clothing() {
+    fn a_private_address_is_refused_in_every_notation() {
         let guard = AddressGuard::default();
         let private = "0.0.0.0 0.1.2.3 10.0.0.1 10.255.255.255 100.64.0.1 100.127.255.255 127.0.0.1 127.1.2.3 169.254.169.254 \
             169.254.0.1 168.63.129.16 172.16.0.1 172.31.255.255 192.0.0.1 192.0.2.1 192.88.99.1 192.168.0.1 198.18.0.1 198.19.255.255 \
@@ -121,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn only_an_internal_name_may_have_a_family_that_is_not_granted() {
+    fn only_an_internal_name_may_have_an_address_family_that_is_not_granted() {
         let guard = AddressGuard {
             private_networks: vec!["127.0.0.0/24".parse().unwrap(), "fd00::/64".parse().unwrap()],
             refused: vec!["127.0.0.9:80".parse().unwrap()],
@@ -161,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn a_granted_network_is_admitted_in_every_clothing_and_no_other() {
+    fn only_a_granted_network_is_admitted_also_when_mapped_to_ipv6() {
         let guard = AddressGuard { private_networks: vec!["127.0.0.0/8".parse().unwrap()], ..AddressGuard::default() };
 
         assert!(is_admitted(&guard, "127.0.0.1"));
@@ -190,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn a_listener_on_every_address_is_refused_on_each_of_this_machine() {
+    fn a_wildcard_listener_is_refused_on_every_private_address() {
         let guard = AddressGuard {
             private_networks: vec!["0.0.0.0/0".parse().unwrap()],
             refused: vec!["0.0.0.0:443".parse().unwrap()],

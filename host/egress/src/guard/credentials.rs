@@ -1,9 +1,13 @@
 //! Decides which of a plugin's credentials a request gets.
+//!
+//! A manifest grants each credential for some origins, optionally with a path prefix. Servers
+//! decode paths in different ways, so a path that any of them could read as leaving the prefix
+//! doesn't match it.
 
 use std::fmt;
 use std::sync::Arc;
 
-use super::destination::{Destination, HostPattern, is_odd};
+use super::destination::{Destination, HostPattern, has_ambiguous_chars};
 use crate::http::percent;
 
 /// One entry of a manifest's `[grants.credentials]`.
@@ -27,10 +31,11 @@ pub struct Origin {
 
 impl Origin {
     pub fn parse(text: &str) -> Result<Origin, String> {
+        // The path starts at the third slash, after the two in `https://`.
         let path_at = text.match_indices('/').nth(2).map_or(text.len(), |(at, _)| at);
         let (origin, prefix) = text.split_at(path_at);
         let host = HostPattern::parse(origin)?;
-        if is_odd(prefix) || prefix.contains(['?', '#', '*']) || climbs(prefix) {
+        if has_ambiguous_chars(prefix) || prefix.contains(['?', '#', '*']) || has_parent_segment(prefix) {
             return Err(format!("{text:?} must end with a plain path prefix, as in \"https://api.example.com/v1\""));
         }
         Ok(Origin { host, prefix: prefix.trim_end_matches('/').into() })
@@ -46,7 +51,7 @@ impl Origin {
     }
 
     fn has_path(&self, path: &str) -> bool {
-        let is_below = |rest: &str| (rest.is_empty() || rest.starts_with('/')) && !climbs(rest);
+        let is_below = |suffix: &str| (suffix.is_empty() || suffix.starts_with('/')) && !has_parent_segment(suffix);
         self.prefix.is_empty() || path.strip_prefix(&self.prefix).is_some_and(is_below)
     }
 }
@@ -78,23 +83,24 @@ pub(crate) fn choose<'a>(
     best.map(|(grant, _)| grant)
 }
 
-/// Whether some server could route `path` to `resource` or below it. Servers differ in how they treat case, escapes,
-/// path parameters and extensions, so all of these are ignored. They also differ in where `..` leads, so it may lead
-/// anywhere.
-pub(crate) fn is_same_resource(resource: &str, path: &str) -> bool {
-    let names = |path: &str| -> Vec<String> {
+/// Returns whether some server could route `path` to `resource` or below it. Servers differ in how
+/// they treat case, escapes, path parameters and file extensions, so all of these are ignored. They
+/// also differ in how they resolve `..`, so a path with `..` always matches.
+pub(crate) fn may_route_to(resource: &str, path: &str) -> bool {
+    let normalized = |path: &str| -> Vec<String> {
         let segments = segments(path).into_iter().filter(|segment| !matches!(segment.as_str(), "" | "."));
         segments.map(|segment| segment.split('.').next().unwrap_or_default().to_ascii_lowercase()).collect()
     };
-    climbs(path) || names(path).starts_with(&names(resource))
+    has_parent_segment(path) || normalized(path).starts_with(&normalized(resource))
 }
 
 /// Whether some server could read a segment of the path as `..`.
-fn climbs(path: &str) -> bool {
+fn has_parent_segment(path: &str) -> bool {
     segments(path).iter().any(|segment| segment == "..")
 }
 
-/// Decodes twice, as a proxy and the server behind it may each do.
+/// Splits a path into segments without their `;` parameters. It is percent-decoded twice, because a
+/// proxy and the server behind it may each decode it once.
 fn segments(path: &str) -> Vec<String> {
     let decoded = |text: &str| String::from_utf8_lossy(&percent::decoded(text)).into_owned();
     let without_parameters = |segment: &str| segment.split(';').next().unwrap_or_default().trim().to_owned();
@@ -151,8 +157,8 @@ mod tests {
             "/a%2fb/../oauth/token",
             "/oauth//../token",
         ] {
-            assert!(is_same_resource("/oauth/token", path), "{path}");
+            assert!(may_route_to("/oauth/token", path), "{path}");
         }
-        assert!(!is_same_resource("/oauth/token", "/oauth/tokens") && !is_same_resource("/oauth/token", "/"));
+        assert!(!may_route_to("/oauth/token", "/oauth/tokens") && !may_route_to("/oauth/token", "/"));
     }
 }

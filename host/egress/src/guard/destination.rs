@@ -42,8 +42,9 @@ pub enum Host {
 }
 
 impl Host {
-    /// Reads a host strictly: ASCII names, dotted-quad IPv4, bracketed IPv6. Texts that only some resolvers read as an
-    /// address (`127.1`, `0x7f.1`, `2130706433`, `0177.0.0.1`) are refused.
+    /// Parses a host strictly: an ASCII name, a dotted-quad IPv4 address or an IPv6 address in
+    /// brackets. Strings that only some resolvers read as an address (`127.1`, `0x7f.1`,
+    /// `2130706433`, `0177.0.0.1`) are refused.
     pub fn parse(text: &str) -> Result<Host, String> {
         if let Some(inner) = text.strip_prefix('[') {
             let inner = inner.strip_suffix(']').ok_or_else(|| format!("{text:?} lacks its closing bracket"))?;
@@ -107,7 +108,8 @@ impl Destination {
         let (host, port) = split_port(authority)?;
         let port = match port {
             None => scheme.default_port(),
-            // Not quoted: it may be the start of a password that contains a slash.
+            // The error doesn't quote the port, which may really be the start of a password that
+            // contains a slash.
             Some(digits) => parse_port(digits).map_err(|_| "the text after the host is not a port from 1 to 65535")?,
         };
         Ok(Destination { scheme, host: Host::parse(host)?, port })
@@ -122,6 +124,8 @@ impl fmt::Display for Destination {
     }
 }
 
+/// Splits `host:port` or `[IPv6]:port` into the host and the optional port, without validating
+/// either.
 pub(crate) fn split_port(authority: &str) -> Result<(&str, Option<&str>), String> {
     let host_end = match authority.strip_prefix('[') {
         Some(_) => {
@@ -137,27 +141,34 @@ pub(crate) fn split_port(authority: &str) -> Result<(&str, Option<&str>), String
     }
 }
 
-/// Returns whether URL parsers may disagree about a string. Some treat a backslash as a slash, or skip whitespace.
-pub(crate) fn is_odd(text: &str) -> bool {
+/// Returns whether a string has characters that URL parsers disagree about. For example, some treat
+/// a backslash as a slash, or skip whitespace.
+pub(crate) fn has_ambiguous_chars(text: &str) -> bool {
     text.bytes().any(|byte| byte == b'\\' || byte.is_ascii_control() || byte == b' ' || byte >= 0x80)
 }
 
 pub(crate) fn parse_port(digits: &str) -> Result<u16, String> {
-    let plain = (1..=5).contains(&digits.len()) && digits.bytes().all(|b| b.is_ascii_digit());
+    let is_plain_number = (1..=5).contains(&digits.len()) && digits.bytes().all(|b| b.is_ascii_digit());
     digits
         .parse()
         .ok()
-        .filter(|port| plain && *port > 0)
+        .filter(|port| is_plain_number && *port > 0)
         .ok_or_else(|| format!("{digits:?} is not a port from 1 to 65535"))
 }
 
-/// The destinations of one grant: `https://hooks.example.com`, `https://*.example.net:8443`, `http://10.0.0.7:8080`,
-/// `https://*` (any public host), `https://example.com:*` (any port). A bare `*` matches everything, and stands only in
-/// the operator's ceiling.
+/// The destinations that one grant allows. Examples:
+///
+/// - `https://hooks.example.com` or `http://10.0.0.7:8080`: one origin
+/// - `https://*.example.net:8443`: any subdomain
+/// - `https://*`: any public host
+/// - `https://example.com:*`: any port
+/// - `*`: everything, which is valid only in the operator's global allowlist
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HostPattern {
+    /// `None` matches any scheme.
     scheme: Option<Scheme>,
     host: HostMatch,
+    /// `None` matches any port.
     port: Option<u16>,
 }
 
@@ -180,13 +191,13 @@ impl HostPattern {
         if text == "*" {
             return Ok(HostPattern::everything());
         }
-        let wanted = "write it as \"https://host\" or \"https://host:port\"";
-        let (scheme, rest) = text.split_once("://").ok_or_else(|| format!("{text:?} has no scheme; {wanted}"))?;
+        let advice = "write it as \"https://host\" or \"https://host:port\"";
+        let (scheme, rest) = text.split_once("://").ok_or_else(|| format!("{text:?} has no scheme; {advice}"))?;
         let scheme =
             Scheme::parse(scheme).ok_or_else(|| format!("{text:?}: scheme {scheme:?} is neither http nor https"))?;
         let rest = rest.strip_suffix('/').unwrap_or(rest);
         if rest.contains(['/', '?', '#', '@', '\\']) {
-            return Err(format!("{text:?} has more than a host and a port; {wanted}"));
+            return Err(format!("{text:?} has more than a host and a port; {advice}"));
         }
         let (host, port) = split_port(rest)?;
         let port = match port {
@@ -224,7 +235,8 @@ impl HostPattern {
         self.scheme == Some(Scheme::Http)
     }
 
-    /// Of two patterns that match a destination, the narrower one has the greater value.
+    /// Returns a sort key. If two patterns match a destination, the narrower one has the greater
+    /// key.
     pub(crate) fn specificity(&self) -> (usize, bool) {
         let host = match &self.host {
             HostMatch::Any => 0,
@@ -247,13 +259,13 @@ impl HostPattern {
             (HostMatch::Any, _) => true,
             (HostMatch::Suffix(suffix), Host::Name(name)) => name.ends_with(suffix.as_str()),
             (HostMatch::Suffix(_), Host::Ip(_)) => false,
-            (HostMatch::Exact(wanted), host) => wanted == host,
+            (HostMatch::Exact(granted_host), host) => granted_host == host,
         };
         host && self.scheme.is_none_or(|scheme| scheme == destination.scheme)
             && self.port.is_none_or(|port| port == destination.port)
     }
 
-    /// Tells whether this pattern matches everything that `other` matches.
+    /// Returns whether this pattern matches everything that `other` matches.
     pub fn covers(&self, other: &HostPattern) -> bool {
         let host = match (&self.host, &other.host) {
             (HostMatch::Any, _) => true,
@@ -323,7 +335,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pattern_shows_itself_as_it_was_written() {
+    fn a_pattern_is_displayed_as_it_was_written() {
         for text in [
             "*",
             "https://*",
@@ -364,7 +376,7 @@ mod tests {
     }
 
     #[test]
-    fn a_ceiling_covers_the_patterns_within_it() {
+    fn a_pattern_covers_narrower_patterns() {
         assert!(pattern("*").covers(&pattern("http://10.0.0.1:9")));
         assert!(pattern("https://*").covers(&pattern("https://a.example.com")));
         assert!(!pattern("https://*").covers(&pattern("http://a.example.com")));

@@ -1,7 +1,11 @@
-//! Decides where a plugin may connect. Nothing here does I/O.
+//! Allowlists and SSRF protection: decides where a plugin may connect. Nothing here does I/O.
 //!
-//! [`policy`] admits a request by its URL, and [`addresses`] admits the IP addresses that its host name resolves to.
-//! `outboxd_base::ip` says which addresses are public, for brokers too.
+//! A request is checked twice. First [`policy`] checks its URL against the manifest's grants. Then
+//! [`addresses`] checks the IP addresses that its host name resolves to. `outboxd_base::ip` decides
+//! which addresses are public, for brokers too.
+//!
+//! [`destination`] and [`tcp_peer`] parse URLs and grants, and [`credentials`] chooses the
+//! credential for a request.
 
 pub(crate) mod addresses;
 pub(crate) mod credentials;

@@ -17,18 +17,22 @@ pub(crate) const URL_BYTES_MAX: usize = 8 << 10;
 pub(crate) const HEADERS_MAX: usize = 100;
 pub(crate) const HEADER_BYTES_MAX: usize = 64 << 10;
 
-/// The checks that need only the request itself, without DNS or other I/O.
+/// A plugin's network grants. Checking them needs only the request itself, without DNS or other
+/// I/O.
 #[derive(Clone, Debug, Default)]
 pub struct EgressPolicy {
+    /// The destinations for HTTP requests.
     pub hosts: Vec<HostPattern>,
-    /// Where customer endpoints may be. Empty unless the manifest has `endpoints`.
+    /// The destinations that customer endpoints may have. Empty unless the manifest has
+    /// `endpoints`.
     pub endpoint_hosts: Vec<HostPattern>,
-    /// The destinations of each granted secret's placeholder. A secret with none is for signing only.
+    /// For each granted secret, the destinations that it may be sent to. A secret with none is for
+    /// signing only.
     pub secrets: BTreeMap<String, Vec<HostPattern>>,
     pub credentials: Vec<Arc<CredentialGrant>>,
     /// The peers for raw TCP connections.
     pub tcp: Vec<TcpPeer>,
-    /// The destinations at each broker.
+    /// For each granted broker, the destinations that the plugin may send to.
     pub brokers: BTreeMap<String, Vec<TopicPattern>>,
     pub manifest: ManifestName,
 }
@@ -44,12 +48,12 @@ impl fmt::Display for ManifestName {
 }
 
 impl EgressPolicy {
-    /// Admits a request by its method and URI; the error says why not.
+    /// Checks that a request's method and URI are allowed, and returns its destination.
     pub(crate) fn admit(&self, method: &Method, uri: &Uri) -> Result<Destination, EgressError> {
         self.admit_among(&self.hosts, method, uri)
     }
 
-    /// The same for the URL of a customer endpoint.
+    /// Like [`Self::admit`], for the URL of a customer endpoint.
     pub(crate) fn admit_endpoint(&self, method: &Method, uri: &Uri) -> Result<Destination, EgressError> {
         self.admit_among(&self.endpoint_hosts, method, uri)
     }
@@ -66,7 +70,7 @@ impl EgressPolicy {
         // The path goes into the request line, where an absolute URL would name another host than the one that is
         // checked.
         if !(path.is_empty() || path.starts_with('/') || path.starts_with('?')) {
-            return refuse(format!("{:?} is not a valid path", crop(path)));
+            return refuse(format!("{:?} is not a valid path", shorten(path)));
         }
         let destination = Destination::of(uri).map_err(EgressError::Denied)?;
         if !hosts.iter().any(|pattern| pattern.matches(&destination)) {
@@ -79,14 +83,14 @@ impl EgressPolicy {
     }
 
     /// Checks that the placeholder of `secret` may be filled in a request to `destination`; the error says why not.
-    pub(crate) fn may_carry(&self, secret: &str, destination: &Destination) -> Result<(), String> {
-        let bound_to = self.secrets.get(secret);
-        if bound_to.is_some_and(|hosts| hosts.iter().any(|pattern| pattern.matches(destination))) {
+    pub(crate) fn check_secret_grant(&self, secret: &str, destination: &Destination) -> Result<(), String> {
+        let granted_hosts = self.secrets.get(secret);
+        if granted_hosts.is_some_and(|hosts| hosts.iter().any(|pattern| pattern.matches(destination))) {
             return Ok(());
         }
         let (name, manifest) = (safe_text(secret, 64), &self.manifest);
         let line = format!("{name} = [\"{destination}\"]");
-        Err(match bound_to {
+        Err(match granted_hosts {
             None => format!(
                 "secret {name:?} is not granted for {destination}; to allow it, add `{line}` to [grants.secrets] of {manifest}"
             ),
@@ -97,13 +101,14 @@ impl EgressPolicy {
     }
 }
 
-fn crop(text: &str) -> &str {
+/// Shortens a string for an error message.
+fn shorten(text: &str) -> &str {
     &text[..text.floor_char_boundary(80)]
 }
 
 /// Returns whether a header is reserved for the host, because it controls the connection or frames the body.
 pub fn is_reserved_header(name: &HeaderName) -> bool {
-    const OURS: [HeaderName; 9] = [
+    const RESERVED: [HeaderName; 9] = [
         header::HOST,
         header::CONTENT_LENGTH,
         header::CONNECTION,
@@ -114,13 +119,13 @@ pub fn is_reserved_header(name: &HeaderName) -> bool {
         header::EXPECT,
         header::PROXY_AUTHENTICATE,
     ];
-    OURS.contains(name)
+    RESERVED.contains(name)
         || matches!(name.as_str(), "keep-alive" | "http2-settings")
         || name.as_str().starts_with("proxy-")
 }
 
 /// Returns the guest's headers without the reserved ones. Fails if there are too many.
-pub(crate) fn strip(headers: HeaderMap) -> Result<HeaderMap, EgressError> {
+pub(crate) fn strip_reserved_headers(headers: HeaderMap) -> Result<HeaderMap, EgressError> {
     let bytes: usize = headers.iter().map(|(name, value)| name.as_str().len() + value.len() + 4).sum();
     if headers.len() > HEADERS_MAX || bytes > HEADER_BYTES_MAX {
         return Err(EgressError::HeadersTooLarge);
@@ -129,7 +134,7 @@ pub(crate) fn strip(headers: HeaderMap) -> Result<HeaderMap, EgressError> {
         return Ok(headers);
     }
     // A header that `connection` names is hop-by-hop as well.
-    let named: Vec<HeaderName> = headers
+    let hop_by_hop: Vec<HeaderName> = headers
         .get_all(header::CONNECTION)
         .iter()
         .filter_map(|value| value.to_str().ok())
@@ -137,12 +142,13 @@ pub(crate) fn strip(headers: HeaderMap) -> Result<HeaderMap, EgressError> {
         .filter_map(|name| name.trim().parse().ok())
         .collect();
     let mut kept = HeaderMap::with_capacity(headers.len());
-    let mut last: Option<HeaderName> = None;
+    let mut current_name: Option<HeaderName> = None;
+    // The iterator yields a name only with the first value of each header.
     for (name, value) in headers {
         if name.is_some() {
-            last = name;
+            current_name = name;
         }
-        if let Some(name) = last.as_ref().filter(|name| !is_reserved_header(name) && !named.contains(name)) {
+        if let Some(name) = current_name.as_ref().filter(|name| !is_reserved_header(name) && !hop_by_hop.contains(name)) {
             kept.append(name.clone(), value);
         }
     }
@@ -164,9 +170,10 @@ mod tests {
         url.parse().is_ok_and(|uri| policy.admit(&Method::POST, &uri).is_ok())
     }
 
-    /// `odd_urls.txt` lists ways to write an address or a host that some parser reads as something else.
+    /// `odd_urls.txt` lists ways to write an address or a host that some parser reads as something
+    /// else.
     #[test]
-    fn no_odd_form_of_a_url_is_admitted_even_where_every_host_name_is_granted() {
+    fn an_ambiguous_url_is_refused_even_with_wildcard_grants() {
         let policy = policy(&["https://*.example.com", "https://hooks.example.com", "http://*.example.com:*"]);
         let forms = include_str!("odd_urls.txt");
         let mut count = 0;
@@ -214,7 +221,7 @@ mod tests {
     }
 
     #[test]
-    fn the_hosts_own_headers_are_stripped_and_so_is_what_connection_names() {
+    fn reserved_headers_and_those_listed_in_connection_are_stripped() {
         let mut headers = HeaderMap::new();
         for (name, value) in [
             ("host", "evil"),
@@ -230,7 +237,7 @@ mod tests {
             headers.append(HeaderName::from_static(name), HeaderValue::from_static(value));
         }
 
-        let kept = strip(headers).unwrap();
+        let kept = strip_reserved_headers(headers).unwrap();
 
         assert_eq!(kept.len(), 2);
         assert_eq!(kept.get_all("x-keep").iter().count(), 2);
@@ -243,6 +250,6 @@ mod tests {
             headers.append(HeaderName::from_bytes(format!("x-{n}").as_bytes()).unwrap(), HeaderValue::from_static("v"));
         }
 
-        assert!(matches!(strip(headers), Err(EgressError::HeadersTooLarge)));
+        assert!(matches!(strip_reserved_headers(headers), Err(EgressError::HeadersTooLarge)));
     }
 }

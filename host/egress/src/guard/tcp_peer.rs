@@ -14,12 +14,12 @@ pub struct TcpPeer {
 impl TcpPeer {
     /// Parses one entry of `tcp`. Wildcards are not supported: each peer must be granted explicitly.
     pub fn parse(text: &str) -> Result<Self, String> {
-        let wanted = "write it as \"host:port\"";
+        let advice = "write it as \"host:port\"";
         if text.contains("://") {
-            return Err(format!("{text:?} has a scheme; {wanted}"));
+            return Err(format!("{text:?} has a scheme; {advice}"));
         }
         let (host, port) = split_port(text)?;
-        let port = port.ok_or_else(|| format!("{text:?} names no port; {wanted}"))?;
+        let port = port.ok_or_else(|| format!("{text:?} names no port; {advice}"))?;
         Ok(TcpPeer { host: Host::parse(host)?, port: parse_port(port)? })
     }
 
@@ -32,7 +32,7 @@ impl TcpPeer {
     }
 
     pub(crate) fn is_named(&self, name: &str) -> bool {
-        matches!(&self.host, Host::Name(own) if own == name)
+        matches!(&self.host, Host::Name(peer_name) if peer_name == name)
     }
 }
 
@@ -55,7 +55,7 @@ mod tests {
     }
 
     #[test]
-    fn no_odd_form_of_a_peer_is_read() {
+    fn malformed_and_ambiguous_peers_are_rejected() {
         for text in [
             "",
             ":",

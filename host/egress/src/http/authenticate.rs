@@ -1,4 +1,8 @@
-//! Applies a named credential to a request, and sends the request again if its token was rejected.
+//! Applies a named credential to a request: its client certificate, and its `authorization` header
+//! or AWS signature.
+//!
+//! If the target responds 401 to a token from a token endpoint, the token may have been revoked.
+//! The request is then sent once more with a new token, unless tokens were replaced too recently.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -14,21 +18,21 @@ use tokio::time::{Instant, timeout_at};
 use tracing::debug;
 
 use super::aws::resign::{self, Scope};
-use super::body::{IncomingBody, RequestBody, full, whole};
+use super::body::{IncomingBody, RequestBody, full, buffer_body};
 use super::pool::Pool;
 use super::timeouts::Waits;
-use crate::call::budget::CallEgress;
+use crate::call::state::CallEgress;
 use crate::call::error::EgressError;
 use crate::credentials::replacements::Resource;
-use crate::credentials::token::{Proof, Token};
+use crate::credentials::token::{AuthData, Token};
 use crate::guard::credentials::{self, CredentialGrant};
 use crate::guard::destination::Destination;
 
-/// The credential that a request was admitted with.
+/// The credential that was chosen for a request when it was admitted.
 #[derive(Clone)]
-pub(crate) struct Chosen {
+pub(crate) struct ChosenCredential {
     pub(super) grant: Arc<CredentialGrant>,
-    /// Set if the grant is for AWS.
+    /// The region and the service to sign for. Set only for an AWS credential.
     pub(crate) scope: Option<Scope>,
 }
 
@@ -39,19 +43,20 @@ impl CallEgress {
         destination: &Destination,
         path: &str,
         headers: &HeaderMap,
-    ) -> Result<Option<Chosen>, EgressError> {
+    ) -> Result<Option<ChosenCredential>, EgressError> {
         let policy = &self.gateway.policy;
         let Some(grant) = credentials::choose(&policy.credentials, destination, path) else { return Ok(None) };
         let scope = (!grant.services.is_empty()).then(|| Scope::of(headers, grant, &policy.manifest));
-        Ok(Some(Chosen { grant: grant.clone(), scope: scope.transpose().map_err(EgressError::Denied)? }))
+        Ok(Some(ChosenCredential { grant: grant.clone(), scope: scope.transpose().map_err(EgressError::Denied)? }))
     }
 
+    /// Sends a request with its credential, and once more if its token was rejected and replaced.
     pub(crate) async fn send_authenticated(
         &self,
         pool: &Arc<Pool>,
         destination: &Destination,
         request: Request<RequestBody>,
-        Chosen { grant, scope }: Chosen,
+        ChosenCredential { grant, scope }: ChosenCredential,
         waits: Waits,
     ) -> Result<Response<IncomingBody>, EgressError> {
         let name = grant.name.as_str();
@@ -68,58 +73,63 @@ impl CallEgress {
             Some(certificate) => self.gateway.certificate_pools.get(name, certificate, pool, &self.gateway.connector),
             None => (pool.clone(), self.gateway.connector.clone()),
         };
-        // The alert for a rejected certificate is often the same as for a missing one.
-        let explain = move |error: EgressError| match error {
+        // The TLS alert for a rejected certificate is often the same as for a missing one, so the
+        // error names the credential.
+        let add_certificate_hint = move |error: EgressError| match error {
             EgressError::Tls(why) if has_certificate => {
                 EgressError::Tls(format!("{why}; check that it accepts the certificate of credential {name:?}"))
             }
             error => error,
         };
-        let exchange = |request| self.exchange(&pool, &connector, destination, request, waits).map_err(explain);
-        let Some(token) = self.token(name, credential.token(), waits).await? else {
+        let exchange = |request| self.send_on_network(&pool, &connector, destination, request, waits).map_err(add_certificate_hint);
+        // A credential that is only a client certificate has no token.
+        let Some(token) = self.wait_for_token(name, credential.token(), waits).await? else {
             return exchange(request).await;
         };
         let (mut head, body) = request.into_parts();
-        if scope.is_none() && !credential.is_fetched() {
+        // A static header needs neither a signature nor a second try, so the body can be streamed.
+        if scope.is_none() && !credential.has_token_endpoint() {
             self.authorize(&mut head, &[], &token, None)?;
             return exchange(Request::from_parts(head, body)).await;
         }
 
-        // A signature covers the body, and a rejected request is sent again.
-        let mut body = whole(body).await?;
+        // Buffer the body, because a signature covers it, and because a rejected request is sent
+        // again.
+        let mut body = buffer_body(body).await?;
         if scope.is_some() {
-            body = resign::without_chunks(&mut head.headers, body)?;
+            body = resign::decode_aws_chunked(&mut head.headers, body)?;
         }
-        let request = |token: &Token| {
+        let authorized_request = |token: &Token| {
             let mut head = head.clone();
             self.authorize(&mut head, &body, token, scope.as_ref())?;
             Ok::<_, EgressError>(Request::from_parts(head, full(Bytes::clone(&body))))
         };
-        let (response, resource) = (exchange(request(&token)?).await?, Resource::of(destination, head.uri.path()));
+        let (response, resource) = (exchange(authorized_request(&token)?).await?, Resource::of(destination, head.uri.path()));
         if response.status().is_success() {
             credential.note_success(resource);
         }
         // AWS reports expired and revoked keys with the same statuses as many other errors.
         if scope.is_some() && matches!(response.status().as_u16(), 400 | 403) {
-            credential.doubt(&token);
+            credential.note_possible_revocation(&token);
         }
         if response.status() != StatusCode::UNAUTHORIZED || !credential.reject(&token, resource) {
             return Ok(response);
         }
         debug!(%destination, "{destination} rejected the token of credential {name:?}; resending with a new one");
-        // The target has done nothing, so the call needn't use an attempt if there is no new token.
-        self.effects.fetch_sub(u32::from(!head.method.is_safe()), Ordering::Relaxed);
-        let successor = credential.successor(&token).map_err(|why| format!("{destination} responded 401, and {why}"));
-        let successor = self.token(name, successor, waits).await?;
-        let response = exchange(request(&successor)?).await?;
+        // The rejected request had no effect, so the call doesn't have to use an attempt if there
+        // is no new token.
+        self.effect_count.fetch_sub(u32::from(!head.method.is_safe()), Ordering::Relaxed);
+        let replacement = credential.replacement(&token).map_err(|why| format!("{destination} responded 401, and {why}"));
+        let replacement = self.wait_for_token(name, replacement, waits).await?;
+        let response = exchange(authorized_request(&replacement)?).await?;
         if response.status().is_success() {
-            credential.note_help(resource);
+            credential.note_replacement_helped(resource);
         }
         Ok(response)
     }
 
     /// Waits for a token, within the request's time limit.
-    async fn token<T>(
+    async fn wait_for_token<T>(
         &self,
         name: &str,
         token: impl Future<Output = Result<T, String>>,
@@ -129,19 +139,20 @@ impl CallEgress {
         if let Some(token) = token.as_mut().now_or_never() {
             return token.map_err(|why| unavailable(name, &why));
         }
-        // Noted in advance, because the call's deadline or the guest's own timeout may end the wait.
-        let late = unavailable(name, "its token endpoint did not respond in time");
-        let noted = late.to_string();
-        self.unavailable.lock().push(noted.clone());
+        // Record the error in advance and remove it afterwards, because the call's deadline or the
+        // guest's own timeout may cancel this wait.
+        let timeout_error = unavailable(name, "its token endpoint did not respond in time");
+        let timeout_reason = timeout_error.to_string();
+        self.unavailable_reasons.lock().push(timeout_reason.clone());
         let token = timeout_at(waits.head_until(Instant::now()), token).await;
-        let mut unavailable_now = self.unavailable.lock();
-        if let Some(index) = unavailable_now.iter().position(|text| *text == noted) {
-            unavailable_now.remove(index);
+        let mut reasons = self.unavailable_reasons.lock();
+        if let Some(index) = reasons.iter().position(|text| *text == timeout_reason) {
+            reasons.remove(index);
         }
-        token.map_err(|_| late)?.map_err(|why| unavailable(name, &why))
+        token.map_err(|_| timeout_error)?.map_err(|why| unavailable(name, &why))
     }
 
-    /// Replaces whatever the guest wrote into `authorization`.
+    /// Sets the `authorization` header from the token. It replaces whatever the guest wrote there.
     fn authorize(
         &self,
         head: &mut Parts,
@@ -149,14 +160,14 @@ impl CallEgress {
         token: &Token,
         scope: Option<&Scope>,
     ) -> Result<(), EgressError> {
-        token.proof.sent().for_each(|secret| self.redactor.watch_secret(secret));
-        match (&token.proof, scope) {
-            (Proof::Header { header, .. }, _) => {
+        token.auth_data.sent_secrets().for_each(|secret| self.redactor.watch_secret(secret));
+        match (&token.auth_data, scope) {
+            (AuthData::Header { header, .. }, _) => {
                 head.headers.insert(AUTHORIZATION, header.clone());
                 Ok(())
             }
-            (Proof::Aws(keys), Some(scope)) => resign::sign(head, body, keys, scope, SystemTime::now()),
-            (Proof::Aws(_), None) => Err(EgressError::Denied("the request names no AWS service".into())),
+            (AuthData::Aws(keys), Some(scope)) => resign::sign(head, body, keys, scope, SystemTime::now()),
+            (AuthData::Aws(_), None) => Err(EgressError::Denied("the request names no AWS service".into())),
         }
     }
 }

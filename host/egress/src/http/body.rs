@@ -16,8 +16,8 @@ use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, Sleep, sleep_until};
 
 use crate::call::error::EgressError;
-use crate::call::request_record::Record;
-use crate::call::target_health::{Awaited, TargetStatus};
+use crate::call::request_record::RequestRecord;
+use crate::call::target_health::{PendingResponse, TargetStatus};
 
 /// An outgoing request body.
 pub(crate) type RequestBody = UnsyncBoxBody<Bytes, EgressError>;
@@ -35,9 +35,10 @@ pub(crate) fn full(bytes: Bytes) -> RequestBody {
     Full::new(bytes).map_err(|never| match never {}).boxed_unsync()
 }
 
-/// Buffers a request body, which `limits.upload` bounds. The pieces are copied as they come: a list of them would take
-/// far more memory than the body if a guest writes single bytes.
-pub(crate) async fn whole(mut body: RequestBody) -> Result<Bytes, EgressError> {
+/// Reads a request body into memory. `limits.upload` bounds its size. Each chunk is copied as it
+/// arrives, because a list of chunks would take far more memory than the body if a guest writes
+/// single bytes.
+pub(crate) async fn buffer_body(mut body: RequestBody) -> Result<Bytes, EgressError> {
     let mut bytes = Vec::new();
     while let Some(frame) = body.frame().await {
         bytes.extend_from_slice(&frame?.into_data().unwrap_or_default());
@@ -45,7 +46,8 @@ pub(crate) async fn whole(mut body: RequestBody) -> Result<Bytes, EgressError> {
     Ok(bytes.into())
 }
 
-/// Subtracts bytes from a budget. Leaves the budget unchanged if it is too small.
+/// Subtracts `bytes` from the budget `left`. If the budget is too small, leaves it unchanged and
+/// returns false.
 pub fn take(left: &AtomicU64, bytes: usize) -> bool {
     left.fetch_update(Ordering::AcqRel, Ordering::Acquire, |left| left.checked_sub(bytes as u64)).is_ok()
 }
@@ -54,30 +56,36 @@ pub fn take(left: &AtomicU64, bytes: usize) -> bool {
 /// the start of the body.
 pub struct ResponseBody {
     body: IncomingBody,
-    left: Arc<AtomicU64>,
-    record: Arc<Record>,
+    /// The call's remaining download budget. Bytes.
+    download_left: Arc<AtomicU64>,
+    record: Arc<RequestRecord>,
     target_status: Arc<Mutex<TargetStatus>>,
-    /// Set while the guest waits for the next bytes. A guest that does not read the body waits for none.
-    awaited: Option<Awaited>,
-    waits: BodyWaits,
-    /// The body exceeded the budget. The part that fit was passed on.
-    is_spent: bool,
-    /// The time by which the next bytes must come.
+    /// Set while the guest waits for the next bytes, during which the target counts as failed. It
+    /// stays unset if the guest doesn't read the body.
+    pending: Option<PendingResponse>,
+    timeouts: BodyTimeouts,
+    /// Whether the body has exceeded the budget. The part that fit was passed on.
+    is_over_budget: bool,
+    /// The time by which the next bytes must arrive.
     due: Instant,
-    /// Set only for a wait: most bodies come with their head.
+    /// Fires at `due`. It is created only when a read has to wait, because most bodies arrive with
+    /// their head.
     timer: Option<Pin<Box<Sleep>>>,
-    _under_way: OwnedSemaphorePermit,
+    /// The request counts as in flight until this body is dropped.
+    _in_flight: OwnedSemaphorePermit,
 }
 
 /// The timeouts for a response body.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct BodyWaits {
+pub(crate) struct BodyTimeouts {
     pub(crate) between_bytes: Duration,
+    /// When set, waiting for the body ends at this time, however steadily its bytes arrive.
     pub(crate) until: Option<Instant>,
 }
 
-impl BodyWaits {
-    fn next(&self) -> Instant {
+impl BodyTimeouts {
+    /// Returns the time by which the next bytes must arrive.
+    fn next_due(&self) -> Instant {
         let next = Instant::now() + self.between_bytes;
         self.until.map_or(next, |until| next.min(until))
     }
@@ -86,10 +94,10 @@ impl BodyWaits {
 impl ResponseBody {
     pub(crate) fn new(
         body: IncomingBody,
-        left: Arc<AtomicU64>,
-        record: Arc<Record>,
+        download_left: Arc<AtomicU64>,
+        record: Arc<RequestRecord>,
         target_status: Arc<Mutex<TargetStatus>>,
-        waits: BodyWaits,
+        timeouts: BodyTimeouts,
         in_flight: OwnedSemaphorePermit,
     ) -> Self {
         if body.is_end_stream() {
@@ -97,28 +105,29 @@ impl ResponseBody {
         }
         ResponseBody {
             body,
-            left,
+            download_left,
             record,
             target_status,
-            awaited: None,
-            waits,
-            is_spent: false,
-            due: waits.next(),
+            pending: None,
+            timeouts,
+            is_over_budget: false,
+            due: timeouts.next_due(),
             timer: None,
-            _under_way: in_flight,
+            _in_flight: in_flight,
         }
     }
 
     fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, EgressError>>> {
         loop {
-            if self.is_spent {
+            if self.is_over_budget {
                 return Poll::Ready(Some(Err(EgressError::DownloadSpent)));
             }
             let Poll::Ready(frame) = Pin::new(&mut self.body).poll_frame(cx) else {
-                std::task::ready!(self.timer.get_or_insert_with(|| Box::pin(sleep_until(self.due))).as_mut().poll(cx));
+                let timer = self.timer.get_or_insert_with(|| Box::pin(sleep_until(self.due)));
+                std::task::ready!(timer.as_mut().poll(cx));
                 return Poll::Ready(Some(Err(EgressError::BetweenBytesTimeout)));
             };
-            (self.due, self.timer) = (self.waits.next(), None);
+            (self.due, self.timer) = (self.timeouts.next_due(), None);
             match frame {
                 None => {
                     self.record.end_response();
@@ -130,15 +139,16 @@ impl ResponseBody {
                         Ok(data) => data,
                         Err(trailers) => return Poll::Ready(Some(Ok(trailers))),
                     };
-                    if !take(&self.left, data.len()) {
-                        self.is_spent = true;
-                        data.truncate(usize::try_from(self.left.swap(0, Ordering::AcqRel)).unwrap_or(usize::MAX));
+                    if !take(&self.download_left, data.len()) {
+                        self.is_over_budget = true;
+                        let bytes_that_fit = self.download_left.swap(0, Ordering::AcqRel);
+                        data.truncate(usize::try_from(bytes_that_fit).unwrap_or(usize::MAX));
                     }
                     if data.is_empty() {
                         continue;
                     }
-                    self.record.keep(&data);
-                    if self.body.is_end_stream() && !self.is_spent {
+                    self.record.capture_response_body(&data);
+                    if self.body.is_end_stream() && !self.is_over_budget {
                         self.record.end_response();
                     }
                     return Poll::Ready(Some(Ok(Frame::data(data))));
@@ -156,9 +166,9 @@ impl Body for ResponseBody {
         let this = self.get_mut();
         let polled = this.poll_next(cx);
         if polled.is_pending() {
-            this.awaited.get_or_insert_with(|| Awaited::new(&this.target_status));
-        } else if let Some(awaited) = this.awaited.take() {
-            awaited.end(Target::Unseen);
+            this.pending.get_or_insert_with(|| PendingResponse::new(&this.target_status));
+        } else if let Some(pending) = this.pending.take() {
+            pending.end(Target::Unseen);
         }
         polled
     }
@@ -184,14 +194,14 @@ mod tests {
 
     #[tokio::test]
     async fn a_target_counts_as_failed_while_the_guest_waits_for_its_next_bytes() {
-        let (mut drips, frames) = mpsc::channel(1);
+        let (mut sender, frames) = mpsc::channel(1);
         let target_status = Arc::<Mutex<TargetStatus>>::default();
         let mut body = ResponseBody::new(
             StreamBody::new(frames).boxed_unsync(),
             Arc::new(AtomicU64::new(100)),
-            Arc::new(Record::new(&http::Method::GET, "", &Default::default(), None)),
+            Arc::new(RequestRecord::new(&http::Method::GET, "", &Default::default(), None)),
             target_status.clone(),
-            BodyWaits { between_bytes: Duration::from_secs(10), until: None },
+            BodyTimeouts { between_bytes: Duration::from_secs(10), until: None },
             Arc::new(Semaphore::new(1)).acquire_owned().await.unwrap(),
         );
         let mut read = || Pin::new(&mut body).poll_frame(&mut Context::from_waker(Waker::noop())).is_ready();
@@ -200,11 +210,11 @@ mod tests {
         assert_eq!(target(), Target::Unseen);
         for _ in 0..2 {
             assert_eq!((read(), target()), (false, Target::Failed));
-            drips.try_send(Ok(Frame::data(Bytes::from_static(b".")))).unwrap();
+            sender.try_send(Ok(Frame::data(Bytes::from_static(b".")))).unwrap();
             assert_eq!((read(), target()), (true, Target::Unseen));
         }
         assert_eq!((read(), target()), (false, Target::Failed));
-        drop(drips);
+        drop(sender);
         assert_eq!((read(), target()), (true, Target::Unseen));
     }
 }

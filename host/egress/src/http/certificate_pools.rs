@@ -23,8 +23,9 @@ struct Entry {
 }
 
 impl CertificatePools {
-    /// Returns a credential's counterparts of the version's own pool and connector. A renewed certificate gets new
-    /// ones, which closes the idle connections of its predecessor.
+    /// Returns the pool and the connector for the credential `name`, which are derived from the
+    /// plugin version's own `pool` and `connector`. A renewed certificate gets new ones, which
+    /// closes the idle connections of the old certificate.
     pub(crate) fn get(
         &self,
         name: &str,

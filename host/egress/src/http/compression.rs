@@ -24,6 +24,7 @@ impl Compression {
     pub(crate) fn decode(self, body: &[u8], bytes_max: usize) -> (Vec<u8>, bool) {
         let decoder: Box<dyn Read + '_> = match (self, body) {
             (Compression::Gzip, _) => Box::new(MultiGzDecoder::new(body)),
+            // In a zlib header, the low four bits of the first byte are 8.
             (Compression::Deflate, [method, ..]) if method & 0x0f == 8 => Box::new(ZlibDecoder::new(body)),
             // Some servers leave out zlib's header.
             (Compression::Deflate, _) => Box::new(DeflateDecoder::new(body)),

@@ -1,4 +1,8 @@
-//! A connection of HTTP/1.1 that has no task of its own: the task that sends a request also reads its response.
+//! One HTTP/1.1 connection to a target.
+//!
+//! hyper splits a connection into a handle that sends requests, and a future that does the I/O,
+//! which usually runs in a task of its own. Here the task that sends a request polls that future
+//! itself, with [`Connection::drive`]. That avoids switching between tasks.
 
 use std::future::poll_fn;
 use std::ops::ControlFlow::{Break, Continue};
@@ -19,7 +23,7 @@ use tokio::io::AsyncWriteExt as _;
 use tokio::time::Instant;
 
 use super::body::RequestBody;
-use super::carrier::Carrier;
+use super::socket::Socket;
 use super::failure;
 use super::progress::{Progress, TrackedBody};
 use super::stream::Stream;
@@ -32,24 +36,27 @@ const KEEP_ALIVE: HeaderName = HeaderName::from_static("keep-alive");
 
 pub(crate) struct Connection {
     sender: http1::SendRequest<TrackedBody>,
-    /// Reads and writes when it is polled. None once the connection has closed.
+    /// The future that reads and writes when it is polled. `None` once the connection has closed.
     io: Option<Box<http1::Connection<TokioIo<Stream>, TrackedBody>>>,
     progress: Progress,
-    /// No request begins after this time.
-    retires: Instant,
-    /// The idle time that the target's last response allows.
+    /// The end of the connection's maximum age. No request begins after this time.
+    retires_at: Instant,
+    /// How long the connection may be idle, according to the `Keep-Alive` header of the last
+    /// response.
     idle_max: Option<Duration>,
 }
 
+/// Why a request got no response on this connection.
 pub(crate) enum SendError {
-    /// None of the request was written.
+    /// None of the request was written, so it is returned and can be sent on another connection.
     Unwritten(Box<Request<RequestBody>>, EgressError),
     Failed(EgressError),
 }
 
 impl Connection {
-    pub(crate) async fn over(carrier: Carrier) -> Result<Connection, EgressError> {
-        let stream = Stream::new(carrier);
+    /// Starts HTTP on a connected socket.
+    pub(crate) async fn handshake(socket: Socket) -> Result<Connection, EgressError> {
+        let stream = Stream::new(socket);
         let progress = stream.progress();
         let handshake = http1::Builder::new()
             .max_headers(RESPONSE_HEADERS_MAX)
@@ -60,7 +67,7 @@ impl Connection {
             .ignore_invalid_headers_in_responses(true)
             .handshake(TokioIo::new(stream));
         let (sender, io) = handshake.await.map_err(|error| EgressError::Protocol(error.to_string()))?;
-        Ok(Connection { sender, io: Some(Box::new(io)), progress, retires: retirement(), idle_max: None })
+        Ok(Connection { sender, io: Some(Box::new(io)), progress, retires_at: retirement_time(), idle_max: None })
     }
 
     /// Sends a request and waits for the head of its response. With `reconnect`, the request is sent once more if the
@@ -68,23 +75,25 @@ impl Connection {
     pub(crate) async fn send<'a>(
         &mut self,
         request: Request<RequestBody>,
-        mut reconnect: Option<impl FnOnce() -> BoxFuture<'a, Result<Carrier, EgressError>>>,
+        mut reconnect: Option<impl FnOnce() -> BoxFuture<'a, Result<Socket, EgressError>>>,
     ) -> Result<Response<Incoming>, SendError> {
         let mut head = pin!(self.sender.try_send_request(self.progress.track(request, reconnect.is_some())));
         loop {
+            // Wait for the result (`Break`), or for the news that the socket is dead and these
+            // bytes must be sent again (`Continue`).
             let step = poll_fn(|cx| {
                 self.drive(cx);
                 match head.as_mut().poll(cx) {
                     Poll::Ready(head) => Poll::Ready(Break(head)),
                     Poll::Pending => {
-                        self.progress.take_copy().map_or(Poll::Pending, |copy| Poll::Ready(Continue(copy)))
+                        self.progress.take_copy().map_or(Poll::Pending, |request_bytes| Poll::Ready(Continue(request_bytes)))
                     }
                 }
             });
-            let copy = match step.await {
-                Continue(copy) => copy,
+            let request_bytes = match step.await {
+                Continue(request_bytes) => request_bytes,
                 Break(Ok(response)) => {
-                    self.idle_max = idle_max(response.headers());
+                    self.idle_max = keep_alive_timeout(response.headers());
                     return Ok(response);
                 }
                 Break(Err(mut error)) => {
@@ -99,22 +108,24 @@ impl Connection {
                 }
             };
             if let Some(reconnect) = reconnect.take() {
-                Box::pin(self.resend(copy, reconnect())).await.map_err(SendError::Failed)?;
+                Box::pin(self.resend(request_bytes, reconnect())).await.map_err(SendError::Failed)?;
             }
         }
     }
 
+    /// Writes the request's bytes to a new socket, which then replaces the dead one. hyper doesn't
+    /// notice the change.
     async fn resend(
         &mut self,
-        copy: Vec<u8>,
-        carrier: BoxFuture<'_, Result<Carrier, EgressError>>,
+        request_bytes: Vec<u8>,
+        socket: BoxFuture<'_, Result<Socket, EgressError>>,
     ) -> Result<(), EgressError> {
-        let mut carrier = carrier.await?;
+        let mut socket = socket.await?;
         let failed = |error| failure::of_write(&error);
-        carrier.write_all(&copy).await.map_err(failed)?;
-        carrier.flush().await.map_err(failed)?;
-        self.progress.replace(carrier);
-        self.retires = retirement();
+        socket.write_all(&request_bytes).await.map_err(failed)?;
+        socket.flush().await.map_err(failed)?;
+        self.progress.replace(socket);
+        self.retires_at = retirement_time();
         Ok(())
     }
 
@@ -127,7 +138,8 @@ impl Connection {
         .await;
     }
 
-    /// Tells whether a request can be sent. The connection wakes no task afterwards.
+    /// Returns whether the connection is ready for another request. This polls it with a no-op
+    /// waker, so it wakes no task afterwards.
     pub(crate) fn is_idle(&mut self) -> bool {
         self.drive(&mut Context::from_waker(Waker::noop()));
         !self.is_closed() && self.sender.is_ready() && !self.progress.is_reset()
@@ -137,21 +149,24 @@ impl Connection {
         self.io.is_none()
     }
 
-    /// The time from which the connection must not be used, if it has been idle `since` then.
+    /// Returns the time at which the connection must no longer be used, given the time `since`
+    /// which it has been idle.
     pub(crate) fn expires(&self, since: Instant) -> Instant {
-        self.idle_max.map_or(self.retires, |idle_max| self.retires.min(since + idle_max))
+        self.idle_max.map_or(self.retires_at, |idle_max| self.retires_at.min(since + idle_max))
     }
 
     pub(crate) fn progress(&self) -> Progress {
         self.progress.clone()
     }
 
-    /// hyper is ready for another request as soon as a response is complete, even if this is still true.
+    /// Returns whether the request is still being written. hyper reports that it is ready for
+    /// another request as soon as the response is complete, even if this is still true.
     pub(crate) fn is_uploading(&self) -> bool {
         self.progress.is_uploading()
     }
 
-    /// Errors are reported through the affected request or body.
+    /// Lets hyper read and write, and notices if the connection has closed. Errors are reported
+    /// through the affected request or body.
     pub(crate) fn drive(&mut self, cx: &mut Context<'_>) {
         self.io.take_if(|io| Pin::new(io).poll(cx).is_ready());
     }
@@ -166,19 +181,21 @@ impl Drop for Connection {
     }
 }
 
-fn retirement() -> Instant {
+fn retirement_time() -> Instant {
     Instant::now() + age_max(Jitter::new(fastrand::f64()))
 }
 
-/// Reads `Keep-Alive: timeout=N`, less a margin: a request must not cross the target's close on the way.
-fn idle_max(headers: &HeaderMap) -> Option<Duration> {
+/// Reads `Keep-Alive: timeout=N` and subtracts a margin, so that a request isn't on its way just
+/// when the target closes the connection.
+fn keep_alive_timeout(headers: &HeaderMap) -> Option<Duration> {
     let parameters = headers.get(KEEP_ALIVE)?.to_str().ok()?.split(',').filter_map(|pair| pair.split_once('='));
     let mut timeouts = parameters.filter(|(name, _)| name.trim().eq_ignore_ascii_case("timeout"));
     let timeout = Duration::from_secs(timeouts.next()?.1.trim().parse::<u32>().ok()?.into());
     Some(timeout - (timeout / 2).min(Duration::from_secs(1)))
 }
 
-/// Moves the authority of a request's URL into the header `host`. The request line keeps path and query.
+/// Moves the host and port of a request's URL into the `host` header. The request line keeps the
+/// path and the query.
 pub(crate) fn to_origin_form<B>(request: &mut Request<B>, destination: &Destination) {
     let uri = std::mem::take(request.uri_mut());
     let is_default_port = destination.port == destination.scheme.default_port();
@@ -207,7 +224,7 @@ mod tests {
         ] {
             let headers = HeaderMap::from_iter([(KEEP_ALIVE, HeaderValue::from_static(announced))]);
 
-            assert_eq!(idle_max(&headers), expected_ms.map(Duration::from_millis), "{announced}");
+            assert_eq!(keep_alive_timeout(&headers), expected_ms.map(Duration::from_millis), "{announced}");
         }
     }
 

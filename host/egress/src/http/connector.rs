@@ -14,10 +14,10 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
-use super::carrier::Carrier;
+use super::socket::Socket;
 use super::dns::Lookups;
 use super::failure;
-use super::proxy::tunnel::{self, Failure};
+use super::proxy::tunnel::{self, ConnectFailure};
 use super::proxy::{Proxies, Proxy};
 use crate::call::error::EgressError;
 use crate::guard::addresses::AddressGuard;
@@ -39,15 +39,16 @@ pub struct Connector {
 }
 
 impl Connector {
-    /// The lookup, the connection and the TLS handshake share the time `limit`.
-    pub(crate) async fn connect(&self, destination: &Destination, limit: Duration) -> Result<Carrier, EgressError> {
+    /// Opens a connection. The DNS lookup, the TCP connection and the TLS handshake together may
+    /// take `limit`.
+    pub(crate) async fn connect(&self, destination: &Destination, limit: Duration) -> Result<Socket, EgressError> {
         let until = Instant::now() + limit;
         let tcp = self.open(destination, until).await?;
-        // A failure costs latency, nothing else.
+        // If this fails, it only costs some latency.
         tcp.set_nodelay(true).ok();
         Ok(match destination.scheme {
-            Scheme::Http => Carrier::Plain(tcp),
-            Scheme::Https => Carrier::Tls(Box::new(self.handshake(&destination.host, tcp, until).await?)),
+            Scheme::Http => Socket::Plain(tcp),
+            Scheme::Https => Socket::Tls(Box::new(self.handshake(&destination.host, tcp, until).await?)),
         })
     }
 
@@ -58,76 +59,87 @@ impl Connector {
 
     /// Opens a connection to the proxy, and closes it.
     pub async fn check_proxy(&self, proxy: &Proxy, limit: Duration) -> Result<(), EgressError> {
-        self.reach(proxy, Instant::now() + limit).await.map(drop).map_err(EgressError::from)
+        self.connect_to_proxy(proxy, Instant::now() + limit).await.map(drop).map_err(EgressError::from)
     }
 
+    /// Opens a TCP connection to the destination, directly or through the proxy.
     async fn open(&self, destination: &Destination, until: Instant) -> Result<TcpStream, EgressError> {
         if let Some(proxy) = self.proxies.for_name(destination) {
-            return Ok(self.through(proxy, format!("{}:{}", destination.host, destination.port), until).await?);
+            return Ok(self.connect_through_proxy(proxy, format!("{}:{}", destination.host, destination.port), until).await?);
         }
-        let addresses = self.addresses(destination, until.saturating_duration_since(Instant::now())).await?;
+        let addresses = self.allowed_addresses(destination, until.saturating_duration_since(Instant::now())).await?;
         let open = |address| async move {
             match self.proxies.for_address(destination, address) {
-                Some(proxy) => self.through(proxy, address.to_string(), until).await,
+                Some(proxy) => self.connect_through_proxy(proxy, address.to_string(), until).await,
                 None => connect(address, until).await,
             }
         };
         Ok(connect_first(&addresses, open).await?)
     }
 
-    /// A proxy that closes the connection or stays silent may be failing, or may report an unreachable target that way.
-    /// The target is blamed only if the proxy responds to another request.
-    async fn through(&self, proxy: &Proxy, target: String, until: Instant) -> Result<TcpStream, Failure> {
-        if let Some(tcp) = self.tunnel(proxy, &target, until).await? {
+    /// Opens a tunnel to `target` through the proxy.
+    ///
+    /// If the proxy closes the connection or stays silent, it may be broken, or that may be how it
+    /// reports an unreachable target. So the target is blamed only if the proxy responds to another
+    /// request.
+    async fn connect_through_proxy(&self, proxy: &Proxy, target: String, until: Instant) -> Result<TcpStream, ConnectFailure> {
+        if let Some(tcp) = self.try_tunnel(proxy, &target, until).await? {
             return Ok(tcp);
         }
-        if !self.responds(proxy, until).await {
-            return Err(Failure::of_proxy(proxy, "closes connections without a response; check its log"));
+        if !self.proxy_responds(proxy, until).await {
+            return Err(ConnectFailure::of_proxy(proxy, "closes connections without a response; check its log"));
         }
         // The proxy may have recovered just now.
-        self.tunnel(proxy, &target, until).await?.ok_or_else(|| {
+        self.try_tunnel(proxy, &target, until).await?.ok_or_else(|| {
             let why = format!("closed the connection instead of connecting to {target}; check its log");
-            tunnel::refusal(proxy, why)
+            tunnel::target_failure(proxy, why)
         })
     }
 
-    /// Returns None if the proxy closes the connection without a response.
-    async fn tunnel(&self, proxy: &Proxy, target: &str, until: Instant) -> Result<Option<TcpStream>, Failure> {
-        let tcp = self.reach(proxy, until).await?;
+    /// Asks the proxy for a tunnel once. Returns `None` if the proxy closes the connection without
+    /// a response.
+    async fn try_tunnel(&self, proxy: &Proxy, target: &str, until: Instant) -> Result<Option<TcpStream>, ConnectFailure> {
+        let tcp = self.connect_to_proxy(proxy, until).await?;
         let mut opened = pin!(timeout_at(until, tunnel::open(proxy, tcp, target)));
+        // If there is no tunnel after half of the time, check whether the proxy responds at all.
+        // That decides who is blamed for a timeout.
         let check = async {
             sleep(until.saturating_duration_since(Instant::now()) / 2).await;
-            self.responds(proxy, until).await
+            self.proxy_responds(proxy, until).await
         };
         let (opened, responds) = tokio::select! {
             biased;
             opened = &mut opened => (opened, false),
             responds = check => (opened.await, responds),
         };
-        opened.map_err(|_| match responds {
-            true => tunnel::refusal(proxy, format_args!("did not connect to {target} in time")),
-            false => Failure::of_proxy(proxy, "accepts connections but does not respond; check its log"),
+        opened.map_err(|_| {
+            if responds {
+                tunnel::target_failure(proxy, format_args!("did not connect to {target} in time"))
+            } else {
+                ConnectFailure::of_proxy(proxy, "accepts connections but does not respond; check its log")
+            }
         })?
     }
 
-    async fn responds(&self, proxy: &Proxy, until: Instant) -> bool {
-        let Ok(tcp) = self.reach(proxy, until).await else { return false };
+    async fn proxy_responds(&self, proxy: &Proxy, until: Instant) -> bool {
+        let Ok(tcp) = self.connect_to_proxy(proxy, until).await else { return false };
         timeout_at(until, tunnel::responds(proxy, tcp)).await.unwrap_or(false)
     }
 
-    /// The proxy is the operator's choice, so its addresses need no grant.
-    async fn reach(&self, proxy: &Proxy, until: Instant) -> Result<TcpStream, Failure> {
-        let down = |error: EgressError| {
+    /// Opens a TCP connection to the proxy. The operator has chosen the proxy, so its addresses
+    /// need no grant.
+    async fn connect_to_proxy(&self, proxy: &Proxy, until: Instant) -> Result<TcpStream, ConnectFailure> {
+        let unreachable_proxy = |error: EgressError| {
             let why = if let EgressError::Connect(why) = error { why } else { error.to_string() };
-            Failure::of_proxy(proxy, format_args!("cannot be reached: {why}"))
+            ConnectFailure::of_proxy(proxy, format_args!("cannot be reached: {why}"))
         };
-        let ips = self.resolve(&proxy.host, until.saturating_duration_since(Instant::now())).await.map_err(down)?;
+        let ips = self.resolve(&proxy.host, until.saturating_duration_since(Instant::now())).await.map_err(unreachable_proxy)?;
         let addresses: Vec<_> = ips.into_iter().take(ADDRESSES_MAX).map(|ip| SocketAddr::new(ip, proxy.port)).collect();
-        connect_first(&addresses, |address| connect(address, until)).await.map_err(|failure| down(failure.into()))
+        connect_first(&addresses, |address| connect(address, until)).await.map_err(|failure| unreachable_proxy(failure.into()))
     }
 
-    /// The addresses that may be tried.
-    async fn addresses(&self, destination: &Destination, limit: Duration) -> Result<Vec<SocketAddr>, EgressError> {
+    /// Resolves the destination, and returns the addresses that pass SSRF protection.
+    async fn allowed_addresses(&self, destination: &Destination, limit: Duration) -> Result<Vec<SocketAddr>, EgressError> {
         let ips = self.resolve(&destination.host, limit).await?;
         let found = ips.into_iter().map(|ip| SocketAddr::new(ip, destination.port)).collect();
         let usable = self.guard.usable(found, |address| self.guard.check_for(destination, address));
@@ -136,11 +148,11 @@ impl Connector {
         Ok(usable)
     }
 
-    /// All addresses of a host, none of them checked.
+    /// Returns all addresses of a host, without checking them.
     pub(crate) async fn resolve(&self, host: &Host, limit: Duration) -> Result<Vec<IpAddr>, EgressError> {
         match host {
             Host::Ip(ip) => Ok(vec![*ip]),
-            Host::Name(name) => self.lookups.resolve(name, limit).await.map(alternate),
+            Host::Name(name) => self.lookups.resolve(name, limit).await.map(interleave_families),
         }
     }
 
@@ -163,28 +175,28 @@ impl Connector {
     }
 }
 
-/// IPv6 and IPv4 in turn, beginning with the family that the resolver put first: a machine often reaches only one of
-/// them.
-fn alternate(ips: Vec<IpAddr>) -> Vec<IpAddr> {
+/// Orders addresses so that IPv6 and IPv4 alternate, because a machine often reaches only one of
+/// the two. It starts with the family that the resolver put first.
+fn interleave_families(ips: Vec<IpAddr>) -> Vec<IpAddr> {
     let begins_with_v6 = ips.first().is_some_and(IpAddr::is_ipv6);
-    let (mut next, mut after): (VecDeque<IpAddr>, VecDeque<IpAddr>) =
+    let (mut next_family, mut other_family): (VecDeque<IpAddr>, VecDeque<IpAddr>) =
         ips.into_iter().partition(|ip| ip.is_ipv6() == begins_with_v6);
     let mut alternating = vec![];
-    while let Some(ip) = next.pop_front().or_else(|| after.pop_front()) {
+    while let Some(ip) = next_family.pop_front().or_else(|| other_family.pop_front()) {
         alternating.push(ip);
-        std::mem::swap(&mut next, &mut after);
+        std::mem::swap(&mut next_family, &mut other_family);
     }
     alternating
 }
 
-/// Returns the first connection that succeeds. The next address is tried as soon as the previous one fails or is slow,
-/// and both attempts continue (RFC 8305).
-async fn connect_first<F>(addresses: &[SocketAddr], open: impl Fn(SocketAddr) -> F) -> Result<TcpStream, Failure>
+/// Returns the first connection that succeeds. The next address is tried as soon as the previous
+/// one fails or is slow, and both attempts continue ("Happy Eyeballs", RFC 8305).
+async fn connect_first<F>(addresses: &[SocketAddr], open: impl Fn(SocketAddr) -> F) -> Result<TcpStream, ConnectFailure>
 where
-    F: Future<Output = Result<TcpStream, Failure>>,
+    F: Future<Output = Result<TcpStream, ConnectFailure>>,
 {
     let (mut untried, mut in_flight) = (addresses.iter(), FuturesUnordered::new());
-    let mut failure = Failure::Target(EgressError::ConnectTimeout);
+    let mut failure = ConnectFailure::Target(EgressError::ConnectTimeout);
     loop {
         match untried.next() {
             Some(address) => in_flight.push(open(*address)),
@@ -192,18 +204,19 @@ where
             None => {}
         }
         match timeout(NEXT_ADDRESS_AFTER, in_flight.next()).await {
-            // Repeating a rejected password for each address could lock the account.
-            Ok(Some(result @ (Ok(_) | Err(Failure::Proxy(_))))) => return result,
+            // A failure of the proxy ends the search too. Repeating a rejected password for each
+            // address could lock the account.
+            Ok(Some(result @ (Ok(_) | Err(ConnectFailure::Proxy(_))))) => return result,
             Ok(Some(Err(error))) => failure = error,
             Ok(None) | Err(_) => {}
         }
     }
 }
 
-async fn connect(address: SocketAddr, until: Instant) -> Result<TcpStream, Failure> {
+async fn connect(address: SocketAddr, until: Instant) -> Result<TcpStream, ConnectFailure> {
     let connected = timeout_at(until, TcpStream::connect(address)).await;
-    let connected = connected.map_err(|_| Failure::Target(EgressError::ConnectTimeout))?;
-    connected.map_err(|error| Failure::Target(EgressError::Connect(format!("{address}: {error}"))))
+    let connected = connected.map_err(|_| ConnectFailure::Target(EgressError::ConnectTimeout))?;
+    connected.map_err(|error| ConnectFailure::Target(EgressError::Connect(format!("{address}: {error}"))))
 }
 
 #[cfg(test)]
@@ -219,7 +232,7 @@ mod tests {
     const SILENCE: &str = "silence";
 
     /// Asks for a tunnel twice through a proxy that treats its connections as `script` says, and closes later ones.
-    async fn through(script: &'static [&'static str], limit: Duration) -> [Result<(), EgressError>; 2] {
+    async fn open_two_tunnels(script: &'static [&'static str], limit: Duration) -> [Result<(), EgressError>; 2] {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let proxy = Proxy::parse(&format!("shop:password@{}", listener.local_addr().unwrap())).unwrap();
         tokio::spawn(async move {
@@ -242,7 +255,7 @@ mod tests {
             proxies: Arc::default(),
         };
         let open = async || {
-            let opened = connector.through(&proxy, "target.invalid:443".into(), Instant::now() + limit).await;
+            let opened = connector.connect_through_proxy(&proxy, "target.invalid:443".into(), Instant::now() + limit).await;
             opened.map(drop).map_err(EgressError::from)
         };
         [open().await, open().await]
@@ -253,11 +266,11 @@ mod tests {
         let (long, short) = (Duration::from_secs(60), Duration::from_secs(1));
 
         let (closing, silent, recovered, refusing, waiting) = tokio::join!(
-            through(&[], long),
-            through(&[SILENCE, SILENCE], short),
-            through(&[CLOSE, "400", "200"], long),
-            through(&[CLOSE, "400", CLOSE], long),
-            through(&[SILENCE, "400"], short * 2),
+            open_two_tunnels(&[], long),
+            open_two_tunnels(&[SILENCE, SILENCE], short),
+            open_two_tunnels(&[CLOSE, "400", "200"], long),
+            open_two_tunnels(&[CLOSE, "400", CLOSE], long),
+            open_two_tunnels(&[SILENCE, "400"], short * 2),
         );
 
         assert!(matches!(closing[0], Err(EgressError::Unavailable(_))), "{closing:?}");
@@ -269,7 +282,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_rejected_password_is_not_sent_again_at_once() {
-        let [first, second] = through(&["407", "200"], Duration::from_secs(60)).await;
+        let [first, second] = open_two_tunnels(&["407", "200"], Duration::from_secs(60)).await;
 
         assert!(matches!(first, Err(EgressError::Unavailable(_))) && second == first, "{first:?} {second:?}");
     }
@@ -277,7 +290,7 @@ mod tests {
     #[test]
     fn families_alternate_and_each_keeps_its_order() {
         let order = |ips: &[&str]| -> Vec<String> {
-            alternate(ips.iter().map(|ip| ip.parse().unwrap()).collect()).iter().map(ToString::to_string).collect()
+            interleave_families(ips.iter().map(|ip| ip.parse().unwrap()).collect()).iter().map(ToString::to_string).collect()
         };
 
         assert_eq!(

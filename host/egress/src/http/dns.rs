@@ -1,8 +1,9 @@
-//! Name lookups.
+//! Resolves host names.
 //!
-//! The system's resolver blocks a thread and cannot be cancelled, for half a minute if no name server responds. Requests
-//! for the same name therefore share one lookup, so a tenant with a broken name uses one thread however many messages
-//! it has. Nothing is cached: each new connection sees the current addresses.
+//! The system's resolver blocks a thread and can't be cancelled. If no name server responds, that
+//! lasts half a minute. Requests for the same name therefore share one lookup, so a tenant with a
+//! broken name uses one thread however many messages it has. Nothing is cached: each new connection
+//! sees the current addresses.
 
 use std::collections::HashMap;
 use std::future::Future;
@@ -23,7 +24,7 @@ use crate::call::error::EgressError;
 /// The number of different names that one plugin version may look up at once. Each takes a thread.
 const NAMES_MAX: usize = 128;
 
-/// Turns a name into addresses. The system's resolver, or a test's.
+/// Turns a name into addresses. Tests use this to replace the system's resolver.
 pub trait Resolve: Send + Sync {
     fn resolve<'a>(&'a self, name: &'a str) -> Pin<Box<dyn Future<Output = io::Result<Vec<IpAddr>>> + Send + 'a>>;
 }
@@ -46,7 +47,7 @@ impl Resolve for SystemResolver {
 
 type Lookup = Shared<BoxFuture<'static, Result<Vec<IpAddr>, String>>>;
 
-/// The lookups of one plugin version.
+/// The DNS lookups that one plugin version has in flight.
 pub struct Lookups {
     resolver: Arc<dyn Resolve>,
     in_flight: Mutex<HashMap<String, Lookup>>,
@@ -85,10 +86,10 @@ impl Lookups {
             // The task keeps the slot until the resolver returns, even if nobody waits any more. It also keeps the
             // resolver's thread from inheriting the low priority of a long-running call.
             let task = tokio::spawn(async move {
-                let running = Running { lookups, name, _slot: slot };
+                let running = RunningLookup { lookups, name, _slot: slot };
                 running.lookups.resolver.resolve(&running.name).await.map_err(|error| error.to_string())
             });
-            // A panic belongs to the call, as if it had done the lookup itself.
+            // Pass a panic on to the call, as if it had done the lookup itself.
             let found = task.map(|joined| {
                 joined.unwrap_or_else(|error| match error.try_into_panic() {
                     Ok(panic) => std::panic::resume_unwind(panic),
@@ -101,14 +102,14 @@ impl Lookups {
     }
 }
 
-/// Unlists a lookup when it ends, however it ends.
-struct Running {
+/// Removes a lookup from `in_flight` and frees its slot when its task ends for any reason.
+struct RunningLookup {
     lookups: Arc<Lookups>,
     name: String,
     _slot: OwnedSemaphorePermit,
 }
 
-impl Drop for Running {
+impl Drop for RunningLookup {
     fn drop(&mut self) {
         self.lookups.in_flight.lock().remove(&self.name);
     }

@@ -1,7 +1,9 @@
-//! Responses that may arrive before the target has the whole request.
+//! Handles an *early response*, which arrives before the target has the whole request body.
 //!
-//! The guest sees an early success only after the upload has ended. A stop, a crash or the deadline therefore cannot
-//! leave a message delivered with half a body. Any other early status ends the upload (RFC 9112, 9.5).
+//! If it is a success, the upload continues, and the guest gets the response only after the upload
+//! has ended. Otherwise a shutdown, a crash or the deadline could leave a message that counts as
+//! delivered although half of its body is missing. Any other status ends the upload (RFC 9112,
+//! 9.5).
 
 use std::future::poll_fn;
 use std::pin::Pin;
@@ -21,7 +23,8 @@ use super::connection::Connection;
 use super::timeouts::Waits;
 use crate::call::error::EgressError;
 
-/// Continues the upload until it is complete or no longer wanted, and returns the response.
+/// Continues the upload until it is complete or the target no longer wants it, and returns the
+/// response.
 pub(crate) async fn finish_upload(
     connection: &mut Connection,
     response: Response<IncomingBody>,
@@ -29,33 +32,35 @@ pub(crate) async fn finish_upload(
     waits: Waits,
 ) -> Result<Response<IncomingBody>, EgressError> {
     let (head, body) = response.into_parts();
-    let mut ahead = ReadAhead { rest: Some(body), bytes: BytesMut::new(), error: None, download_left };
+    let mut ahead = ReadAhead { unread: Some(body), bytes: BytesMut::new(), error: None, download_left };
     if head.status.is_success() {
         ahead.drive(connection, waits.upload_until(), |_, connection| connection.is_uploading()).await;
         if connection.is_uploading() {
             return Err(connection.progress().body_error().unwrap_or(EgressError::UploadCut(head.status.as_u16())));
         }
-        // Closing a socket that still receives resets it, and the kernel would drop the end of the upload.
-        ahead.drive(connection, waits.read_ahead_until(), |ahead, _| ahead.rest.is_some()).await;
+        // Read the response to its end too. Closing a socket that is still receiving resets it, and
+        // the kernel would drop the end of the upload.
+        ahead.drive(connection, waits.read_ahead_until(), |ahead, _| ahead.unread.is_some()).await;
     } else {
-        let is_wanted = |ahead: &ReadAhead, connection: &Connection| connection.is_uploading() && !ahead.has_ended();
-        ahead.drive(connection, waits.read_ahead_until(), is_wanted).await;
-        if is_wanted(&ahead, connection) {
+        // Keep the connection going only until the body of the response has arrived.
+        let should_continue = |ahead: &ReadAhead, connection: &Connection| connection.is_uploading() && !ahead.has_ended();
+        ahead.drive(connection, waits.read_ahead_until(), should_continue).await;
+        if should_continue(&ahead, connection) {
             ahead.error = Some(EgressError::BetweenBytesTimeout);
         }
     }
     Ok(Response::from_parts(head, ahead.into_body()))
 }
 
-/// The part of a response body that arrives during the upload. A target that echoes the request stops reading unless
-/// somebody reads the echo.
+/// Buffers the part of a response body that arrives during the upload. A target that echoes the
+/// request would stop reading it if we didn't read the echo.
 struct ReadAhead {
-    /// None after its end.
-    rest: Option<IncomingBody>,
+    /// The part of the body that is still to be read. `None` once it has ended.
+    unread: Option<IncomingBody>,
     bytes: BytesMut,
-    /// Ends the body after `bytes`. Whatever follows it is discarded.
+    /// If set, the guest gets this error after `bytes`. Any later data is discarded.
     error: Option<EgressError>,
-    /// `bytes` count against this budget while they wait here.
+    /// The call's download budget. `bytes` count against it while they are buffered here.
     download_left: Arc<AtomicU64>,
 }
 
@@ -76,20 +81,20 @@ impl ReadAhead {
     }
 
     fn read(&mut self, cx: &mut Context<'_>) {
-        while let Some(rest) = &mut self.rest {
-            match Pin::new(rest).poll_frame(cx) {
+        while let Some(unread) = &mut self.unread {
+            match Pin::new(unread).poll_frame(cx) {
                 Poll::Pending => return,
-                Poll::Ready(Some(Ok(frame))) => self.keep(&frame.into_data().unwrap_or_default()),
+                Poll::Ready(Some(Ok(frame))) => self.buffer(&frame.into_data().unwrap_or_default()),
                 Poll::Ready(Some(Err(error))) => {
                     self.error.get_or_insert(error);
-                    self.rest = None;
+                    self.unread = None;
                 }
-                Poll::Ready(None) => self.rest = None,
+                Poll::Ready(None) => self.unread = None,
             }
         }
     }
 
-    fn keep(&mut self, data: &[u8]) {
+    fn buffer(&mut self, data: &[u8]) {
         if self.error.is_some() {
             return;
         }
@@ -102,17 +107,18 @@ impl ReadAhead {
     }
 
     fn has_ended(&self) -> bool {
-        self.rest.is_none() || self.error.is_some()
+        self.unread.is_none() || self.error.is_some()
     }
 
+    /// Returns a body that yields the buffered bytes, and then the error or the unread part.
     fn into_body(self) -> IncomingBody {
-        let ReadAhead { rest, bytes, error, download_left } = self;
+        let ReadAhead { unread, bytes, error, download_left } = self;
         let start = stream::once(async move {
-            // The body that the guest reads counts these bytes again.
+            // Refund the bytes, because they are charged again when the guest reads them.
             download_left.fetch_add(bytes.len() as u64, Ordering::AcqRel);
             Ok(Frame::data(bytes.freeze()))
         });
-        let rest = rest.filter(|_| error.is_none()).unwrap_or_else(empty);
-        StreamBody::new(start.chain(stream::iter(error.map(Err))).chain(BodyStream::new(rest))).boxed_unsync()
+        let unread = unread.filter(|_| error.is_none()).unwrap_or_else(empty);
+        StreamBody::new(start.chain(stream::iter(error.map(Err))).chain(BodyStream::new(unread))).boxed_unsync()
     }
 }

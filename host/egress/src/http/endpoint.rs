@@ -1,9 +1,11 @@
-//! Requests to the customer endpoint of the current attempt.
+//! Sends requests to the customer endpoint that the current message is for.
 //!
-//! A plugin addresses it as [`ENDPOINT_URL`]. The host supplies the real URL, adds the endpoint's headers, and signs the
-//! body as Standard Webhooks specifies. So the plugin sees no secret, and gets no signature that it could send elsewhere.
+//! A plugin sends them to the fixed URL [`ENDPOINT_URL`]. The host substitutes the real URL, adds
+//! the endpoint's headers, and signs the body as Standard Webhooks specifies. So the plugin sees no
+//! secret, and gets no signature that it could send elsewhere.
 //!
-//! Customers choose these URLs and headers. This path therefore fills in no placeholder and applies no credential.
+//! Customers choose these URLs and headers. The host therefore fills in no secret's placeholder and
+//! applies no credential.
 
 use std::sync::{Arc, LazyLock};
 use std::time::SystemTime;
@@ -15,12 +17,12 @@ use outboxd_base::endpoints::Recipient;
 use outboxd_core::{Contact, ENDPOINT_URL, safe_text};
 use secrecy::SecretString;
 
-use super::body::{RequestBody, full, whole};
+use super::body::{RequestBody, full, buffer_body};
 use super::connector::Connector;
 use super::signature::SignatureFormat;
 use super::url::{Url, parse};
 use crate::call::blame::Asked;
-use crate::call::budget::CallEgress;
+use crate::call::state::CallEgress;
 use crate::call::error::EgressError;
 use crate::call::gateway::{EndpointRoute, Gateway, Transport};
 use crate::guard::addresses::AddressGuard;
@@ -38,7 +40,7 @@ pub(crate) struct ToEndpoint(pub(crate) Arc<Recipient>);
 pub struct EndpointOptions {
     /// Set if endpoints have grants of their own. The handler's private networks and addresses then don't apply to them.
     pub private_networks: Option<Vec<IpNet>>,
-    /// A second signature.
+    /// A signature to add besides the one of Standard Webhooks.
     pub signature: Option<SignatureFormat>,
 }
 
@@ -77,17 +79,19 @@ impl CallEgress {
         !self.gateway.policy.endpoint_hosts.is_empty() && url.uri == ENDPOINT_URL
     }
 
-    /// Checks a request to the current endpoint, and returns its destination, its URL and its headers.
-    pub(crate) fn address_endpoint(
+    /// Checks a request to the current endpoint. Returns its real destination and URL, and its
+    /// headers with those of the endpoint added.
+    pub(crate) fn rewrite_for_endpoint(
         &self,
         method: &Method,
         url: &Url,
         mut headers: HeaderMap,
     ) -> Result<(Destination, Uri, HeaderMap), EgressError> {
         let Some(endpoint) = &self.recipient else {
-            // A test case has no endpoint, and its script is shown the request as the plugin wrote it.
-            let is_scripted = matches!(self.gateway.transport, Transport::Script(_));
-            let destination = Destination::of(&url.uri).ok().filter(|_| is_scripted).ok_or_else(|| {
+            // A test case has no endpoint, so its mock target gets the request as the plugin wrote
+            // it.
+            let is_mocked = matches!(self.gateway.transport, Transport::Mock(_));
+            let destination = Destination::of(&url.uri).ok().filter(|_| is_mocked).ok_or_else(|| {
                 let why = "only a running relay sends to endpoints; simulate a response, or send a test event";
                 self.noted(EgressError::Denied(why.into()))
             })?;
@@ -101,12 +105,13 @@ impl CallEgress {
             let policy = self.gateway.endpoint_route.as_ref().map_or(&self.gateway.policy, |route| &route.policy);
             let destination = policy.admit_endpoint(method, &uri)?;
             add_headers(&mut headers, endpoint)?;
-            Ok((destination, uri, policy::strip(headers)?))
+            Ok((destination, uri, policy::strip_reserved_headers(headers)?))
         };
         admit().map_err(|error| self.noted_about(error, Asked::Endpoint))
     }
 
-    /// Redacts everything of the endpoint that its response could echo.
+    /// Tells the redactor about the endpoint's URL, headers and secrets, which its response could
+    /// echo.
     pub(crate) fn watch_endpoint(&self, endpoint: &Recipient) {
         self.redactor.watch_url(&endpoint.url);
         for value in endpoint.headers.values() {
@@ -116,13 +121,13 @@ impl CallEgress {
     }
 
     /// Buffers the body, up to `limits.upload`, and replaces the request's signature headers.
-    pub(crate) async fn signed_for(
+    pub(crate) async fn sign_for_endpoint(
         &self,
         endpoint: &Recipient,
         request: Request<RequestBody>,
     ) -> Result<Request<RequestBody>, EgressError> {
         let (mut head, body) = request.into_parts();
-        let body = whole(body).await?;
+        let body = buffer_body(body).await?;
         let id = self.claim.as_ref().map(|claim| claim.message.id.to_string()).unwrap_or_default();
         let timestamp = SystemTime::UNIX_EPOCH.elapsed().map_or(0, |since| since.as_secs()).to_string();
         static STANDARD: LazyLock<SignatureFormat> = LazyLock::new(SignatureFormat::standard);
@@ -149,9 +154,9 @@ fn add_headers(headers: &mut HeaderMap, endpoint: &Recipient) -> Result<(), Egre
         let (name, mut value) = parsed.ok_or_else(|| {
             EgressError::Denied(format!("the endpoint's header {:?} has an invalid name or value", safe_text(name, 80)))
         })?;
-        let is_ours = matches!(name.as_str(), "content-type" | "content-encoding" | "idempotency-key")
+        let is_protected = matches!(name.as_str(), "content-type" | "content-encoding" | "idempotency-key")
             || name.as_str().starts_with("webhook-");
-        if !is_ours && !is_reserved_header(&name) {
+        if !is_protected && !is_reserved_header(&name) {
             value.set_sensitive(true);
             headers.insert(name, value);
         }

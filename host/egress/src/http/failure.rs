@@ -31,12 +31,13 @@ pub(super) fn of_handshake(host: &Host, error: &io::Error) -> EgressError {
     }
 }
 
-/// Explains an error of hyper. `when` completes a sentence such as "the target closed the connection".
+/// Explains an error from hyper. `when` is appended to a sentence such as "the target closed the
+/// connection".
 pub(crate) fn of_exchange(error: &hyper::Error, when: &str) -> EgressError {
     let mut innermost: &(dyn Error + 'static) = error;
     while let Some(source) = innermost.source() {
-        if let Some(ours) = source.downcast_ref::<EgressError>() {
-            return ours.clone();
+        if let Some(egress_error) = source.downcast_ref::<EgressError>() {
+            return egress_error.clone();
         }
         if let Some(error) = source.downcast_ref::<io::Error>() {
             return match (tls_error(error), error.kind()) {

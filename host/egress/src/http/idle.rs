@@ -1,7 +1,8 @@
-//! Decides which idle connections to keep. Pure.
+//! Stores idle connections, and decides which one to evict when there are too many. It does no I/O.
 //!
-//! A returning connection is always kept. If that exceeds the capacity, the plugin version with the most idle connections
-//! loses the oldest one to its destination with the most. So whoever came first cannot keep others out.
+//! A connection that becomes idle is always added. If that exceeds the capacity, eviction picks the
+//! plugin version with the most idle connections, then its destination with the most, and then the
+//! oldest connection there. So a plugin that came first can't keep the others out.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap, VecDeque};
@@ -30,7 +31,7 @@ impl<C> IdleSet<C> {
         self.len == 0
     }
 
-    /// Adds a connection, and returns the one that has to make room.
+    /// Adds a connection. Returns the connection that was evicted to make room, if any.
     pub(super) fn push(&mut self, owner: Owner, destination: Destination, now: Instant, connection: C) -> Option<C> {
         self.owners.entry(owner).or_default().entry(destination).or_default().push_back((now, connection));
         self.len += 1;
@@ -49,11 +50,13 @@ impl<C> IdleSet<C> {
         self.len -= removed.map_or(0, |queue| queue.len());
     }
 
-    pub(super) fn retain(&mut self, mut keeps: impl FnMut(Owner, Instant, &mut C) -> bool) {
+    /// Keeps only the connections for which `should_keep` returns true. It gets the owner, and the
+    /// time at which the connection became idle.
+    pub(super) fn retain(&mut self, mut should_keep: impl FnMut(Owner, Instant, &mut C) -> bool) {
         self.len = 0;
         self.owners.retain(|owner, queues| {
             queues.retain(|_, queue| {
-                queue.retain_mut(|(since, connection)| keeps(*owner, *since, connection));
+                queue.retain_mut(|(since, connection)| should_keep(*owner, *since, connection));
                 self.len += queue.len();
                 !queue.is_empty()
             });
@@ -62,9 +65,11 @@ impl<C> IdleSet<C> {
     }
 
     fn evict(&mut self) -> Option<C> {
+        // Among equal counts, the one with the oldest connection is evicted.
         let oldest = |queue: &VecDeque<(Instant, C)>| queue.front().map(|(since, _)| Reverse(*since));
         let queues = self.owners.values_mut().max_by_key(|queues| {
-            (queues.values().map(VecDeque::len).sum::<usize>(), queues.values().filter_map(oldest).max())
+            let count = queues.values().map(VecDeque::len).sum::<usize>();
+            (count, queues.values().filter_map(oldest).max())
         })?;
         let queue = queues.values_mut().max_by_key(|queue| (queue.len(), oldest(queue)))?;
         let (_, connection) = queue.pop_front()?;
@@ -84,7 +89,8 @@ mod tests {
         Destination::of(&format!("http://{host}").parse().unwrap()).unwrap()
     }
 
-    /// Adds connections in order to a set of four, and returns the indexes of those that made room.
+    /// Adds connections in order to a set with room for four, and returns the indexes of those that
+    /// were evicted.
     fn evicted(connections: &[(Owner, &str)]) -> Vec<usize> {
         let (mut idle, start) = (IdleSet::new(4), Instant::now());
         let push = |(n, (owner, host)): (usize, &(Owner, &str))| {
@@ -94,24 +100,24 @@ mod tests {
     }
 
     #[test]
-    fn the_destination_with_the_most_connections_makes_room() {
+    fn the_destination_with_the_most_connections_loses_one() {
         assert_eq!(evicted(&[(0, "a"), (0, "b"), (0, "b"), (0, "b"), (0, "c"), (0, "d")]), [1, 2]);
     }
 
     #[test]
-    fn a_plugin_with_many_destinations_makes_room_until_it_has_its_share() {
+    fn a_plugin_with_many_destinations_loses_connections_until_it_has_a_fair_share() {
         let first = [(0, "a"), (0, "b"), (0, "c"), (0, "d")];
 
         assert_eq!(evicted(&[first, [(1, "e"); 4]].concat()), [0, 1, 4, 5]);
     }
 
     #[test]
-    fn among_equals_the_longest_idle_makes_room() {
+    fn on_a_tie_the_oldest_connection_is_evicted() {
         assert_eq!(evicted(&[(3, "a"), (2, "a"), (1, "a"), (0, "a"), (4, "a"), (5, "a")]), [0, 1]);
     }
 
     #[test]
-    fn a_connection_goes_only_to_its_owner_and_frees_its_place() {
+    fn only_the_owner_can_take_a_connection_and_that_frees_capacity() {
         let (mut idle, now) = (IdleSet::new(1), Instant::now());
         idle.push(0, destination("a"), now, "first");
 

@@ -2,12 +2,12 @@
 
 use percent_encoding::{NON_ALPHANUMERIC, percent_decode_str, percent_encode};
 
-/// Writes each byte as `%XX`, except letters, digits and the ASCII characters in `stays`.
-pub(crate) fn encoded(bytes: &[u8], stays: &[u8]) -> String {
+/// Writes each byte as `%XX`, except letters, digits and the ASCII characters in `unescaped`.
+pub(crate) fn encoded(bytes: &[u8], unescaped: &[u8]) -> String {
     let encode = |byte| percent_encode(std::slice::from_ref(byte), NON_ALPHANUMERIC);
     let mut text = String::with_capacity(bytes.len());
     for byte in bytes {
-        if stays.contains(byte) { text.push(char::from(*byte)) } else { text.extend(encode(byte)) }
+        if unescaped.contains(byte) { text.push(char::from(*byte)) } else { text.extend(encode(byte)) }
     }
     text
 }

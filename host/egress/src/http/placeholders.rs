@@ -1,7 +1,15 @@
-//! Finds the placeholders of secrets in a request, and tells them from text that only looks like one.
+//! Finds the placeholders of secrets in a request, and distinguishes them from data that only looks
+//! like one.
 //!
-//! An SDK that has chosen a random marker needs no such test, since no message or response can contain its placeholders.
-//! Anybody can write `{{secret:NAME}}`, so that form counts only if it can't have come from outside the plugin.
+//! A plugin normally doesn't read a secret. It writes a *placeholder* into a URL or a header, and
+//! the host fills in the value. There are two forms:
+//!
+//! - The *plain* form is `{{secret:NAME}}`. Anybody can write that, for example into a payload that
+//!   the plugin copies into a URL. So it counts only if it can't have come from a message, a
+//!   response or a checkpoint.
+//! - An SDK can choose a random *marker* for its call. A placeholder is then the marker, the name,
+//!   and the marker again. That needs no such check, because no message or response can contain the
+//!   marker. An empty marker means that the call has no placeholders yet.
 
 use std::borrow::Cow;
 
@@ -11,62 +19,65 @@ use outboxd_core::{Message, is_credential_name};
 
 use super::percent;
 use crate::call::blame;
-use crate::call::budget::CallEgress;
+use crate::call::state::CallEgress;
 use crate::call::error::EgressError;
 use crate::call::gateway::Transport;
 
 pub(super) const OPEN: &str = "{{secret:";
 const CLOSE: &str = "}}";
-/// How a percent-encoded brace begins.
+/// The start of a percent-encoded brace: `%7B` or `%7D`.
 pub(super) const ESCAPED_BRACE: &str = "%7";
 
 /// A segment of a string: one placeholder, or literal text.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Piece<'a> {
     Text(&'a str),
+    /// A placeholder, with the name of its secret.
     Secret(&'a str),
 }
 
 /// Returns `{{secret:NAME}}`.
-pub(crate) fn literal(name: &str) -> String {
+pub(crate) fn plain_placeholder(name: &str) -> String {
     [OPEN, name, CLOSE].concat()
 }
 
-/// Joins the pieces as test cases and the history show them.
-pub(super) fn written(pieces: &[Piece<'_>]) -> String {
+/// Joins the pieces with each placeholder in its plain form, as test cases and the history show
+/// them.
+pub(super) fn join_pieces(pieces: &[Piece<'_>]) -> String {
     let text = |piece: &Piece<'_>| match piece {
         Piece::Text(text) => (*text).to_owned(),
-        Piece::Secret(name) => literal(name),
+        Piece::Secret(name) => plain_placeholder(name),
     };
     pieces.iter().map(text).collect()
 }
 
 /// Splits a string at its placeholders. Returns `None` if there are none.
 fn split<'a>(text: &'a str, open: &str, close: &str) -> Option<Vec<Piece<'a>>> {
-    let (mut pieces, mut rest) = (vec![], text);
-    while let Some((before, after)) = rest.split_once(open) {
+    let (mut pieces, mut remaining) = (vec![], text);
+    while let Some((before, after)) = remaining.split_once(open) {
         let Some((name, after)) = after.split_once(close) else { break };
         pieces.extend([Piece::Text(before), Piece::Secret(name)]);
-        rest = after;
+        remaining = after;
     }
-    (!pieces.is_empty()).then(|| pieces.into_iter().chain([Piece::Text(rest)]).collect())
+    (!pieces.is_empty()).then(|| pieces.into_iter().chain([Piece::Text(remaining)]).collect())
 }
 
 /// Returns whether the text contains `wanted`, as it is or percent-encoded.
-pub(super) fn mentions(text: &[u8], wanted: &str) -> bool {
+pub(super) fn contains_raw_or_encoded(text: &[u8], wanted: &str) -> bool {
     let contains = |text: &[u8]| memmem::find(text, wanted.as_bytes()).is_some();
     let has_escaped_brace = || memmem::find(text, ESCAPED_BRACE.as_bytes()).is_some();
     contains(text) || (has_escaped_brace() && contains(&percent::decoded(&String::from_utf8_lossy(text))))
 }
 
 impl CallEgress {
-    /// Implements the contract's `secrets.set-marker`.
+    /// Implements `secrets.set-marker` of the plugin interface.
     pub fn set_marker(&self, marker: String) {
         *self.marker.lock() = Some(marker);
     }
 
-    /// Splits a string at its placeholders. Returns `None` if there are none.
-    pub(super) fn placeholders<'a>(&self, text: &'a str) -> Option<Vec<Piece<'a>>> {
+    /// Splits a string at its placeholders, in the form that this call uses. Returns `None` if
+    /// there are none.
+    pub(super) fn split_at_placeholders<'a>(&self, text: &'a str) -> Option<Vec<Piece<'a>>> {
         match self.marker.lock().as_deref() {
             None => split(text, OPEN, CLOSE),
             Some("") => None,
@@ -74,65 +85,74 @@ impl CallEgress {
         }
     }
 
-    /// Returns a URL with each placeholder as `{{secret:NAME}}`, which is the same in every instance.
+    /// Returns a URL with each placeholder as `{{secret:NAME}}`. Unlike a marker, that form is the
+    /// same in every instance.
     pub fn shown_url<'a>(&self, url: &'a str) -> Cow<'a, str> {
-        self.placeholders(url).map_or(url.into(), |pieces| written(&pieces).into())
+        self.split_at_placeholders(url).map_or(url.into(), |pieces| join_pieces(&pieces).into())
     }
 
     /// Records the placeholders in a response or a checkpoint, which the plugin may copy into a request.
     pub fn note_received(&self, text: &[u8]) {
         let granted = &self.gateway.policy.secrets;
-        if !granted.is_empty() && self.marker.lock().is_none() && mentions(text, OPEN) {
-            let named = granted.keys().filter(|name| mentions(text, &literal(name)));
+        if !granted.is_empty() && self.marker.lock().is_none() && contains_raw_or_encoded(text, OPEN) {
+            let named = granted.keys().filter(|name| contains_raw_or_encoded(text, &plain_placeholder(name)));
             self.received_placeholders.lock().extend(named.cloned());
         }
     }
 
-    /// Returns whether `{{secret:NAME}}` came from a message, a response or a checkpoint.
-    pub(super) fn is_data(&self, name: &str) -> bool {
+    /// Returns whether a message, a response or a checkpoint contained `{{secret:NAME}}`.
+    pub(super) fn came_from_outside(&self, name: &str) -> bool {
         self.received_placeholders.lock().contains(name)
-            || self.any_message_value(|value| mentions(value.as_bytes(), &literal(name)))
+            || self.any_message_value(|value| contains_raw_or_encoded(value.as_bytes(), &plain_placeholder(name)))
     }
 
+    /// Returns whether the topic or any value of the call's messages `matches`.
     pub(super) fn any_message_value(&self, matches: impl Fn(&str) -> bool) -> bool {
-        let has_one =
-            |message: &Message| matches(&message.topic) || blame::values(message).iter().any(|value| matches(value));
-        self.messages().any(has_one)
+        let has_match =
+            |message: &Message| matches(&message.topic) || blame::message_values(message).iter().any(|value| matches(value));
+        self.messages().any(has_match)
     }
 
-    /// Checks that the plugin or its settings put a placeholder into the URL, or into `header`.
-    pub(super) fn check_source(&self, name: &str, header: Option<(&HeaderName, &str)>) -> Result<(), EgressError> {
+    /// Checks that the placeholder of the secret `name` was written by the plugin or its settings,
+    /// and wasn't copied from outside. `header` is the header that contains it, or `None` for the
+    /// URL.
+    pub(super) fn check_placeholder_source(&self, name: &str, header: Option<(&HeaderName, &str)>) -> Result<(), EgressError> {
         if self.marker.lock().is_some() {
             return Ok(());
         }
-        // In a test case, that is also what reading the secret returns.
+        // Test cases are exempt, because there the guest also receives a placeholder when it reads
+        // a secret.
         if self.received_placeholders.lock().contains(name) && matches!(self.gateway.transport, Transport::Network(_)) {
             return Err(EgressError::Denied("a response or a checkpoint cannot supply a secret's placeholder".into()));
         }
-        let placeholder = literal(name);
-        // A payload that merely mentions the placeholder must not keep the plugin from authenticating.
+        let placeholder = plain_placeholder(name);
+        // A payload that merely mentions the placeholder must not keep the plugin from
+        // authenticating. So a credential header is suspect only if it contains that whole value of
+        // the message.
         let may_be_copied = |(header, text): (&HeaderName, &str)| {
             !is_credential_name(header.as_str())
                 || self.any_message_value(|value| value.contains(&placeholder) && text.contains(value))
         };
         let is_in_settings = || self.gateway.settings.iter().any(|setting| setting.contains(&placeholder));
         let is_in_message =
-            || !is_in_settings() && (self.message_asks_for(&placeholder) || self.may_be_joined(&placeholder));
-        match header.is_none_or(may_be_copied) && is_in_message() {
-            true => Err(EgressError::Denied("a message cannot supply a secret's placeholder".into())),
-            false => Ok(()),
+            || !is_in_settings() && (self.message_supplies_placeholder(&placeholder) || self.message_could_spell(&placeholder));
+        if header.is_none_or(may_be_copied) && is_in_message() {
+            return Err(EgressError::Denied("a message cannot supply a secret's placeholder".into()));
         }
+        Ok(())
     }
 
-    /// Returns whether a value of a message ends with the start of `text`, so that joining its fields could spell that.
-    fn may_be_joined(&self, text: &str) -> bool {
+    /// Returns whether a value of a message ends with the start of `text`. A plugin that
+    /// concatenates the message's fields could then produce `text`.
+    fn message_could_spell(&self, text: &str) -> bool {
         self.any_message_value(|value| {
             (1..text.len()).filter_map(|end| text.get(..end)).any(|start| value.ends_with(start))
         })
     }
 
-    /// Restores each `{{secret:NAME}}` that a URL library has escaped.
-    pub(super) fn unescaped<'a>(&self, url: &'a str) -> Cow<'a, str> {
+    /// Restores each `{{secret:NAME}}` that a URL library has percent-encoded, unless it may have
+    /// come from outside the plugin.
+    pub(super) fn unescape_placeholders<'a>(&self, url: &'a str) -> Cow<'a, str> {
         let is_escaped = url.contains("%7B%7Bsecret") && self.marker.lock().is_none();
         if !is_escaped {
             return url.into();
@@ -142,10 +162,10 @@ impl CallEgress {
             .policy
             .secrets
             .keys()
-            .filter(|name| !self.is_data(name) && !self.may_be_joined(&literal(name)));
-        let forms = names
-            .flat_map(|name| [":", "%3A"].map(|colon| (format!("%7B%7Bsecret{colon}{name}%7D%7D"), literal(name))));
-        forms.fold(url.to_owned(), |url, (escaped, placeholder)| url.replace(&escaped, &placeholder)).into()
+            .filter(|name| !self.came_from_outside(name) && !self.message_could_spell(&plain_placeholder(name)));
+        let replacements = names
+            .flat_map(|name| [":", "%3A"].map(|colon| (format!("%7B%7Bsecret{colon}{name}%7D%7D"), plain_placeholder(name))));
+        replacements.fold(url.to_owned(), |url, (escaped, placeholder)| url.replace(&escaped, &placeholder)).into()
     }
 }
 
@@ -160,6 +180,6 @@ mod tests {
 
         assert_eq!(pieces, [Text("a "), Secret("A"), Text(""), Secret("B"), Text(" {{secret:C")]);
         assert_eq!(split("{{secret:A", OPEN, CLOSE), None);
-        assert_eq!(written(&split("k=M1AM1&", "M1", "M1").unwrap()), "k={{secret:A}}&");
+        assert_eq!(join_pieces(&split("k=M1AM1&", "M1", "M1").unwrap()), "k={{secret:A}}&");
     }
 }

@@ -1,7 +1,10 @@
 //! Keeps connections open between requests.
 //!
-//! hyper-util's pool runs a task per connection, so a request would cross between tasks half a dozen times. Here it
-//! stays in the call's task.
+//! [`Pools`] holds the idle connections of all plugins under one limit, and a background task
+//! closes those that have expired. A [`Pool`] is one plugin version's share of them.
+//!
+//! We don't use hyper-util's pool, because it runs a task per connection, so a request would switch
+//! between tasks half a dozen times. Here a request stays in the call's task.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
@@ -16,7 +19,7 @@ use super::resend::IDLE_MAX_WITHOUT_RESEND;
 use crate::call::deadline::CallDeadline;
 use crate::guard::destination::Destination;
 
-/// Each connection is a file, and a process may have only 1,024 files by default.
+/// Each connection takes a file descriptor, and a process may have only 1,024 by default.
 const IDLE_CONNECTIONS_MAX: usize = 400;
 /// How often connections that are too old, or that their target has closed, are removed.
 const SWEEP_EVERY: Duration = Duration::from_secs(2);
@@ -29,6 +32,7 @@ pub struct Pools {
 
 struct Idle {
     connections: IdleSet<Connection>,
+    /// Whether the task that removes expired connections is running.
     has_sweeper: bool,
 }
 
@@ -40,7 +44,7 @@ impl Default for Pools {
 }
 
 impl Pools {
-    /// Returns whether any connection is left.
+    /// Removes the connections that have expired or closed. Returns whether any connection is left.
     fn sweep(&self) -> bool {
         let (now, mut idle) = (Instant::now(), self.idle.lock());
         idle.connections.retain(|_, since, connection| now < connection.expires(since) && connection.is_idle());
@@ -93,8 +97,9 @@ impl Pool {
         self.pools.idle.lock().connections.remove_destination(self.owner, destination);
     }
 
-    /// Takes a connection back after its upload and the head of the response. Most bodies arrive with their head; a task
-    /// reads the others, until the body is dropped or the deadline passes.
+    /// Returns a connection to the pool, once its request was written and the head of the response
+    /// has arrived. Most bodies arrive with their head. Otherwise a task drives the connection
+    /// until the body has ended or is dropped, or until `deadline`.
     pub(crate) fn put_back(
         self: &Arc<Self>,
         destination: Destination,
@@ -102,7 +107,7 @@ impl Pool {
         deadline: CallDeadline,
     ) {
         if connection.is_idle() {
-            self.keep(destination, connection);
+            self.add_idle(destination, connection);
         } else if !connection.is_closed() {
             let pool = self.clone();
             tokio::spawn(async move {
@@ -111,13 +116,13 @@ impl Pool {
                     () = deadline.passed() => return,
                 }
                 if connection.is_idle() {
-                    pool.keep(destination, connection);
+                    pool.add_idle(destination, connection);
                 }
             });
         }
     }
 
-    fn keep(&self, destination: Destination, connection: Connection) {
+    fn add_idle(&self, destination: Destination, connection: Connection) {
         let mut idle = self.pools.idle.lock();
         let evicted = idle.connections.push(self.owner, destination, Instant::now(), connection);
         let has_sweeper = std::mem::replace(&mut idle.has_sweeper, true);
@@ -140,7 +145,7 @@ impl Drop for Pool {
 mod tests {
     use tokio::net::{TcpListener, TcpStream};
 
-    use super::super::carrier::Carrier;
+    use super::super::socket::Socket;
     use super::*;
 
     /// Returns a pool with one idle connection, and pauses the clock.
@@ -152,7 +157,7 @@ mod tests {
             (Pool::new(Arc::default()), Destination::of(&"http://a.test".parse().unwrap()).unwrap());
         pool.put_back(
             destination.clone(),
-            Connection::over(Carrier::Plain(tcp)).await.unwrap(),
+            Connection::handshake(Socket::Plain(tcp)).await.unwrap(),
             CallDeadline::fixed(Instant::now()),
         );
         (pool, destination, listener)

@@ -1,5 +1,12 @@
-//! The progress of a connection's current request, which hyper does not report: how much of it was written, and the
-//! status of its response.
+//! Tracks the progress of a connection's current request, which hyper doesn't report.
+//!
+//! `stream.rs` reports each read and write on the socket, and [`TrackedBody`] reports the end of
+//! the request's body. That tells us:
+//!
+//! - whether the upload has finished, for `early_response.rs`
+//! - the status of a response whose head is invalid or incomplete, for `receipt.rs`
+//! - whether the request can be resent after its connection has died, and with which bytes, for
+//!   `resend.rs`
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -11,7 +18,7 @@ use http_body::{Body, Frame, SizeHint};
 use parking_lot::Mutex;
 
 use super::body::RequestBody;
-use super::carrier::Carrier;
+use super::socket::Socket;
 use super::receipt::RawStatus;
 use super::resend::REQUEST_BYTES_MAX;
 use crate::call::error::EgressError;
@@ -19,39 +26,42 @@ use crate::call::error::EgressError;
 /// The length of the header of an HTTP/2 frame.
 const FRAME_HEADER_BYTES: usize = 9;
 
-/// A request of more bytes may wait in socket buffers long after it was written.
+/// A larger request may wait in socket buffers long after it was written.
 const SMALL_BYTES_MAX: usize = 64 << 10;
 
-/// Shared by a connection, its stream and the body of its request.
+/// A handle to the progress. A connection, its stream and the body of its request share it.
 #[derive(Clone, Default)]
-pub(crate) struct Progress(Arc<Mutex<Current>>);
+pub(crate) struct Progress(Arc<Mutex<State>>);
 
 #[derive(Default)]
-struct Current {
+struct State {
     upload: Upload,
     written_bytes: usize,
-    /// None until the first byte of the request is written: earlier bytes are no response to it.
+    /// Parses the response's status. `None` until the first byte of the request is written, because
+    /// earlier bytes aren't a response to it.
     response: Option<RawStatus>,
     is_reset: bool,
-    /// The first bytes that the target sent on this connection.
-    opening: Vec<u8>,
+    /// The first bytes that the target sent on this connection, to recognize HTTP/2.
+    first_bytes: Vec<u8>,
     resend: Resend,
     /// The bytes of the request so far, while a resend is possible. The allocation is reused.
     copy: Vec<u8>,
-    /// The connection that the copy was resent on, until the stream takes it.
-    replacement: Option<Carrier>,
+    /// The new socket that the copy was resent on, until the stream takes it.
+    replacement: Option<Socket>,
 }
 
+/// Whether the current request can be sent again on a new socket.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 enum Resend {
     #[default]
     Impossible,
-    /// The copy is complete, and the target has not sent a byte.
+    /// The copy has every byte that was written, and the target hasn't sent a byte.
     Possible,
-    /// The connection is dead.
+    /// The connection is dead, and the copy is waiting to be resent.
     Needed,
 }
 
+/// How far the request has been written.
 #[derive(Default)]
 enum Upload {
     /// More of the body is to come.
@@ -66,78 +76,80 @@ enum Upload {
 }
 
 impl Progress {
-    /// Begins the next request.
+    /// Resets the progress for the next request, and wraps its body.
     pub(crate) fn track(&self, request: Request<RequestBody>, may_resend: bool) -> Request<TrackedBody> {
         let sends_no_body = match request.body().size_hint().exact() {
             Some(length) => length == 0,
             // hyper never reads such a body.
             None => matches!(*request.method(), Method::GET | Method::HEAD),
         };
-        let mut current = self.0.lock();
-        current.upload = if sends_no_body { Upload::Buffered } else { Upload::Open };
-        current.written_bytes = 0;
-        current.response = None;
-        current.resend = if may_resend { Resend::Possible } else { Resend::Impossible };
-        current.copy.clear();
+        let mut state = self.0.lock();
+        state.upload = if sends_no_body { Upload::Buffered } else { Upload::Open };
+        state.written_bytes = 0;
+        state.response = None;
+        state.resend = if may_resend { Resend::Possible } else { Resend::Impossible };
+        state.copy.clear();
         request.map(|body| TrackedBody { body, progress: self.clone() })
     }
 
-    /// Returns whether the request can still be resent.
+    /// Records bytes that were written to the socket. Returns whether the request can still be
+    /// resent.
     pub(crate) fn note_write(&self, bytes: &[u8]) -> bool {
-        let mut current = self.0.lock();
-        current.written_bytes = current.written_bytes.saturating_add(bytes.len());
-        current.response.get_or_insert_default();
-        let is_resendable = current.resend == Resend::Possible && current.written_bytes <= REQUEST_BYTES_MAX;
+        let mut state = self.0.lock();
+        state.written_bytes = state.written_bytes.saturating_add(bytes.len());
+        state.response.get_or_insert_default();
+        let is_resendable = state.resend == Resend::Possible && state.written_bytes <= REQUEST_BYTES_MAX;
         if is_resendable {
-            current.copy.extend_from_slice(bytes);
+            state.copy.extend_from_slice(bytes);
         } else {
-            current.resend = Resend::Impossible;
+            state.resend = Resend::Impossible;
         }
         is_resendable
     }
 
-    /// Notes that the connection has ended. Returns whether the request will be resent.
+    /// Records that the connection has ended, and requests a resend if one is possible. Returns
+    /// whether it is.
     pub(crate) fn ask_for_resend(&self) -> bool {
-        let mut current = self.0.lock();
-        let is_needed = current.resend == Resend::Possible && current.written_bytes > 0;
-        current.resend = if is_needed { Resend::Needed } else { Resend::Impossible };
+        let mut state = self.0.lock();
+        let is_needed = state.resend == Resend::Possible && state.written_bytes > 0;
+        state.resend = if is_needed { Resend::Needed } else { Resend::Impossible };
         is_needed
     }
 
-    /// Returns the bytes to resend, once, if the connection is dead.
+    /// Returns the bytes to resend if a resend was requested. It returns them only once.
     pub(crate) fn take_copy(&self) -> Option<Vec<u8>> {
-        let mut current = self.0.lock();
-        (current.resend == Resend::Needed).then(|| {
-            current.resend = Resend::Impossible;
-            std::mem::take(&mut current.copy)
+        let mut state = self.0.lock();
+        (state.resend == Resend::Needed).then(|| {
+            state.resend = Resend::Impossible;
+            std::mem::take(&mut state.copy)
         })
     }
 
-    /// Continues the request on a connection that the copy was written to.
-    pub(crate) fn replace(&self, carrier: Carrier) {
-        let mut current = self.0.lock();
-        current.replacement = Some(carrier);
-        current.is_reset = false;
+    /// Gives the stream the new socket, after the copy was written to it.
+    pub(crate) fn replace(&self, socket: Socket) {
+        let mut state = self.0.lock();
+        state.replacement = Some(socket);
+        state.is_reset = false;
     }
 
-    pub(crate) fn take_replacement(&self) -> Option<Carrier> {
+    pub(crate) fn take_replacement(&self) -> Option<Socket> {
         self.0.lock().replacement.take()
     }
 
-    /// All buffers above the socket are empty.
+    /// Records that the buffers of hyper and TLS were flushed to the socket.
     pub(crate) fn note_flush(&self) {
-        let mut current = self.0.lock();
-        if matches!(current.upload, Upload::Buffered) && current.response.is_some() {
-            current.upload = Upload::Written;
+        let mut state = self.0.lock();
+        if matches!(state.upload, Upload::Buffered) && state.response.is_some() {
+            state.upload = Upload::Written;
         }
     }
 
     pub(crate) fn note_read(&self, bytes: &[u8]) {
-        let mut current = self.0.lock();
-        current.resend = Resend::Impossible;
-        let missing = FRAME_HEADER_BYTES - current.opening.len();
-        current.opening.extend(bytes.iter().take(missing));
-        if let Some(response) = &mut current.response {
+        let mut state = self.0.lock();
+        state.resend = Resend::Impossible;
+        let missing = FRAME_HEADER_BYTES - state.first_bytes.len();
+        state.first_bytes.extend(bytes.iter().take(missing));
+        if let Some(response) = &mut state.response {
             response.scan(bytes);
         }
     }
@@ -146,18 +158,19 @@ impl Progress {
         self.0.lock().is_reset = true;
     }
 
-    /// The target has closed the connection and accepts no more bytes.
+    /// Returns whether the target has closed the connection and accepts no more bytes.
     pub(crate) fn is_reset(&self) -> bool {
         self.0.lock().is_reset
     }
 
-    /// Closing the connection now would cut the request short.
+    /// Returns whether closing the connection now would truncate the request.
     pub(crate) fn is_uploading(&self) -> bool {
-        let current = self.0.lock();
-        !matches!(current.upload, Upload::Written) && !current.is_reset
+        let state = self.0.lock();
+        !matches!(state.upload, Upload::Written) && !state.is_reset
     }
 
-    /// The response may have overtaken the request, even if the operating system has all of it.
+    /// Returns whether the response may have arrived before the target had the whole request. With
+    /// a large request, that is possible even if the operating system has all of it.
     pub(crate) fn may_be_early(&self) -> bool {
         self.is_uploading() || self.0.lock().written_bytes > SMALL_BYTES_MAX
     }
@@ -170,9 +183,10 @@ impl Progress {
         }
     }
 
-    /// Returns whether the target began with HTTP/2's frame SETTINGS or GOAWAY.
+    /// Returns whether the target began with an HTTP/2 frame of the type SETTINGS (4) or GOAWAY
+    /// (7).
     pub(crate) fn is_http2(&self) -> bool {
-        matches!(self.0.lock().opening[..], [0, _, _, 4 | 7, 0, 0, 0, 0, 0])
+        matches!(self.0.lock().first_bytes[..], [0, _, _, 4 | 7, 0, 0, 0, 0, 0])
     }
 
     /// The final status of the response, even if the rest of its head is invalid.

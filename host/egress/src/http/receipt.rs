@@ -1,15 +1,20 @@
-//! Receipts: responses whose status is enough.
+//! Handles responses that break off after their status.
 //!
-//! A target that responded 200 has the message. If its response then breaks off, is too large or has an odd header, a
-//! failure would send it the same message at every attempt.
+//! A target that responded 200 to a write has the message. If the response is then incomplete, too
+//! large or has an invalid header, failing the request would deliver the message again on every
+//! attempt. So the guest gets the status and whatever has arrived, with an `outboxd-cut` header
+//! that says what went wrong.
+//!
+//! A response whose status is enough in this way is called a *receipt*. That is every response
+//! except a successful read.
 
 use http::header::{HeaderMap, HeaderName, HeaderValue};
 use http::{Method, StatusCode};
 
 use crate::call::error::EgressError;
 
-/// Tells the guest why a response is incomplete.
-const CUT: HeaderName = HeaderName::from_static("outboxd-cut");
+/// The header that tells the guest why a response is incomplete.
+const CUT_HEADER: HeaderName = HeaderName::from_static("outboxd-cut");
 /// The length of `HTTP/1.1 200` and the byte that ends the status.
 const STATUS_BYTES: usize = 13;
 
@@ -20,9 +25,9 @@ pub fn is_receipt(method: &Method, status: StatusCode) -> bool {
 }
 
 /// Marks a response as incomplete, so that a plugin does not mistake a missing body for an empty one.
-pub(crate) fn mark_cut(headers: &mut HeaderMap, error: &EgressError) {
+pub(crate) fn mark_truncated(headers: &mut HeaderMap, error: &EgressError) {
     let why = HeaderValue::from_str(&error.to_string());
-    headers.insert(CUT, why.unwrap_or(HeaderValue::from_static("it broke off")));
+    headers.insert(CUT_HEADER, why.unwrap_or(HeaderValue::from_static("it broke off")));
 }
 
 /// Finds the final status in the bytes of a response, however they are split and even if the rest of the head is
@@ -31,13 +36,15 @@ pub(crate) fn mark_cut(headers: &mut HeaderMap, error: &EgressError) {
 pub(crate) struct RawStatus {
     /// The first bytes of the current head.
     start: [u8; STATUS_BYTES],
+    /// The number of bytes in `start` so far.
     length: usize,
-    /// Within an interim head: the last line has no text so far.
+    /// Whether the current line has no text so far. An empty line ends an interim (1xx) response,
+    /// after which the search starts again.
     is_line_empty: bool,
 }
 
 impl RawStatus {
-    /// Takes the next bytes of the response.
+    /// Reads the next bytes of the response.
     pub(crate) fn scan(&mut self, bytes: &[u8]) {
         for &byte in bytes {
             if self.length == 0 && matches!(byte, b'\r' | b'\n') {
@@ -58,7 +65,7 @@ impl RawStatus {
         }
     }
 
-    /// None if no final response has begun.
+    /// Returns `None` if no final response has begun.
     pub(crate) fn status(&self) -> Option<StatusCode> {
         self.current().filter(|status| !status.is_informational())
     }
@@ -67,6 +74,7 @@ impl RawStatus {
         self.current().is_some_and(|status| status.is_informational())
     }
 
+    /// Parses the status of the current head, which may be an interim one.
     fn current(&self) -> Option<StatusCode> {
         match self.start[..self.length].strip_prefix(b"HTTP/1.")? {
             [b'0' | b'1', b' ', digits @ .., b' ' | b'\r' | b'\n'] | [b'0' | b'1', b' ', digits @ ..] => {

@@ -10,23 +10,26 @@ use http_body_util::BodyExt as _;
 
 use super::body::RequestBody;
 use crate::call::error::EgressError;
-use crate::call::request_record::Record;
+use crate::call::request_record::RequestRecord;
 
-pub(super) fn recorded(body: RequestBody, record: &Arc<Record>) -> RequestBody {
+/// Wraps a body so that `record` captures what is read from it.
+pub(super) fn recorded(body: RequestBody, record: &Arc<RequestRecord>) -> RequestBody {
     let body = RecordedBody { body, record: record.clone() };
-    body.keep(&[]);
+    // An empty body may never be polled, so its end is recorded now.
+    body.capture(&[]);
     body.boxed_unsync()
 }
 
 struct RecordedBody {
     body: RequestBody,
-    record: Arc<Record>,
+    record: Arc<RequestRecord>,
 }
 
 impl RecordedBody {
-    /// A body of known length is not polled after its last byte.
-    fn keep(&self, data: &[u8]) {
-        self.record.keep_sent(data, self.size_hint().exact() == Some(0));
+    /// Captures a chunk. It also checks for the end, because a body of known length is not polled
+    /// after its last byte.
+    fn capture(&self, data: &[u8]) {
+        self.record.capture_request_body(data, self.size_hint().exact() == Some(0));
     }
 }
 
@@ -37,9 +40,9 @@ impl Body for RecordedBody {
     fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, EgressError>>> {
         let frame = ready!(Pin::new(&mut self.body).poll_frame(cx));
         match &frame {
-            Some(Ok(frame)) => frame.data_ref().into_iter().for_each(|data| self.keep(data)),
+            Some(Ok(frame)) => frame.data_ref().into_iter().for_each(|data| self.capture(data)),
             Some(Err(_)) => {}
-            None => self.record.keep_sent(&[], true),
+            None => self.record.capture_request_body(&[], true),
         }
         Poll::Ready(frame)
     }

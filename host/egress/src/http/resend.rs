@@ -13,10 +13,10 @@ use http::Request;
 use http::header::HeaderName;
 use http_body::Body;
 
-/// The largest request that is kept for a resend, with its head. Bytes. It fits into a target's receive buffer, so a
-/// live target acknowledges it even if the application is too busy to read.
+/// The size of the largest request that can be resent, including its head. It fits into a target's
+/// receive buffer, so a live target acknowledges it even if the application is too busy to read.
 pub(super) const REQUEST_BYTES_MAX: usize = 32 << 10;
-/// Leaves room for the head. Bytes.
+/// The size of the largest body that can be resent, which leaves room for the head.
 const BODY_BYTES_MAX: u64 = 24 << 10;
 /// A reused connection counts as dead if TCP gets no acknowledgement of a resendable request for this long.
 pub(super) const ACK_TIMEOUT: Duration = Duration::from_secs(2);
@@ -25,7 +25,8 @@ pub(super) const IDLE_MAX_WITHOUT_RESEND: Duration = Duration::from_secs(1);
 
 static IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
 
-/// A body of unknown length counts as small. It loses its resend if it grows beyond [`REQUEST_BYTES_MAX`].
+/// Returns whether a request is small enough and safe to repeat. A body of unknown length counts as
+/// small, but can't be resent once it grows beyond [`REQUEST_BYTES_MAX`].
 pub(super) fn is_resendable(request: &Request<impl Body>) -> bool {
     request.body().size_hint().lower() <= BODY_BYTES_MAX
         && (request.method().is_idempotent() || request.headers().contains_key(&IDEMPOTENCY_KEY))

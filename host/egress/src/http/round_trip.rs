@@ -1,4 +1,11 @@
-//! One admitted request on the network: from choosing a connection to the head of the response.
+//! Sends one admitted request, and waits for the head of its response.
+//!
+//! [`CallEgress::round_trip`] does the work that may need the body: it checks for placeholders, and
+//! adds signatures and credentials. Then [`CallEgress::send_on_network`] takes a pooled connection
+//! or opens one, sends the request, and returns the connection to the pool.
+//!
+//! Rarely used futures are boxed here. Otherwise their state would be part of every request's
+//! future, and be copied with it.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -14,94 +21,99 @@ use outboxd_core::in_doubt::Arrival;
 use tokio::time::{Instant, timeout_at};
 use tracing::debug;
 
-use super::authenticate::Chosen;
+use super::authenticate::ChosenCredential;
 use super::aws::sigv4::AwsSigner;
 use super::body::{IncomingBody, RequestBody, empty};
-use super::carrier::Carrier;
+use super::socket::Socket;
 use super::connection::{Connection, SendError, to_origin_form};
 use super::connector::Connector;
 use super::endpoint::ToEndpoint;
 use super::pool::Pool;
-use super::receipt::{is_receipt, mark_cut};
+use super::receipt::{is_receipt, mark_truncated};
 use super::timeouts::Waits;
 use super::{aws, early_response, failure, resend};
-use crate::call::budget::CallEgress;
+use crate::call::state::CallEgress;
 use crate::call::error::EgressError;
 use crate::call::gateway::Transport;
 use crate::call::target_health::is_target_failure;
-use crate::call::writes::{Sending, arrival_without_response};
+use crate::call::at_most_once::{TrackedSend, arrival_without_response};
 use crate::guard::destination::Destination;
 
 /// The result of sending a request on one connection.
-enum Sent {
+enum SendResult {
     Response(Response<IncomingBody>),
-    /// The head is invalid or incomplete, but its status is a receipt.
+    /// The head is invalid or incomplete, but its status has arrived and is enough (see
+    /// `receipt.rs`).
     StatusOnly(Response<IncomingBody>, EgressError),
     /// None of the request was written.
     Unwritten(Box<Request<RequestBody>>, EgressError),
     Failed(EgressError),
 }
 
-impl Sent {
-    fn end(&self, sending: Sending<'_>) {
+impl SendResult {
+    /// Records whether the request may have arrived, for `retry.at_most_once`.
+    fn record_arrival(&self, tracked_send: TrackedSend<'_>) {
         match self {
-            Sent::Response(response) | Sent::StatusOnly(response, _) => sending.end_with_response(response),
-            Sent::Unwritten(..) => sending.end(|| Arrival::No),
-            Sent::Failed(error) if failure::is_rejected_certificate(error) => sending.end(|| Arrival::No),
-            Sent::Failed(error) => sending.end(|| arrival_without_response(error)),
+            SendResult::Response(response) | SendResult::StatusOnly(response, _) => tracked_send.end_with_response(response),
+            SendResult::Unwritten(..) => tracked_send.end(|| Arrival::No),
+            SendResult::Failed(error) if failure::is_rejected_certificate(error) => tracked_send.end(|| Arrival::No),
+            SendResult::Failed(error) => tracked_send.end(|| arrival_without_response(error)),
         }
     }
 }
 
 impl CallEgress {
+    /// Completes an admitted request, and sends it to the network or to a test case's mock target.
     pub(crate) async fn round_trip(
         &self,
         destination: &Destination,
         mut request: Request<RequestBody>,
         waits: Waits,
     ) -> Result<Response<IncomingBody>, EgressError> {
-        let may_be_customers_text = request.extensions().get::<ToEndpoint>().is_some() && self.marker.lock().is_none();
-        if self.may_have_placeholders() && !may_be_customers_text {
+        // A body for a customer endpoint may contain `{{secret:NAME}}` as the customer's own data,
+        // so it is only checked if the call uses a marker.
+        let may_be_customer_data = request.extensions().get::<ToEndpoint>().is_some() && self.marker.lock().is_none();
+        if self.may_have_placeholders() && !may_be_customer_data {
             request = Box::pin(self.check_body(request)).await?;
         }
         if self.gateway.at_most_once && !request.method().is_safe() {
-            request = Box::pin(Self::identified(request)).await?;
+            request = Box::pin(Self::with_content_hash(request)).await?;
         }
         let pool = match &self.gateway.transport {
             Transport::Network(pool) => pool,
-            Transport::Script(script) => {
-                let credential = request.extensions().get::<Chosen>().map(|chosen| chosen.grant.name.clone());
-                let sending = self.begin_request(&request, destination)?;
-                let sent = Box::pin(script.answer(request, credential, self.gateway.endpoint_signature.as_ref())).await;
+            Transport::Mock(script) => {
+                let credential = request.extensions().get::<ChosenCredential>().map(|chosen| chosen.grant.name.clone());
+                let tracked_send = self.begin_request(&request, destination)?;
+                let sent = Box::pin(script.respond(request, credential, self.gateway.endpoint_signature.as_ref())).await;
                 match &sent {
-                    Ok(response) => sending.end_with_response(response),
+                    Ok(response) => tracked_send.end_with_response(response),
                     Err(EgressError::Dns(_) | EgressError::Connect(_) | EgressError::Tls(_)) => {
-                        sending.end(|| Arrival::No)
+                        tracked_send.end(|| Arrival::No)
                     }
-                    Err(error) => sending.end(|| arrival_without_response(error)),
+                    Err(error) => tracked_send.end(|| arrival_without_response(error)),
                 }
                 return sent;
             }
         };
         if let Some(ToEndpoint(endpoint)) = request.extensions_mut().remove::<ToEndpoint>() {
-            request = Box::pin(self.signed_for(&endpoint, request)).await?;
+            request = Box::pin(self.sign_for_endpoint(&endpoint, request)).await?;
             let route = self.gateway.endpoint_route.as_ref();
             let (pool, connector) =
                 route.map_or((pool, &self.gateway.connector), |route| (&route.pool, &route.connector));
-            return Box::pin(self.exchange(pool, connector, destination, request, waits)).await;
+            return Box::pin(self.send_on_network(pool, connector, destination, request, waits)).await;
         }
-        let chosen = request.extensions_mut().remove::<Chosen>();
+        let chosen = request.extensions_mut().remove::<ChosenCredential>();
         if let Some(signer) = request.extensions_mut().remove::<AwsSigner>() {
-            request = Box::pin(aws::signed(request, &signer)).await?;
+            request = Box::pin(aws::sign_request(request, &signer)).await?;
         }
         match chosen {
             Some(chosen) => Box::pin(self.send_authenticated(pool, destination, request, chosen, waits)).await,
-            None => self.exchange(pool, &self.gateway.connector, destination, request, waits).await,
+            None => self.send_on_network(pool, &self.gateway.connector, destination, request, waits).await,
         }
     }
 
     /// Sends a finished request on a connection from `pool`, or on a new one from `connector`.
-    pub(crate) async fn exchange(
+    pub(crate) async fn send_on_network(
         &self,
         pool: &Arc<Pool>,
         connector: &Connector,
@@ -114,7 +126,6 @@ impl CallEgress {
         // Without this header a target may compress its response (RFC 9110, 12.5.3), and not every plugin decompresses.
         request.headers_mut().entry(ACCEPT_ENCODING).or_insert(HeaderValue::from_static("identity"));
         let is_resendable = resend::is_resendable(&request);
-        // Rare paths are boxed, or each request would copy their state along with its own.
         let connect = || connector.connect(destination, waits.connect).boxed();
         let reconnect = || {
             debug!(%destination, "a reused connection to {destination} is dead; resending on a new one");
@@ -122,33 +133,36 @@ impl CallEgress {
             connect()
         };
         loop {
-            // On a reused connection, a write that was lost looks the same as one that has arrived.
+            // With `retry.at_most_once`, a write gets a new connection. On a reused one, a write
+            // that was lost looks the same as one that has arrived.
             let needs_new_connection = self.gateway.at_most_once && !request.method().is_safe();
-            let kept = pool.take(destination, is_resendable).filter(|_| !needs_new_connection);
-            let was_kept = kept.is_some();
-            let mut connection = match kept {
+            let pooled = pool.take(destination, is_resendable).filter(|_| !needs_new_connection);
+            let is_reused = pooled.is_some();
+            let mut connection = match pooled {
                 Some(connection) => connection,
-                None => Box::pin(Connection::over(connect().await?)).await?,
+                None => Box::pin(Connection::handshake(connect().await?)).await?,
             };
-            let sending = self.begin_request(&request, destination)?;
-            self.effects.fetch_add(u32::from(!request.method().is_safe()), Ordering::Relaxed);
-            let reconnect = (was_kept && is_resendable).then_some(&reconnect);
-            let sent = send_on(&mut connection, request, reconnect, waits).await;
-            sent.end(sending);
+            let tracked_send = self.begin_request(&request, destination)?;
+            // A write counts as an effect from now on, unless it turns out that none of it was
+            // sent.
+            self.effect_count.fetch_add(u32::from(!request.method().is_safe()), Ordering::Relaxed);
+            let reconnect = (is_reused && is_resendable).then_some(&reconnect);
+            let sent = send_on_connection(&mut connection, request, reconnect, waits).await;
+            sent.record_arrival(tracked_send);
             let (mut response, is_reusable) = match sent {
-                Sent::Response(response) => (response, true),
-                Sent::StatusOnly(response, error) => {
+                SendResult::Response(response) => (response, true),
+                SendResult::StatusOnly(response, error) => {
                     self.remember(&error);
                     (response, false)
                 }
-                // The target had closed the idle connection.
-                Sent::Unwritten(unwritten, _) if was_kept => {
-                    self.effects.fetch_sub(u32::from(!unwritten.method().is_safe()), Ordering::Relaxed);
+                // The target had closed the idle connection. Nothing was sent, so try another one.
+                SendResult::Unwritten(unwritten, _) if is_reused => {
+                    self.effect_count.fetch_sub(u32::from(!unwritten.method().is_safe()), Ordering::Relaxed);
                     request = *unwritten;
                     continue;
                 }
-                Sent::Unwritten(_, error) | Sent::Failed(error) => {
-                    if was_kept && is_target_failure(&error) {
+                SendResult::Unwritten(_, error) | SendResult::Failed(error) => {
+                    if is_reused && is_target_failure(&error) {
                         pool.clear(destination);
                     }
                     return Err(error);
@@ -160,7 +174,8 @@ impl CallEgress {
                     Box::pin(early_response::finish_upload(&mut connection, response, download_left, waits)).await?;
             }
             if is_reusable && !connection.is_uploading() {
-                // The call must time out first, or it would blame its target for the closed connection.
+                // The pool may close the connection only after the call has timed out. Otherwise
+                // the call would blame its target for the closed connection.
                 pool.put_back(destination.clone(), connection, self.call_deadline().later_by(self.deadline));
             }
             return Ok(response);
@@ -168,48 +183,52 @@ impl CallEgress {
     }
 }
 
-/// hyper sends no length for an empty body, and some servers respond 411 to such a POST (RFC 9110, 8.6).
+/// Adds `content-length: 0` to a write without a body. hyper sends no length then, and some servers
+/// respond 411 to such a POST (RFC 9110, 8.6).
 fn announce_empty_body(request: &mut Request<RequestBody>) {
     if request.body().is_end_stream() && !request.method().is_safe() && request.method() != Method::DELETE {
         request.headers_mut().insert(CONTENT_LENGTH, HeaderValue::from_static("0"));
     }
 }
 
-async fn send_on<'a>(
+/// Sends a request on one connection, and waits for the head of the response until the timeout.
+async fn send_on_connection<'a>(
     connection: &mut Connection,
     request: Request<RequestBody>,
-    reconnect: Option<impl FnOnce() -> BoxFuture<'a, Result<Carrier, EgressError>>>,
+    reconnect: Option<impl FnOnce() -> BoxFuture<'a, Result<Socket, EgressError>>>,
     waits: Waits,
-) -> Sent {
+) -> SendResult {
     let method = request.method().clone();
     let progress = connection.progress();
-    let receipt = || progress.status().filter(|status| is_receipt(&method, *status));
+    let receipt_status = || progress.status().filter(|status| is_receipt(&method, *status));
     let until = waits.head_until(Instant::now());
     let mut head = pin!(connection.send(request, reconnect));
+    // If a sufficient status has arrived, stop waiting for the remaining head at `receipt_until`,
+    // so that the guest still has time to use it. Otherwise wait for the full timeout.
     let head = match timeout_at(until.min(waits.receipt_until), &mut head).await {
-        Err(_) if receipt().is_none() && waits.receipt_until < until => timeout_at(until, head).await,
+        Err(_) if receipt_status().is_none() && waits.receipt_until < until => timeout_at(until, head).await,
         head => head,
     };
     let error = match head {
         // The host asks for no upgrade, and a handler that checks `status < 300` would take 101 for a success.
         Ok(Ok(response)) if response.status().is_informational() => {
-            return Sent::Failed(EgressError::Protocol("the target switched protocols (status 101)".into()));
+            return SendResult::Failed(EgressError::Protocol("the target switched protocols (status 101)".into()));
         }
         Ok(Ok(response)) => {
             let broken = |error: hyper::Error| failure::of_exchange(&error, "in the middle of its response");
-            return Sent::Response(response.map(|body| body.map_err(broken).boxed_unsync()));
+            return SendResult::Response(response.map(|body| body.map_err(broken).boxed_unsync()));
         }
-        Ok(Err(SendError::Unwritten(request, error))) => return Sent::Unwritten(request, error),
+        Ok(Err(SendError::Unwritten(request, error))) => return SendResult::Unwritten(request, error),
         Ok(Err(SendError::Failed(error))) => error,
         Err(_) => EgressError::FirstByteTimeout,
     };
-    match receipt().filter(|_| is_target_failure(&error)) {
+    match receipt_status().filter(|_| is_target_failure(&error)) {
         Some(status) => {
             let mut response = Response::new(empty());
             *response.status_mut() = status;
-            mark_cut(response.headers_mut(), &error);
-            Sent::StatusOnly(response, error)
+            mark_truncated(response.headers_mut(), &error);
+            SendResult::StatusOnly(response, error)
         }
-        None => Sent::Failed(error),
+        None => SendResult::Failed(error),
     }
 }

@@ -1,4 +1,11 @@
-//! Checks a request against the policy and budget, fills in its secrets and sends it.
+//! The two steps of sending a plugin's HTTP request.
+//!
+//! [`CallEgress::admit`] checks the request against the grants and the budget, and fills in the
+//! secrets of its headers. It doesn't use the network. [`CallEgress::send`] then waits for pacing,
+//! passes the request to `round_trip.rs`, and records the result.
+//!
+//! What `admit` decides, such as the credential or the customer endpoint, is attached to the
+//! request as `http` extensions.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -23,25 +30,26 @@ use super::timeouts::Waits;
 use super::unfilled::{Buffered, Place};
 use super::url::Url;
 use crate::call::blame::Asked;
-use crate::call::budget::CallEgress;
+use crate::call::state::CallEgress;
 use crate::call::error::EgressError;
 use crate::call::gateway::Transport;
-use crate::call::request_record::Record;
-use crate::call::target_health::{Awaited, Signal};
+use crate::call::request_record::RequestRecord;
+use crate::call::target_health::{PendingResponse, HealthSignal};
 use crate::guard::credentials;
 use crate::guard::destination::Destination;
 use crate::guard::policy;
 use crate::mock::http::{RequestLine, WrittenUrl};
 
-/// A request that passed the guard and may be sent.
-pub struct Ticket {
+/// A request that has passed the checks and may be sent. It doesn't have its body yet.
+pub struct AdmittedRequest {
     destination: Destination,
     request: Request<()>,
+    /// Counts the request towards `limits.requests_at_once`.
     in_flight: OwnedSemaphorePermit,
-    pub(super) record: Arc<Record>,
+    pub(super) record: Arc<RequestRecord>,
 }
 
-impl Ticket {
+impl AdmittedRequest {
     pub(crate) fn method(&self) -> &Method {
         self.request.method()
     }
@@ -50,8 +58,8 @@ impl Ticket {
         self.request.extensions_mut().insert(Buffered);
     }
 
-    /// Abandons the request.
-    pub(crate) fn end(self, error: &EgressError) {
+    /// Records why the request won't be sent.
+    pub(crate) fn abandon(self, error: &EgressError) {
         self.record.fail(error);
     }
 }
@@ -59,30 +67,31 @@ impl Ticket {
 impl CallEgress {
     /// Checks a request's URL and headers against the grant and the budget, without using the network. Secrets are
     /// filled in last.
-    pub fn admit(&self, method: Method, url: Url, headers: HeaderMap) -> Result<Ticket, EgressError> {
+    pub fn admit(&self, method: Method, url: Url, headers: HeaderMap) -> Result<AdmittedRequest, EgressError> {
         self.watch_headers(&headers);
         self.set_last_response(None);
         let is_for_endpoint = self.is_for_endpoint(&url);
         let endpoint =
             self.recipient.as_ref().filter(|_| is_for_endpoint).inspect(|endpoint| self.watch_endpoint(endpoint));
-        let shown = endpoint.map_or(&url.written, |endpoint| &endpoint.url);
-        let record = self.record_request(&method, shown, Some(&headers), endpoint.is_some());
+        let recorded_url = endpoint.map_or(&url.written, |endpoint| &endpoint.url);
+        let record = self.record_request(&method, recorded_url, Some(&headers), endpoint.is_some());
         self.last_response.set(&record);
         if endpoint.is_some() {
             self.last_response.mark_as_to_endpoint(&record);
         }
-        let admitted = match is_for_endpoint {
-            true => self.try_admit_to_endpoint(method, url, headers),
-            false => self.try_admit(method, url, headers),
+        let admitted = if is_for_endpoint {
+            self.try_admit_to_endpoint(method, url, headers)
+        } else {
+            self.try_admit(method, url, headers)
         };
         match admitted {
             Ok((destination, mut request, in_flight)) => {
                 let user_agent = HeaderValue::from_static(concat!("outboxd/", env!("CARGO_PKG_VERSION")));
                 request.headers_mut().entry(USER_AGENT).or_insert(user_agent);
-                if let Transport::Script(_) = self.gateway.transport {
-                    request.extensions_mut().insert(RequestLine(record.line()));
+                if let Transport::Mock(_) = self.gateway.transport {
+                    request.extensions_mut().insert(RequestLine(record.history_line()));
                 }
-                Ok(Ticket { destination, request, in_flight, record })
+                Ok(AdmittedRequest { destination, request, in_flight, record })
             }
             Err(error) => {
                 record.fail(&error);
@@ -91,8 +100,9 @@ impl CallEgress {
         }
     }
 
-    /// Redacts the credentials in a guest's headers. A signature that an AWS SDK made with dummy keys is none, and
-    /// redacting it would mask the names of the signed headers in AWS's errors.
+    /// Tells the redactor about the credentials in a guest's headers. A signature that an AWS SDK
+    /// made with dummy keys is left out. It isn't secret, and redacting it would mask the names of
+    /// the signed headers in AWS's errors.
     fn watch_headers(&self, headers: &HeaderMap) {
         let is_signed = || headers.get(AUTHORIZATION).is_some_and(|value| value.as_bytes().starts_with(b"AWS4-"));
         if self.gateway.policy.credentials.is_empty() || !is_signed() {
@@ -103,6 +113,7 @@ impl CallEgress {
         self.redactor.watch_headers(&others);
     }
 
+    /// Admits a request that doesn't go to a customer endpoint.
     fn try_admit(
         &self,
         method: Method,
@@ -110,14 +121,16 @@ impl CallEgress {
         headers: HeaderMap,
     ) -> Result<(Destination, Request<()>, OwnedSemaphorePermit), EgressError> {
         let destination = self.gateway.policy.admit(&method, &url.uri).map_err(|error| {
-            // A host that a secret names does not come from the message.
+            // If the URL contains a secret, the host may come from that secret, so the message
+            // isn't blamed for it.
             let host = url.uri.host().filter(|_| url.secrets.is_empty());
             self.noted_about(error, Asked::Host(host.unwrap_or_default()))
         })?;
-        let admitted = self.try_admit_to(&destination, url.uri.path(), headers).map_err(|error| self.noted(error));
+        let admitted = self.admit_headers(&destination, url.uri.path(), headers).map_err(|error| self.noted(error));
         let (headers, in_flight) = admitted?;
         let chosen =
             self.choose_credential(&destination, url.uri.path(), &headers).map_err(|error| self.noted(error))?;
+        // An AWS credential takes precedence over the keys that a placeholder names.
         let signer = match &chosen {
             Some(chosen) if chosen.scope.is_some() => None,
             _ => self.aws_signer(&headers, &destination).map_err(|error| self.noted(error))?,
@@ -126,7 +139,7 @@ impl CallEgress {
         *request.method_mut() = method;
         *request.uri_mut() = url.uri;
         *request.headers_mut() = headers;
-        if let Transport::Script(_) = self.gateway.transport {
+        if let Transport::Mock(_) = self.gateway.transport {
             request.extensions_mut().insert(WrittenUrl(url.written));
         }
         if let Some(signer) = signer {
@@ -151,7 +164,7 @@ impl CallEgress {
                 return Err(self.noted(EgressError::Denied("a secret is never sent to a customer endpoint".into())));
             }
         }
-        let (destination, uri, headers) = self.address_endpoint(&method, &url, headers)?;
+        let (destination, uri, headers) = self.rewrite_for_endpoint(&method, &url, headers)?;
         let in_flight = self.start_request().map_err(|error| self.noted(error))?;
         let mut request = Request::new(());
         *request.method_mut() = method;
@@ -163,22 +176,25 @@ impl CallEgress {
         Ok((destination, request, in_flight))
     }
 
-    /// Charges a request to the budget.
+    /// Charges a request to the budget, and takes one of the permits for requests in flight.
     fn start_request(&self) -> Result<OwnedSemaphorePermit, EgressError> {
-        self.spend()?;
+        self.charge_request()?;
         self.in_flight.clone().try_acquire_owned().map_err(|_| EgressError::RequestsSpent)
     }
 
-    /// The checks that follow once the destination is granted.
-    fn try_admit_to(
+    /// Removes the reserved headers, charges the request to the budget, and fills in the secrets of
+    /// the other headers. The destination must already be granted.
+    fn admit_headers(
         &self,
         destination: &Destination,
         path: &str,
         headers: HeaderMap,
     ) -> Result<(HeaderMap, OwnedSemaphorePermit), EgressError> {
-        let mut headers = policy::strip(headers)?;
+        let mut headers = policy::strip_reserved_headers(headers)?;
         let in_flight = self.start_request()?;
         let may_have_placeholders = self.may_have_placeholders();
+        // A credential overwrites `authorization`, so its value needs no check for stray
+        // placeholders.
         let is_replaced = |name: &HeaderName| {
             name == AUTHORIZATION && credentials::choose(&self.gateway.policy.credentials, destination, path).is_some()
         };
@@ -192,13 +208,13 @@ impl CallEgress {
             if text.contains('{') && is_credential_name(name.as_str()) {
                 self.check_credential_header(&text)?;
             }
-            match self.placeholders(&text) {
+            match self.split_at_placeholders(&text) {
                 Some(_) if text.as_bytes() != value.as_bytes() => {
                     return Err(EgressError::Denied("a header with a secret's placeholder must be valid UTF-8".into()));
                 }
                 Some(pieces) => {
                     self.check_pieces(&pieces, place)?;
-                    *value = self.fill_in((name, &text), &pieces, destination)?;
+                    *value = self.fill_in_header((name, &text), &pieces, destination)?;
                 }
                 None if is_replaced(name) => {}
                 None => self.check_unfilled(value.as_bytes(), place)?,
@@ -208,7 +224,7 @@ impl CallEgress {
     }
 
     /// Returns a header's value with its secrets filled in.
-    fn fill_in(
+    fn fill_in_header(
         &self,
         header: (&HeaderName, &str),
         pieces: &[Piece<'_>],
@@ -219,11 +235,11 @@ impl CallEgress {
             match piece {
                 Piece::Text(text) => filled.push_str(text),
                 Piece::Secret(name) => {
-                    self.may_carry(name, destination)?;
-                    self.check_source(name, Some(header))?;
+                    self.check_secret_grant(name, destination)?;
+                    self.check_placeholder_source(name, Some(header))?;
                     let secret = self.secret(name)?;
                     match self.gateway.transport {
-                        Transport::Script(_) => filled.push_str(&placeholders::literal(name)),
+                        Transport::Mock(_) => filled.push_str(&placeholders::plain_placeholder(name)),
                         Transport::Network(_) => {
                             self.redactor.watch_secret(&secret);
                             filled.push_str(secret.expose_secret());
@@ -242,11 +258,11 @@ impl CallEgress {
     /// Sends an admitted request and waits for the response head.
     pub async fn send(
         &self,
-        ticket: Ticket,
+        admitted: AdmittedRequest,
         body: RequestBody,
         waits: Waits,
     ) -> Result<Response<ResponseBody>, EgressError> {
-        let Ticket { destination, request, in_flight, record } = ticket;
+        let AdmittedRequest { destination, request, in_flight, record } = admitted;
         let started = Instant::now();
         let method = request.method().clone();
         let endpoint = request.extensions().get::<ToEndpoint>().cloned();
@@ -256,35 +272,39 @@ impl CallEgress {
             Some(_) => pacing::Destination::endpoint(target),
             None => pacing::Destination::new(target, credential, request.uri().path(), key),
         };
-        let turn = self.take_turn(paced_as, !method.is_safe(), waits.until).await;
-        let body = if record.lacks_body() { recorded(body, &record) } else { body };
-        let awaited = Awaited::new(&self.target_status);
+        let pacing_id = self.wait_for_pacing(paced_as, !method.is_safe(), waits.until).await;
+        let body = if record.is_request_body_pending() { recorded(body, &record) } else { body };
+        let pending = PendingResponse::new(&self.target_status);
         let sent = self.round_trip(&destination, request.map(|()| body), waits).await;
         let is_unauthorized = match &sent {
             Ok(response) => matches!(response.status(), StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN),
             Err(error) => matches!(error, EgressError::Unavailable(_)),
         };
-        credential.filter(|_| is_unauthorized).inspect(|credential| self.contacts.lock().add(*credential));
+        // A failure is blamed on the dependency that was added last, so add the credential again.
+        if is_unauthorized && let Some(credential) = credential {
+            self.contacts.lock().add(credential);
+        }
         match &sent {
             Ok(response) => {
                 let status = response.status().as_u16();
                 if let Some(ToEndpoint(endpoint)) = &endpoint {
                     *endpoint.contact.lock() = Contact::Status(status);
                 }
-                let (signal, reply) = Signal::of(response.status(), response.headers(), SystemTime::now());
-                self.end_turn(turn, reply);
+                let (signal, reply) = HealthSignal::of(response.status(), response.headers(), SystemTime::now());
+                self.report_to_pacing(pacing_id, reply);
                 let is_invalid = matches!(status, 400 | 413 | 415 | 422) && !method.is_safe();
-                self.rejected.fetch_add(is_invalid.into(), Ordering::Relaxed);
-                awaited.end(signal);
+                self.rejected_count.fetch_add(is_invalid.into(), Ordering::Relaxed);
+                pending.end(signal);
                 debug!(%method, %destination, status, ms = started.elapsed().as_millis() as u64, "{method} {destination} responded {status}");
             }
             Err(error) => {
-                // The guard refuses an address, and the message can only have named the host.
+                // SSRF protection refuses an IP address, but the message can only have supplied the
+                // host name.
                 let host = destination.host.to_string();
                 self.note_about(error, if endpoint.is_some() { Asked::Endpoint } else { Asked::Host(&host) });
                 // A refusal says nothing about this target's health, and must not overwrite an earlier result.
-                awaited.end(Target::Unseen);
-                self.end_turn(turn, Reply::Other);
+                pending.end(Target::Unseen);
+                self.report_to_pacing(pacing_id, Reply::Other);
                 record.fail(error);
                 debug!(%method, %destination, "{method} {destination} got no response: {error}");
             }
@@ -293,12 +313,12 @@ impl CallEgress {
         if self.may_have_placeholders() {
             response.headers().values().for_each(|value| self.note_received(value.as_bytes()));
         }
-        record.keep_head(response.status(), response.headers());
+        record.capture_response_head(response.status(), response.headers());
         self.last_response.set(&record);
-        let waits = waits.of_body(is_receipt(&method, response.status()));
-        let left = self.download_left.clone();
+        let waits = waits.for_body(is_receipt(&method, response.status()));
+        let download_left = self.download_left.clone();
         let target_status = self.target_status.clone();
-        Ok(response.map(|body| ResponseBody::new(body, left, record, target_status, waits, in_flight)))
+        Ok(response.map(|body| ResponseBody::new(body, download_left, record, target_status, waits, in_flight)))
     }
 
     /// Returns the target of a request, and its credential if it has one.

@@ -1,4 +1,8 @@
-//! Signs a request to a customer endpoint: as Standard Webhooks specifies, and optionally in the sender's earlier format. Pure.
+//! Signs a request to a customer endpoint. It does no I/O.
+//!
+//! Every request is signed as Standard Webhooks specifies. A manifest can describe a second
+//! [`SignatureFormat`], for a sender whose customers already verify another format. While a secret
+//! is being rotated, an endpoint has two secrets, and a header can contain a signature from each.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -17,12 +21,14 @@ enum Piece {
     Text(String),
     Id,
     Timestamp,
-    /// The body in the signed text, and the signatures in a header.
+    /// The main value of a template: the body in the text that is signed, or the signatures in a
+    /// header.
     Subject,
 }
 
 impl SignatureTemplate {
-    /// Parses a template that may contain `{id}`, `{timestamp}` and `{SUBJECT}`.
+    /// Parses a template that may contain `{id}`, `{timestamp}`, and one more placeholder whose
+    /// name is `subject`.
     pub fn parse(text: &str, subject: &str) -> Result<SignatureTemplate, String> {
         let mut parts = text.split('{');
         let mut pieces = Vec::from_iter(parts.next().map(|start| Piece::Text(start.into())));
@@ -42,6 +48,7 @@ impl SignatureTemplate {
         Ok(SignatureTemplate(pieces))
     }
 
+    /// Returns whether the template contains the placeholder that was named by `subject`.
     pub fn has_subject(&self) -> bool {
         self.0.contains(&Piece::Subject)
     }
@@ -60,19 +67,23 @@ impl SignatureTemplate {
 /// How an HMAC-SHA-256 signature is computed and sent.
 #[derive(Clone, Debug)]
 pub struct SignatureFormat {
+    /// The text that is signed.
     pub signed: SignatureTemplate,
-    /// Whether the key of a `whsec_` secret is its decoded base64, if it has that form. Any other key is the secret's text.
+    /// Whether a `whsec_` secret with valid base64 is decoded to get the key. Any other secret is
+    /// used as the key as it is.
     pub decodes_secret: bool,
-    /// Otherwise base64.
+    /// Whether a signature is written in hex instead of base64.
     pub is_hex: bool,
     /// What precedes each signature.
     pub prefix: String,
     /// What joins the signatures of two secrets. Without it, only the current secret signs.
     pub separator: Option<String>,
+    /// The headers to add, each with the template of its value.
     pub headers: Vec<(HeaderName, SignatureTemplate)>,
 }
 
 impl SignatureFormat {
+    /// Returns the format of Standard Webhooks.
     pub(crate) fn standard() -> SignatureFormat {
         let dot = || Piece::Text(".".into());
         let header = |name, piece| (HeaderName::from_static(name), SignatureTemplate(vec![piece]));
@@ -90,8 +101,8 @@ impl SignatureFormat {
         }
     }
 
-    /// Returns the headers. The current secret comes first and must not be empty. An empty previous one is skipped, so that a
-    /// rotation repairs the endpoint.
+    /// Returns the headers to add. `secrets` starts with the current secret, which must not be
+    /// empty. An empty previous secret is skipped, so that a rotation repairs such an endpoint.
     pub(crate) fn sign(
         &self,
         secrets: &[SecretString],
@@ -106,10 +117,10 @@ impl SignatureFormat {
             decoded.map_or_else(|| mac(text.as_bytes(), &content), Ok)
         });
         let current = macs.next().ok_or(WrongKind)??;
-        let all = [current].into_iter().chain(macs.flatten().filter(|_| self.separator.is_some()));
-        let written =
-            all.map(|mac| self.prefix.clone() + &if self.is_hex { hex::encode(mac) } else { STANDARD.encode(mac) });
-        let signatures = Vec::from_iter(written).join(self.separator.as_deref().unwrap_or_default());
+        let previous = macs.flatten().filter(|_| self.separator.is_some());
+        let encode = |mac: [u8; 32]| if self.is_hex { hex::encode(mac) } else { STANDARD.encode(mac) };
+        let encoded = [current].into_iter().chain(previous).map(|mac| format!("{}{}", self.prefix, encode(mac)));
+        let signatures = Vec::from_iter(encoded).join(self.separator.as_deref().unwrap_or_default());
         Ok(self
             .headers
             .iter()
@@ -134,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn an_endpoint_is_signed_for_with_each_secret_and_never_left_unsigned() {
+    fn each_secret_signs_and_a_missing_current_secret_is_an_error() {
         assert_eq!(signed(&[SECRET]).unwrap(), SIGNATURE);
         assert_eq!(signed(&["whsec_bmV3", SECRET]).unwrap().split(' ').nth(1), Some(SIGNATURE));
         assert_eq!(signed(&[SECRET, ""]).unwrap(), SIGNATURE);

@@ -1,11 +1,13 @@
-//! The bytes of a connection to a target, as hyper sees them.
+//! A wrapper around a connection's socket, which changes what hyper sees in two ways.
 //!
-//! hyper gives a connection up as soon as one direction ends. The stream keeps the other direction going: a response that
-//! arrived before a reset is still read, and a target that accepted a request and closed its own side still gets the body.
+//! First, hyper abandons a connection as soon as one direction ends. The stream keeps the other
+//! direction going. So a response that arrived before a reset is still read, and a target that
+//! accepted a request and closed its own side still gets the body.
 //!
-//! The stream also hides the loss of a reused connection from hyper, if the request can be [resent](super::resend). It
-//! waits until a new carrier has taken the same bytes, and continues on that one. Copying bytes costs each request far
-//! less than cloning its headers would, and works for streamed bodies too.
+//! Second, if a reused connection turns out to be dead and the request can be
+//! [resent](super::resend), the stream hides that from hyper. It waits until the same bytes were
+//! written to a new socket, and continues there. Copying the bytes costs each request far less than
+//! cloning its headers would, and works for streamed bodies too.
 
 use std::io::{self, ErrorKind};
 use std::os::fd::AsFd as _;
@@ -15,48 +17,51 @@ use std::task::{Context, Poll, ready};
 use outboxd_base::platform;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-use super::carrier::Carrier;
+use super::socket::Socket;
 use super::progress::Progress;
 use super::resend::ACK_TIMEOUT;
 
-/// Carries the bytes, and notes their [`Progress`].
+/// Reads and writes the socket, and reports that to [`Progress`].
 pub(crate) struct Stream {
-    carrier: Carrier,
+    socket: Socket,
     progress: Progress,
-    /// The target has closed its side. hyper learns of it when the upload has ended.
+    /// Set if the target has closed its side. hyper is told only when the upload has ended.
     defers_eof: bool,
-    /// The carrier is dead, and `progress` will have its replacement.
-    is_lost: bool,
+    /// Set if the socket is dead. Its replacement will arrive through `progress`.
+    is_socket_dead: bool,
     has_ack_timeout: bool,
 }
 
 impl Stream {
-    pub(crate) fn new(carrier: Carrier) -> Stream {
-        Stream { carrier, progress: Progress::default(), defers_eof: false, is_lost: false, has_ack_timeout: false }
+    pub(crate) fn new(socket: Socket) -> Stream {
+        Stream { socket, progress: Progress::default(), defers_eof: false, is_socket_dead: false, has_ack_timeout: false }
     }
 
     pub(crate) fn progress(&self) -> Progress {
         self.progress.clone()
     }
 
-    /// Registers no waker: the task that replaces the carrier polls hyper again.
-    fn poll_carrier(&mut self) -> Poll<Pin<&mut Carrier>> {
-        if self.is_lost {
-            let Some(carrier) = self.progress.take_replacement() else { return Poll::Pending };
-            (self.carrier, self.is_lost, self.has_ack_timeout) = (carrier, false, false);
+    /// Returns the socket, or `Pending` while it waits for a replacement. It registers no waker,
+    /// because the task that replaces the socket polls hyper again.
+    fn poll_socket(&mut self) -> Poll<Pin<&mut Socket>> {
+        if self.is_socket_dead {
+            let Some(socket) = self.progress.take_replacement() else { return Poll::Pending };
+            (self.socket, self.is_socket_dead, self.has_ack_timeout) = (socket, false, false);
         }
-        Poll::Ready(Pin::new(&mut self.carrier))
+        Poll::Ready(Pin::new(&mut self.socket))
     }
 
-    /// Makes the kernel report a connection whose packets vanish. Only a resendable request may have this timeout,
-    /// because it also fires when a target is slow to read a large one.
+    /// Makes the kernel fail the connection if sent data isn't acknowledged in time. Only a
+    /// resendable request may have this timeout, because it also fires when a target is slow to
+    /// read a large request.
     fn set_ack_timeout(&mut self, is_wanted: bool) {
         if std::mem::replace(&mut self.has_ack_timeout, is_wanted) != is_wanted {
-            platform::set_ack_timeout(self.carrier.tcp().as_fd(), is_wanted.then_some(ACK_TIMEOUT)).ok();
+            platform::set_ack_timeout(self.socket.tcp().as_fd(), is_wanted.then_some(ACK_TIMEOUT)).ok();
         }
     }
 
-    /// Turns a write on a dead connection into `discarded`. The next read returns the response, or else the failure.
+    /// Pretends that a write on a dead connection has succeeded with the value `discarded`. The
+    /// next read then returns the response, or else the failure.
     fn ignore_reset<T>(&self, written: io::Result<T>, discarded: T) -> io::Result<T> {
         match written {
             Err(error) if is_reset(&error) || self.has_ack_timeout => {
@@ -75,10 +80,11 @@ fn is_reset(error: &io::Error) -> bool {
 impl AsyncRead for Stream {
     fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         let (this, before) = (self.get_mut(), buffer.filled().len());
-        let read = ready!(ready!(this.poll_carrier()).poll_read(cx, buffer));
+        let read = ready!(ready!(this.poll_socket()).poll_read(cx, buffer));
         let bytes = &buffer.filled()[before..];
+        // A read without bytes means that the connection has ended or failed.
         if bytes.is_empty() && this.progress.ask_for_resend() {
-            this.is_lost = true;
+            this.is_socket_dead = true;
             return Poll::Pending;
         }
         this.progress.note_read(bytes);
@@ -99,7 +105,7 @@ impl AsyncRead for Stream {
 impl AsyncWrite for Stream {
     fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         let this = self.get_mut();
-        let written = ready!(ready!(this.poll_carrier()).poll_write(cx, bytes));
+        let written = ready!(ready!(this.poll_socket()).poll_write(cx, bytes));
         let written = this.ignore_reset(written, bytes.len())?;
         let is_resendable = this.progress.note_write(&bytes[..written]);
         this.set_ack_timeout(is_resendable);
@@ -108,7 +114,7 @@ impl AsyncWrite for Stream {
 
     fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let this = self.get_mut();
-        let flushed = ready!(ready!(this.poll_carrier()).poll_flush(cx));
+        let flushed = ready!(ready!(this.poll_socket()).poll_flush(cx));
         this.ignore_reset(flushed, ())?;
         this.progress.note_flush();
         if this.defers_eof && !this.progress.is_uploading() {
@@ -119,7 +125,7 @@ impl AsyncWrite for Stream {
     }
 
     fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.get_mut().carrier).poll_shutdown(cx)
+        Pin::new(&mut self.get_mut().socket).poll_shutdown(cx)
     }
 }
 
@@ -128,7 +134,7 @@ impl Drop for Stream {
     /// data for as long as the target does not read.
     fn drop(&mut self) {
         if self.progress.is_uploading() {
-            self.carrier.tcp().set_zero_linger().ok();
+            self.socket.tcp().set_zero_linger().ok();
         }
     }
 }

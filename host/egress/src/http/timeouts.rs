@@ -1,11 +1,16 @@
-//! The timeouts of one request. The guest chooses them, within its call's deadline.
+//! The timeouts of one request.
+//!
+//! [`Timeouts`] has what the guest asked for. [`Waits`] has the values that apply: with defaults
+//! filled in, and fitted to the call's deadline. By default, a request times out a little before
+//! its call does, so that the error can name the target instead of the plugin.
 
 use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::body::BodyWaits;
+use super::body::BodyTimeouts;
 
+/// The most time that is reserved between a request's default timeout and the call's deadline.
 const MARGIN_MAX: Duration = Duration::from_secs(2);
 const WAIT_MIN: Duration = Duration::from_millis(1);
 
@@ -15,63 +20,70 @@ pub struct Timeouts {
     pub connect: Option<Duration>,
     pub first_byte: Option<Duration>,
     pub between_bytes: Option<Duration>,
-    /// For the whole request. It is also the default for each part.
+    /// The timeout for the whole request. It is also the default for each of the others.
     pub total: Option<Duration>,
 }
 
+/// The effective timeouts of one request.
 #[derive(Clone, Copy, Debug)]
 pub struct Waits {
     pub(crate) connect: Duration,
     first_byte: Duration,
     between_bytes: Duration,
-    /// The end of the guest's time for the whole request.
+    /// When the guest's timeout for the whole request expires, if it has set one.
     pub(crate) until: Option<Instant>,
-    /// The wait for the rest of a receipt ends here. A target that has the message but lets its response drip must not
-    /// hold the call until it counts as failed.
+    /// When to stop waiting for the remainder of a response whose status is enough (see
+    /// `receipt.rs`). A target that has the message but responds very slowly must not make the call
+    /// time out.
     pub(crate) receipt_until: Instant,
-    /// An upload ends here at the latest, which leaves the guest a moment to report the failure.
+    /// When an upload ends at the latest, which leaves the guest a moment to report the failure.
     upload_until: Instant,
 }
 
 impl Waits {
-    /// For a call with this `deadline`, which `ends` then. If the guest sets no timeout, a target has all of the deadline but a
-    /// margin, in which the guest can report its silence.
+    /// Computes the timeouts for a call that may take `deadline` in total, and times out at `ends`.
+    /// If the guest sets no timeout, a target gets the whole deadline minus a margin, in which the
+    /// guest can report the timeout.
     pub fn new(timeouts: Timeouts, deadline: Duration, ends: Instant) -> Self {
         let Timeouts { connect, first_byte, between_bytes, total } = timeouts;
         let margin = MARGIN_MAX.min(deadline / 3);
-        // The deadline ends the call, and may be extended. A timeout that was cut to its length would race with it.
+        // The cap is longer than the deadline, which may be extended. A timeout of exactly the
+        // deadline's length would race with it.
         let longest = 2 * deadline;
-        let part = |wish: Option<Duration>| wish.or(total).unwrap_or(deadline - margin).min(longest).max(WAIT_MIN);
+        let effective = |requested: Option<Duration>| requested.or(total).unwrap_or(deadline - margin).min(longest).max(WAIT_MIN);
         Waits {
-            // A target that cannot be reached is reported as such, and not as a plugin that missed its deadline.
-            connect: part(connect.or(total).or(Some(deadline * 2 / 3))).min(deadline * 5 / 6),
-            first_byte: part(first_byte),
-            between_bytes: part(between_bytes),
-            until: total.map(|_| Instant::now() + part(None)),
+            // Connecting times out well before the deadline, so that an unreachable target is
+            // reported as such, and not as a plugin that missed its deadline.
+            connect: effective(connect.or(total).or(Some(deadline * 2 / 3))).min(deadline * 5 / 6),
+            first_byte: effective(first_byte),
+            between_bytes: effective(between_bytes),
+            until: total.map(|_| Instant::now() + effective(None)),
             receipt_until: ends - margin / 2,
             upload_until: ends - (deadline / 30).min(margin / 4),
         }
     }
 
-    /// The end of the wait for the head of the response, if the request is sent `now`.
+    /// Returns when to stop waiting for the head of the response, if the request is sent `now`.
     pub(crate) fn head_until(&self, now: Instant) -> Instant {
         self.capped(now + self.first_byte)
     }
 
-    /// The end of an upload that continues after an early success.
+    /// Returns when to stop an upload that continues after an early success (see
+    /// `early_response.rs`).
     pub(crate) fn upload_until(&self) -> Instant {
         self.capped(self.upload_until)
     }
 
-    /// The end of the wait for the body of an early response.
+    /// Returns when to stop waiting for the body of an early response.
     pub(crate) fn read_ahead_until(&self) -> Instant {
         self.capped(self.receipt_until.min(Instant::now() + self.between_bytes))
     }
 
-    pub(crate) fn of_body(&self, is_receipt: bool) -> BodyWaits {
-        BodyWaits { between_bytes: self.between_bytes, until: is_receipt.then_some(self.receipt_until) }
+    pub(crate) fn for_body(&self, is_receipt: bool) -> BodyTimeouts {
+        BodyTimeouts { between_bytes: self.between_bytes, until: is_receipt.then_some(self.receipt_until) }
     }
 
+    /// Limits `time` to the guest's timeout for the whole request.
     fn capped(&self, time: Instant) -> Instant {
         self.until.map_or(time, |until| time.min(until))
     }
@@ -89,8 +101,8 @@ mod tests {
     #[test]
     fn a_slow_target_has_as_long_as_the_call_may_take() {
         let seconds = Duration::from_secs;
-        let first_byte = |deadline_s, wish: Option<u64>| {
-            waits(deadline_s, Timeouts { first_byte: wish.map(seconds), ..Timeouts::default() }).first_byte
+        let first_byte = |deadline_s, requested: Option<u64>| {
+            waits(deadline_s, Timeouts { first_byte: requested.map(seconds), ..Timeouts::default() }).first_byte
         };
 
         assert_eq!(first_byte(15, None), seconds(13));

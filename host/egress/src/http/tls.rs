@@ -22,7 +22,7 @@ impl TlsRoots {
     }
 }
 
-/// The source of most authorities.
+/// The built-in list of certificate authorities, to which `extra_ca` is added.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum RootsBase {
     /// Mozilla's, compiled in.

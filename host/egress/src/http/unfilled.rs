@@ -1,6 +1,9 @@
-//! Rejects a request with a secret's placeholder in a place where the host cannot fill it in.
+//! Rejects a request that has a secret's placeholder where the host can't fill it in.
 //!
-//! The target would get the placeholder itself. Its 401 would not say why, and some respond 200 and drop the event.
+//! The host fills in placeholders only in URLs and header values (see `placeholders.rs`). If a
+//! plugin puts one into a body, or encodes it, the target would get the placeholder instead of the
+//! secret. Its 401 wouldn't say why, and some targets respond 200 and drop the event. So the host
+//! fails the request with an error that says how to fix the plugin.
 
 use std::sync::LazyLock;
 
@@ -11,20 +14,21 @@ use http::Request;
 use http::header::CONTENT_TYPE;
 use memchr::memmem;
 
-use super::body::{RequestBody, full, whole};
+use super::body::{RequestBody, full, buffer_body};
 use super::compression::Compression;
-use super::placeholders::{ESCAPED_BRACE, OPEN, Piece, literal, mentions};
-use crate::call::budget::CallEgress;
+use super::placeholders::{ESCAPED_BRACE, OPEN, Piece, plain_placeholder, contains_raw_or_encoded};
+use crate::call::state::CallEgress;
 use crate::call::error::EgressError;
 
 /// Only this much of a compressed body is searched. Bytes.
 const INFLATED_BYTES_MAX: usize = 8 << 20;
 
-/// Where a placeholder was found.
+/// Where an unfilled placeholder was found. It decides which advice the error gives.
 #[derive(Clone, Copy)]
 pub(crate) enum Place {
+    /// A header with Basic authentication, whose value is base64.
     BasicHeader,
-    /// A URL or another header.
+    /// A URL or any other header. A placeholder stays unfilled there if it was encoded.
     Encoded,
     Form,
     Body,
@@ -40,25 +44,25 @@ pub(super) struct Buffered;
 impl CallEgress {
     /// Fails if `text` contains a placeholder: as it is, percent-encoded or in base64.
     pub(crate) fn check_unfilled(&self, text: &[u8], place: Place) -> Result<(), EgressError> {
-        let Some(name) = self.unfilled_secret(text) else { return Ok(()) };
+        let Some(name) = self.find_unfilled_secret(text) else { return Ok(()) };
         let manifest = &self.gateway.policy.manifest;
-        let credential = |kind| {
+        let use_credential = |kind| {
             format!(
                 "define {kind} credential in [credentials] of outboxd.toml, and grant it in [grants.credentials] of {manifest}"
             )
         };
-        let read = format!(
+        let use_read_secret = format!(
             "use readSecret (read_secret in Python and Rust), and add {name:?} to [grants] read_secrets of {manifest} and to [sandbox] read_secrets of outboxd.toml"
         );
         let (place, fix) = match place {
-            Place::BasicHeader => ("inside a Basic header", credential("a `basic`")),
+            Place::BasicHeader => ("inside a Basic header", use_credential("a `basic`")),
             Place::Form => {
-                ("inside a form body", format!("for a token request, {}; otherwise {read}", credential("an `oauth2`")))
+                ("inside a form body", format!("for a token request, {}; otherwise {use_read_secret}", use_credential("an `oauth2`")))
             }
-            Place::Encoded => ("once it is encoded", read),
-            Place::Body => ("inside a body", read),
+            Place::Encoded => ("once it is encoded", use_read_secret),
+            Place::Body => ("inside a body", use_read_secret),
             Place::Stored => ("in a later call", "store the secret's name instead".into()),
-            Place::BrokerMessage => ("inside a broker message", read),
+            Place::BrokerMessage => ("inside a broker message", use_read_secret),
         };
         Err(EgressError::Denied(format!("the placeholder of secret {name:?} cannot be filled in {place}; {fix}")))
     }
@@ -73,11 +77,13 @@ impl CallEgress {
         }
     }
 
-    /// Fails if a plugin with a marker authenticates with a `{{secret:NAME}}` that its code has put together.
+    /// Fails if a call that uses a marker has `{{secret:NAME}}` in a credential header, unless that
+    /// came from outside the plugin. The host wouldn't fill it in: the plugin's code must get the
+    /// placeholder from the SDK instead of writing it.
     pub(super) fn check_credential_header(&self, value: &str) -> Result<(), EgressError> {
         let is_suspect = value.contains(OPEN) && self.marker.lock().is_some();
         let mut granted = self.gateway.policy.secrets.keys().filter(|_| is_suspect);
-        match granted.find(|name| value.contains(&literal(name)) && !self.is_data(name)) {
+        match granted.find(|name| value.contains(&plain_placeholder(name)) && !self.came_from_outside(name)) {
             Some(name) => Err(EgressError::Denied(format!(
                 "the placeholder of secret {name:?} must come from secret() or setting()"
             ))),
@@ -85,7 +91,7 @@ impl CallEgress {
         }
     }
 
-    /// Checks what is left of a URL or a header beside the placeholders that will be filled in.
+    /// Checks the parts of a URL or a header between the placeholders that will be filled in.
     pub(super) fn check_pieces(&self, pieces: &[Piece<'_>], place: Place) -> Result<(), EgressError> {
         pieces.iter().try_for_each(|piece| match piece {
             Piece::Text(text) => self.check_unfilled(text.as_bytes(), place),
@@ -93,61 +99,72 @@ impl CallEgress {
         })
     }
 
-    /// Buffers a streamed form or JSON body, so that nothing is sent if the check fails. Other streams pass unchecked.
+    /// Checks a request's body. A streamed form or JSON body is buffered first, so that nothing is
+    /// sent if the check fails. Other streamed bodies pass unchecked.
     pub(super) async fn check_body(&self, request: Request<RequestBody>) -> Result<Request<RequestBody>, EgressError> {
         let content_type = request.headers().get(CONTENT_TYPE).and_then(|value| value.to_str().ok());
         let content_type = content_type.unwrap_or_default().to_ascii_lowercase();
         let is_form = content_type.starts_with("application/x-www-form-urlencoded");
-        if !is_form && !content_type.starts_with("application/json") && request.extensions().get::<Buffered>().is_none()
-        {
+        let is_json = content_type.starts_with("application/json");
+        let is_buffered = request.extensions().get::<Buffered>().is_some();
+        if !is_form && !is_json && !is_buffered {
             return Ok(request);
         }
         let (head, body) = request.into_parts();
-        let body = whole(body).await?;
+        let body = buffer_body(body).await?;
         let decoded = Compression::of(&head.headers).map(|compression| compression.decode(&body, INFLATED_BYTES_MAX));
         let inflated = decoded.and_then(|(content, is_valid)| is_valid.then_some(content));
         self.check_unfilled(inflated.as_deref().unwrap_or(&body), if is_form { Place::Form } else { Place::Body })?;
         Ok(Request::from_parts(head, full(body)))
     }
 
-    /// Returns whether the call may have a placeholder at all.
+    /// Returns whether the call can use placeholders at all: with a marker that isn't empty, or
+    /// without a marker if it has granted secrets.
     pub(super) fn may_have_placeholders(&self) -> bool {
-        self.marker.lock().as_ref().map_or(!self.gateway.policy.secrets.is_empty(), |marker| !marker.is_empty())
+        match self.marker.lock().as_deref() {
+            Some(marker) => !marker.is_empty(),
+            None => !self.gateway.policy.secrets.is_empty(),
+        }
     }
 
-    /// Returns the first secret whose placeholder is in the text.
-    fn unfilled_secret(&self, text: &[u8]) -> Option<String> {
+    /// Returns the name of the first secret whose placeholder is in the text.
+    fn find_unfilled_secret(&self, text: &[u8]) -> Option<String> {
         /// The start of `{{secret:NAME}}` in each encoding. One search for all of them rules out most texts.
         static OPENINGS: LazyLock<AhoCorasick> = LazyLock::new(|| {
-            AhoCorasick::new([OPEN.into(), ESCAPED_BRACE.into()].into_iter().chain(in_base64(OPEN)))
+            AhoCorasick::new([OPEN.into(), ESCAPED_BRACE.into()].into_iter().chain(base64_forms(OPEN)))
                 .expect("few and short")
         });
         if !self.may_have_placeholders() {
             return None;
         }
         let contains = |form: &String| memmem::find(text, form.as_bytes()).is_some();
-        let is_in_text = |wanted: &str| mentions(text, wanted) || in_base64(wanted).iter().any(contains);
+        let is_in_text = |wanted: &str| contains_raw_or_encoded(text, wanted) || base64_forms(wanted).iter().any(contains);
         let mut granted = self.gateway.policy.secrets.keys();
         if let Some(marker) = self.marker.lock().as_deref() {
-            let name =
-                || granted.find(|name| is_in_text(&format!("{marker}{name}{marker}"))).map_or("NAME", String::as_str);
-            return is_in_text(marker).then(name).map(str::to_owned);
+            if !is_in_text(marker) {
+                return None;
+            }
+            let name = granted.find(|name| is_in_text(&format!("{marker}{name}{marker}")));
+            return Some(name.map_or("NAME", String::as_str).to_owned());
         }
         if !OPENINGS.is_match(text) {
             return None;
         }
-        // What the message contains is just data.
+        // A placeholder that came from outside the plugin is just data, which the plugin may
+        // forward.
         let is_forwarded = |name: &str| {
-            let forms = in_base64(&literal(name));
-            self.is_data(name) || self.any_message_value(|value| forms.iter().any(|form| value.contains(form)))
+            let forms = base64_forms(&plain_placeholder(name));
+            self.came_from_outside(name) || self.any_message_value(|value| forms.iter().any(|form| value.contains(form)))
         };
-        granted.find(|name| is_in_text(&literal(name)) && !is_forwarded(name)).cloned()
+        granted.find(|name| is_in_text(&plain_placeholder(name)) && !is_forwarded(name)).cloned()
     }
 }
 
-/// Returns what `text` becomes inside longer base64, for each offset and alphabet.
-fn in_base64(text: &str) -> Vec<String> {
-    let groups = (0..3).map(|skipped| &text.as_bytes()[skipped..]).map(|rest| &rest[..rest.len() / 3 * 3]);
+/// Returns the strings that `text` can become inside a longer base64 string. Base64 encodes groups
+/// of three bytes, so there is one for each of the three offsets, in each of the two alphabets.
+fn base64_forms(text: &str) -> Vec<String> {
+    let shifted = (0..3).map(|offset| &text.as_bytes()[offset..]);
+    let groups = shifted.map(|bytes| &bytes[..bytes.len() / 3 * 3]);
     let mut forms: Vec<String> = groups.flat_map(|groups| [STANDARD.encode(groups), URL_SAFE.encode(groups)]).collect();
     forms.dedup();
     forms
@@ -162,7 +179,7 @@ mod tests {
         for before in ["", "a", "ab", "abc"] {
             let encoded = STANDARD.encode(format!("{before}{{{{secret:KEY}}}}!"));
 
-            assert!(in_base64("{{secret:KEY}}").iter().any(|form| encoded.contains(form)), "{before}");
+            assert!(base64_forms("{{secret:KEY}}").iter().any(|form| encoded.contains(form)), "{before}");
         }
     }
 }

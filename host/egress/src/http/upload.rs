@@ -1,4 +1,9 @@
 //! Streams a guest's request body to the target.
+//!
+//! [`pump`] runs in a task of its own. It reads the guest's body, and sends the chunks through a
+//! channel to [`UploadBody`], which the HTTP connection reads. An empty chunk marks the end of a
+//! complete body. If the channel closes before the body is complete, the request fails, so a target
+//! never mistakes part of a body for all of it.
 
 use std::pin::Pin;
 use std::task::{Context, Poll};
@@ -10,27 +15,30 @@ use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
 use super::body::take;
-use crate::call::budget::CallEgress;
+use crate::call::state::CallEgress;
 use crate::call::error::EgressError;
 
 /// How many bytes of a guest's body are read and discarded after the target has responded or the request was refused.
 /// Guests in several languages fail if their body is closed early.
 const DRAIN_BYTES_MAX: u64 = 8 << 20;
 
-/// Reads the guest's body, counts it, and passes it on while the target reads; the rest is drained. An empty piece
-/// marks a complete body. A body that its call's end cut off gets no such mark: `over` is cancelled by then.
+/// Reads the guest's body, charges it to the upload budget, and sends its chunks to `sender`. Once
+/// the target stops reading, further chunks are discarded.
+///
+/// An empty chunk marks a complete body. It isn't sent if `call_ended` is cancelled, because the
+/// end of the call may have truncated the body.
 pub async fn pump<B>(
     mut body: B,
     call: CallEgress,
-    onward: mpsc::Sender<Result<Bytes, EgressError>>,
-    over: CancellationToken,
+    sender: mpsc::Sender<Result<Bytes, EgressError>>,
+    call_ended: CancellationToken,
 ) where
     B: Body<Data = Bytes> + Unpin,
 {
     let fail = async |error: EgressError| {
         call.note(&error);
         // Sending fails if the target has already responded.
-        onward.send(Err(error)).await.ok();
+        sender.send(Err(error)).await.ok();
     };
     let mut drained = 0u64;
     while let Some(frame) = body.frame().await {
@@ -38,17 +46,18 @@ pub async fn pump<B>(
             // The guest dropped its body without ending it, or ended it at another length than it announced.
             return fail(EgressError::BodyLength).await;
         };
-        // Trailers are not sent on, nor are empty frames (GHSA-f8mm).
+        // Trailers are not forwarded, and neither are empty frames (see the security advisory
+        // GHSA-f8mm).
         let Ok(data) = frame.into_data() else { continue };
         if data.is_empty() {
             continue;
         }
         let bytes = data.len();
-        if !onward.is_closed() {
+        if !sender.is_closed() {
             if !take(&call.upload_left, bytes) {
                 return fail(EgressError::UploadSpent).await;
             }
-            if onward.send(Ok(data)).await.is_ok() {
+            if sender.send(Ok(data)).await.is_ok() {
                 continue;
             }
         }
@@ -57,22 +66,23 @@ pub async fn pump<B>(
             return;
         }
     }
-    if !over.is_cancelled() {
+    if !call_ended.is_cancelled() {
         // Sending fails if the length was known: the target has stopped reading at the last byte.
-        onward.send(Ok(Bytes::new())).await.ok();
+        sender.send(Ok(Bytes::new())).await.ok();
     }
 }
 
-/// The pieces that [`pump`] passes on, as a body. A known length is sent as `content-length`; otherwise the body goes
-/// in chunks.
+/// A body made of the chunks that [`pump`] sends. A known length is sent as `content-length`.
+/// Otherwise the request uses chunked encoding.
 pub struct UploadBody {
-    pieces: mpsc::Receiver<Result<Bytes, EgressError>>,
+    chunks: mpsc::Receiver<Result<Bytes, EgressError>>,
+    /// How many more bytes the announced length requires. `None` if the length is unknown.
     length_left: Option<u64>,
 }
 
 impl UploadBody {
-    pub fn new(pieces: mpsc::Receiver<Result<Bytes, EgressError>>, length: Option<u64>) -> Self {
-        UploadBody { pieces, length_left: length }
+    pub fn new(chunks: mpsc::Receiver<Result<Bytes, EgressError>>, length: Option<u64>) -> Self {
+        UploadBody { chunks, length_left: length }
     }
 }
 
@@ -81,12 +91,13 @@ impl Body for UploadBody {
     type Error = EgressError;
 
     fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, EgressError>>> {
-        let polled = self.pieces.poll_recv(cx);
+        let polled = self.chunks.poll_recv(cx);
         let is_short = self.length_left.is_some_and(|left| left > 0);
         Poll::Ready(match std::task::ready!(polled) {
             Some(Ok(end)) if end.is_empty() && !is_short => None,
             Some(Ok(end)) if end.is_empty() => Some(Err(EgressError::BodyLength)),
             Some(Ok(data)) => match self.length_left.map(|left| left.checked_sub(data.len() as u64)) {
+                // The guest wrote more than it announced.
                 Some(None) => Some(Err(EgressError::BodyLength)),
                 Some(left) => {
                     self.length_left = left;

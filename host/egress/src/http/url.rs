@@ -1,4 +1,7 @@
-//! A URL as a guest wrote it, and as it goes out with its secrets filled in.
+//! Parses the URL that a guest wrote, and fills in the secrets whose placeholders it contains.
+//!
+//! A secret may start the URL, or be in its path or its query. Each secret must be granted for the
+//! destination that the finished URL has.
 
 use http::Uri;
 use outboxd_core::safe_text;
@@ -8,36 +11,37 @@ use super::percent;
 use super::placeholders::{self, Piece};
 use super::unfilled;
 use crate::call::blame::Asked;
-use crate::call::budget::CallEgress;
+use crate::call::state::CallEgress;
 use crate::call::error::EgressError;
 use crate::call::gateway::Transport;
-use crate::guard::destination::{Destination, HostPattern, is_odd};
+use crate::guard::destination::{Destination, HostPattern, has_ambiguous_chars};
 
 /// The URL that a request goes to.
 pub struct Url {
-    /// For display, with the placeholders as the guest wrote them.
+    /// The URL for display, with placeholders instead of secrets.
     pub(crate) written: String,
-    /// For the target.
+    /// The URL to send, with the secrets filled in.
     pub(crate) uri: Uri,
     /// The names of the secrets in it.
     pub(crate) secrets: Vec<String>,
 }
 
-/// The place of a secret in a URL.
+/// The part of a URL that a secret is in.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Place {
+enum UrlPart {
     /// The secret begins the URL, and names its host.
     Start,
     Path,
     Query,
 }
 
+/// Parses a URL, unless it has characters that URL parsers disagree about.
 pub(crate) fn parse(text: &str) -> Option<Uri> {
-    if is_odd(text) { None } else { text.parse().ok() }
+    if has_ambiguous_chars(text) { None } else { text.parse().ok() }
 }
 
 impl CallEgress {
-    /// Reads a URL and fills in its secrets.
+    /// Parses a URL and fills in its secrets.
     pub fn url(&self, written: &str) -> Result<Url, EgressError> {
         if let Some(url) = self.url_with_secrets(written).map_err(|error| self.noted(error))? {
             return Ok(url);
@@ -49,7 +53,7 @@ impl CallEgress {
         Ok(Url { written: written.into(), uri, secrets: vec![] })
     }
 
-    /// The same for a URL that `wasi:http` has read already.
+    /// Like [`Self::url`], for a URL that `wasi:http` has already parsed.
     pub fn read_url(&self, uri: Uri) -> Result<Url, EgressError> {
         let written = uri.to_string();
         let filled = self.url_with_secrets(&written).map_err(|error| self.noted(error))?;
@@ -58,12 +62,12 @@ impl CallEgress {
 
     /// Returns `None` if the URL has no placeholder.
     fn url_with_secrets(&self, text: &str) -> Result<Option<Url>, EgressError> {
-        let text = self.unescaped(text);
-        let Some(pieces) = self.placeholders(&text) else {
+        let text = self.unescape_placeholders(text);
+        let Some(pieces) = self.split_at_placeholders(&text) else {
             self.redactor.watch_url(&text);
             return self.check_unfilled(text.as_bytes(), unfilled::Place::Encoded).map(|()| None);
         };
-        let written = placeholders::written(&pieces);
+        let written = placeholders::join_pieces(&pieces);
         self.redactor.watch_url(&written);
         self.check_pieces(&pieces, unfilled::Place::Encoded)?;
         self.fill_in_url(&written, &pieces).map(Some)
@@ -75,59 +79,60 @@ impl CallEgress {
             match piece {
                 Piece::Text(text) => filled.push_str(text),
                 Piece::Secret(name) => {
-                    let place = Place::after(&filled).ok_or_else(|| {
+                    let part = UrlPart::after(&filled).ok_or_else(|| {
                         let why = "a secret can only start a URL, or be in its path or query";
                         EgressError::Denied(why.into())
                     })?;
-                    filled.push_str(self.secret_in_url(name, place)?.expose_secret());
+                    filled.push_str(self.secret_in_url(name, part)?.expose_secret());
                     secrets.push((*name).to_string());
                 }
             }
         }
-        // The text is not shown: it holds the secret.
+        // The error quotes `written`, because `filled` contains the secret.
         let uri = parse(&filled).ok_or_else(|| {
-            let named = safe_text(written, 200);
-            EgressError::Denied(format!("{named:?} is not a valid URL once its secrets are filled in"))
+            let quoted = safe_text(written, 200);
+            EgressError::Denied(format!("{quoted:?} is not a valid URL once its secrets are filled in"))
         })?;
         let destination = Destination::of(&uri).map_err(|why| EgressError::Denied(self.redactor.redact(&why)))?;
-        secrets.iter().try_for_each(|name| self.may_carry(name, &destination))?;
+        secrets.iter().try_for_each(|name| self.check_secret_grant(name, &destination))?;
         Ok(Url { written: written.into(), uri, secrets })
     }
 
-    /// The text that replaces a placeholder.
-    fn secret_in_url(&self, name: &str, place: Place) -> Result<SecretString, EgressError> {
-        self.check_source(name, None)?;
+    /// Returns the string that replaces the placeholder of the secret `name`.
+    fn secret_in_url(&self, name: &str, part: UrlPart) -> Result<SecretString, EgressError> {
+        self.check_placeholder_source(name, None)?;
         let secret = self.secret(name)?;
-        if let Transport::Script(_) = self.gateway.transport {
-            // The script is shown the placeholder.
-            let bound_to = self.gateway.policy.secrets.get(name).and_then(|hosts| hosts.first());
-            let stand_in = if place == Place::Start { bound_to.map(HostPattern::example) } else { None };
-            return Ok(stand_in.unwrap_or_else(|| "secret".into()).into());
+        if let Transport::Mock(_) = self.gateway.transport {
+            // A mock target is shown the URL with its placeholders, so any value will do that makes
+            // the URL valid and granted.
+            let granted_host = self.gateway.policy.secrets.get(name).and_then(|hosts| hosts.first());
+            let dummy = if part == UrlPart::Start { granted_host.map(HostPattern::example) } else { None };
+            return Ok(dummy.unwrap_or_else(|| "secret".into()).into());
         }
         self.redactor.watch_secret(&secret);
-        Ok(place.encoded(secret.expose_secret().trim()).into())
+        Ok(part.encoded(secret.expose_secret().trim()).into())
     }
 }
 
-impl Place {
+impl UrlPart {
     /// Returns the URL component that follows `text`. A secret is not allowed inside the host, which it could change.
-    fn after(text: &str) -> Option<Place> {
+    fn after(text: &str) -> Option<UrlPart> {
         if text.is_empty() {
-            return Some(Place::Start);
+            return Some(UrlPart::Start);
         }
         let (_, rest) = text.split_once("://")?;
-        rest.contains(['/', '?']).then(|| if rest.contains('?') { Place::Query } else { Place::Path })
+        rest.contains(['/', '?']).then(|| if rest.contains('?') { UrlPart::Query } else { UrlPart::Path })
     }
 
     /// Encodes a secret for its position. A whole URL is unchanged. Elsewhere, characters that would end the component
     /// are percent-encoded.
     fn encoded(self, secret: &str) -> String {
-        let stays: &[u8] = match self {
-            Place::Start => return secret.into(),
-            Place::Path => b"-._~!$&'()*+,;=:@/",
-            Place::Query => b"-._~",
+        let unescaped: &[u8] = match self {
+            UrlPart::Start => return secret.into(),
+            UrlPart::Path => b"-._~!$&'()*+,;=:@/",
+            UrlPart::Query => b"-._~",
         };
-        percent::encoded(secret.as_bytes(), stays)
+        percent::encoded(secret.as_bytes(), unescaped)
     }
 }
 
@@ -136,20 +141,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_secret_stands_at_the_start_in_the_path_or_in_the_query_and_never_amid_the_host() {
-        assert_eq!(Place::after(""), Some(Place::Start));
-        assert_eq!(Place::after("https://a.test/b"), Some(Place::Path));
-        assert_eq!(Place::after("https://a.test/b?c="), Some(Place::Query));
-        assert_eq!(Place::after("https://a.test?c="), Some(Place::Query));
-        for amid in ["h", "https:", "https://", "https://a.", "/"] {
-            assert_eq!(Place::after(amid), None, "{amid}");
+    fn a_secret_may_start_a_url_or_be_in_its_path_or_query_but_not_inside_its_host() {
+        assert_eq!(UrlPart::after(""), Some(UrlPart::Start));
+        assert_eq!(UrlPart::after("https://a.test/b"), Some(UrlPart::Path));
+        assert_eq!(UrlPart::after("https://a.test/b?c="), Some(UrlPart::Query));
+        assert_eq!(UrlPart::after("https://a.test?c="), Some(UrlPart::Query));
+        for before_path in ["h", "https:", "https://", "https://a.", "/"] {
+            assert_eq!(UrlPart::after(before_path), None, "{before_path}");
         }
     }
 
     #[test]
-    fn no_character_of_a_secret_ends_the_part_that_it_stands_in() {
-        assert_eq!(Place::Start.encoded("https://a.test/b?c=d"), "https://a.test/b?c=d");
-        assert_eq!(Place::Path.encoded("T0/B0/a?b#c %"), "T0/B0/a%3Fb%23c%20%25");
-        assert_eq!(Place::Query.encoded("a+b/c=&é"), "a%2Bb%2Fc%3D%26%C3%A9");
+    fn characters_that_would_end_a_url_part_are_encoded() {
+        assert_eq!(UrlPart::Start.encoded("https://a.test/b?c=d"), "https://a.test/b?c=d");
+        assert_eq!(UrlPart::Path.encoded("T0/B0/a?b#c %"), "T0/B0/a%3Fb%23c%20%25");
+        assert_eq!(UrlPart::Query.encoded("a+b/c=&é"), "a%2Bb%2Fc%3D%26%C3%A9");
     }
 }

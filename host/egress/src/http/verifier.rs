@@ -20,17 +20,20 @@ use rustls::server::ParsedCertificate;
 use rustls::{CertificateError, DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
 use tracing::warn;
 
-/// The inode, size and change time of a file. None if it is missing.
-type Stamp = Option<(u64, u64, i64, i64)>;
+/// The inode, size and change time of a file, to notice when it changes. `None` if the file is
+/// missing.
+type FileVersion = Option<(u64, u64, i64, i64)>;
 
 #[derive(Debug)]
 pub(super) struct Verifier {
     base: RootCertStore,
     extra_ca: Vec<PathBuf>,
     algorithms: WebPkiSupportedAlgorithms,
-    current: Mutex<(Vec<Stamp>, Arc<Trusted>)>,
+    /// The versions of the `extra_ca` files when they were last read, and the certificates in use.
+    current: Mutex<(Vec<FileVersion>, Arc<Trusted>)>,
 }
 
+/// The certificates that are trusted.
 #[derive(Debug)]
 pub(super) struct Trusted {
     /// The base roots and `extra`.
@@ -65,14 +68,16 @@ impl Verifier {
         extra_ca: Vec<PathBuf>,
         algorithms: WebPkiSupportedAlgorithms,
     ) -> Result<Verifier, String> {
-        let current = Mutex::new((stamps(&extra_ca), Arc::new(Trusted::read(&base, &extra_ca)?)));
+        let current = Mutex::new((file_versions(&extra_ca), Arc::new(Trusted::read(&base, &extra_ca)?)));
         Ok(Verifier { base, extra_ca, algorithms, current })
     }
 
+    /// Returns the trusted certificates, after reading the `extra_ca` files again if any of them
+    /// has changed.
     fn trusted(&self) -> Arc<Trusted> {
-        let (stamps, mut current) = (stamps(&self.extra_ca), self.current.lock());
-        if current.0 != stamps {
-            current.0 = stamps;
+        let (versions, mut current) = (file_versions(&self.extra_ca), self.current.lock());
+        if current.0 != versions {
+            current.0 = versions;
             match Trusted::read(&self.base, &self.extra_ca) {
                 Ok(trusted) => current.1 = Arc::new(trusted),
                 Err(error) => warn!("{error}; the certificates that were read before stay in use"),
@@ -82,9 +87,9 @@ impl Verifier {
     }
 }
 
-fn stamps(paths: &[PathBuf]) -> Vec<Stamp> {
-    let stamp = |file: std::fs::Metadata| (file.ino(), file.len(), file.ctime(), file.ctime_nsec());
-    paths.iter().map(|path| path.metadata().ok().map(stamp)).collect()
+fn file_versions(paths: &[PathBuf]) -> Vec<FileVersion> {
+    let version = |file: std::fs::Metadata| (file.ino(), file.len(), file.ctime(), file.ctime_nsec());
+    paths.iter().map(|path| path.metadata().ok().map(version)).collect()
 }
 
 /// The cause of an error for which rustls has no variant.

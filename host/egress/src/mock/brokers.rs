@@ -1,10 +1,12 @@
+//! Mock brokers that return a test case's results and record the messages.
+
 use std::collections::{BTreeMap, VecDeque};
 
 use outboxd_brokers::{Outgoing, Protocol, SendError};
 use parking_lot::Mutex;
 use serde::Deserialize;
 
-/// Brokers that answer as a test case says.
+/// Mock brokers that respond as a test case specifies.
 #[derive(Default)]
 pub struct BrokerScript {
     pub(crate) protocols: BTreeMap<String, Protocol>,
@@ -12,7 +14,7 @@ pub struct BrokerScript {
     sent: Mutex<Vec<(String, Outgoing)>>,
 }
 
-/// An answer of such a broker: a confirmation, unless it names an error.
+/// A mock broker's response: a confirmation, unless it names an error.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ScriptedConfirm {
@@ -29,7 +31,7 @@ enum ScriptedError {
 }
 
 impl BrokerScript {
-    /// The brokers give `confirms` in their order. A message beyond the last is confirmed.
+    /// Creates brokers that return `confirms` in order. Any further message is confirmed.
     pub fn new(protocols: &BTreeMap<String, Protocol>, confirms: &[ScriptedConfirm]) -> BrokerScript {
         let confirms = Mutex::new(confirms.to_vec().into());
         BrokerScript { protocols: protocols.clone(), confirms, sent: Mutex::default() }
@@ -40,7 +42,8 @@ impl BrokerScript {
         self.sent.lock().clone()
     }
 
-    pub(crate) fn answer(&self, broker: &str, message: &Outgoing) -> Result<(), SendError> {
+    /// Records a message, and returns the next mock result.
+    pub(crate) fn respond(&self, broker: &str, message: &Outgoing) -> Result<(), SendError> {
         self.sent.lock().push((broker.into(), message.clone()));
         let why = format!("broker {broker:?}: mocked by the test case");
         match self.confirms.lock().pop_front().and_then(|confirm| confirm.error) {

@@ -1,4 +1,9 @@
-//! Mock HTTP targets that return a test case's responses and record the requests.
+//! Mock HTTP targets that record a plugin's requests and return prepared responses.
+//!
+//! A [`Script`] has two modes. For a test case, it returns the test case's responses in order. For
+//! a *replay*, it has the responses that an earlier attempt recorded, and finds the right one by
+//! the *request line*: the method and the URL. Dry runs and comparisons of two plugin versions use
+//! replays.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -21,7 +26,8 @@ use crate::http::signature::SignatureFormat;
 #[derive(Clone)]
 pub(crate) struct WrittenUrl(pub(crate) String);
 
-/// A request as a record names it.
+/// A request's method and URL in the form that a message's history records. A replay finds its
+/// response by it.
 #[derive(Clone)]
 pub(crate) struct RequestLine(pub(crate) String);
 
@@ -33,26 +39,28 @@ pub struct Script {
     pub brokers: BrokerScript,
     /// Recorded responses with their request lines, which are used instead of `replies`.
     recorded: Option<Vec<(String, ScriptedReply)>>,
+    /// For each request so far, the index in `recorded` of the response that it got.
     used: Mutex<Vec<Option<usize>>>,
     pub(crate) replay: Option<Replay>,
 }
 
-/// What makes a call repeatable, for a comparison.
+/// Settings that make a call repeatable, so that two plugin versions can be compared.
 #[derive(Clone, Copy)]
 pub struct Replay {
-    /// Stops the clock, and seeds the random numbers. Milliseconds since the epoch.
+    /// The time that the guest's clock starts at, which also seeds its random numbers. Milliseconds
+    /// since the epoch.
     pub time_ms: u64,
     /// How much the clock advances each time that it is read. Milliseconds.
     pub step_ms: u64,
-    /// Changes every signature, and every secret that the guest reads.
+    /// Is mixed into every signature, and into every secret that the guest reads.
     pub salt: &'static str,
 }
 
-/// A request with all that a target would see of it.
+/// A request with everything that a target would see of it.
 #[derive(Clone)]
 pub struct Received {
     pub request: SentRequest,
-    /// With each value of a repeated header, and with an endpoint's second signature.
+    /// The headers, including each value of a repeated header, and an endpoint's second signature.
     pub headers: Vec<(String, String)>,
     /// The name of the credential that the host would add.
     pub credential: Option<String>,
@@ -105,20 +113,25 @@ impl Script {
         self.used.lock().clone()
     }
 
+    /// Returns the response to a request. A replay looks for an unused recorded response, and
+    /// compares the request lines in three ways, from strict to loose.
     fn next_reply(&self, line: &str) -> Option<ScriptedReply> {
         let Some(recorded) = &self.recorded else { return self.replies.lock().pop_front() };
-        // A value is masked either for its form or because it is known, which may differ from one call to the next.
-        let plain = |line: &str| line.replace(outboxd_base::redact::MASK, "***");
+        // A value is masked as `***` if it looks like a token, or as `[secret]` if it is a known
+        // secret. That may differ from one call to the next.
+        let same_masks = |line: &str| line.replace(outboxd_base::redact::MASK, "***");
         let mut used = self.used.lock();
-        let find = |form: &dyn Fn(&str) -> String| {
-            let wanted = form(line);
-            (0..recorded.len()).find(|index| !used.contains(&Some(*index)) && form(&recorded[*index].0) == wanted)
+        let find = |normalize: &dyn Fn(&str) -> String| {
+            let wanted = normalize(line);
+            (0..recorded.len()).find(|index| !used.contains(&Some(*index)) && normalize(&recorded[*index].0) == wanted)
         };
-        // A record may lack the values of the message, and a new version may send others.
-        let masked = |line: &str| masked_request_line(&plain(line));
-        // A path may have a timestamp. A comparison then checks that nothing else differs.
+        // A record may lack the values that came from the message, and a new version may send other
+        // values.
+        let masked = |line: &str| masked_request_line(&same_masks(line));
+        // A path may contain a timestamp. This is only used in a comparison, which then checks that
+        // nothing else differs.
         let without_digits = |line: &str| masked(line).replace(|char: char| char.is_ascii_digit(), "0");
-        let index = find(&plain).or_else(|| find(&masked)).or_else(|| self.replay.and_then(|_| find(&without_digits)));
+        let index = find(&same_masks).or_else(|| find(&masked)).or_else(|| self.replay.and_then(|_| find(&without_digits)));
         used.push(index);
         Some(index.map(|index| recorded[index].1.clone()).unwrap_or_default())
     }
@@ -139,7 +152,9 @@ impl Script {
         self.signing_keys.lock().clone()
     }
 
-    /// In a replay, a signature depends on the name of its key. The key itself may be absent, and some algorithms are random.
+    /// Returns the `real` signature, or a repeatable substitute of the same length in a comparison.
+    /// The substitute depends on the name of the key, because the key itself may be absent and some
+    /// algorithms are randomized.
     pub(crate) fn signature(&self, real: Vec<u8>, name: &str, algorithm: &str, data: &[u8]) -> Vec<u8> {
         let Some(Replay { salt, .. }) = self.replay else { return real };
         self.signing_keys.lock().insert(name.into());
@@ -147,7 +162,8 @@ impl Script {
         digest.iter().copied().cycle().take(real.len()).collect()
     }
 
-    pub(crate) async fn answer(
+    /// Records a request, and returns its mock response.
+    pub(crate) async fn respond(
         &self,
         request: Request<RequestBody>,
         credential: Option<String>,
@@ -164,14 +180,14 @@ impl Script {
             body,
         };
         if let Some(format) = endpoint_signature.filter(|_| head.uri == ENDPOINT_URL) {
-            // Two secrets, as during a rotation.
+            // Sign with two dummy secrets, as during a rotation.
             let signed = format.sign(&["whsec_bmV3".into(), "whsec_b2xk".into()], ("ID", "0"), &request.body);
             headers.extend(signed.iter().flatten().map(|(name, value)| text(name, value)));
         }
         self.received.lock().push(Received { request, headers, credential });
         let reply = self.next_reply(head.extensions.get::<RequestLine>().map_or("", |line| &line.0));
-        let nowhere = || EgressError::Connect("the test case has no mock response left".into());
-        reply.ok_or_else(nowhere)?.to_response()
+        let no_response_left = || EgressError::Connect("the test case has no mock response left".into());
+        reply.ok_or_else(no_response_left)?.to_response()
     }
 }
 
@@ -202,8 +218,8 @@ impl ScriptedReply {
         let mut response = Response::new(body);
         *response.status_mut() = StatusCode::from_u16(self.status.unwrap_or(200)).unwrap_or(StatusCode::OK);
         for (name, value) in &self.headers {
-            let name = name.parse::<HeaderName>().ok().zip(HeaderValue::from_str(value).ok());
-            let Some((name, value)) = name else {
+            let header = name.parse::<HeaderName>().ok().zip(HeaderValue::from_str(value).ok());
+            let Some((name, value)) = header else {
                 return Err(EgressError::Protocol("a header of the test case's mock response is not valid".into()));
             };
             response.headers_mut().append(name, value);

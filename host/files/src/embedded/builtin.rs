@@ -18,16 +18,18 @@ static COMPONENTS: [(&str, &[u8]); 6] = [
 pub fn component_of(manifest: &str) -> Option<Bytes> {
     let name = match plain_table(manifest) {
         Some(table) => table.get("component")?.as_str().unwrap_or_default().to_owned(),
-        // A syntax error must not make a running plugin's manifest look like an unrelated file.
-        None if manifest.lines().take_while(|line| !line.starts_with('[')).any(names_a_component) => String::new(),
+        // The manifest is not valid TOML, so look for the key as text. Otherwise, a syntax error
+        // would make a running plugin's manifest look like an unrelated file.
+        None if manifest.lines().take_while(|line| !line.starts_with('[')).any(is_component_line) => String::new(),
         None => return None,
     };
     let known = COMPONENTS.iter().find(|(known, _)| *known == name);
     Some(known.map_or(Bytes::new(), |(_, component)| Bytes::from_static(component)))
 }
 
-/// Returns whether the manifest names a built-in plugin that keeps nothing between calls, and doesn't set `instances.reuse`.
-/// `builtin:redis` keeps its connections.
+/// Returns whether the manifest names a built-in plugin that keeps no state between calls, and
+/// doesn't set `instances.reuse`. The only one with state is `builtin:redis`, which keeps its
+/// connections.
 pub fn reuses_instances_by_default(manifest: &str) -> bool {
     plain_table(manifest).is_some_and(|table| {
         let is_stateless = table.get("component").is_some_and(|name| name.as_str() != Some("builtin:redis"));
@@ -35,7 +37,7 @@ pub fn reuses_instances_by_default(manifest: &str) -> bool {
     })
 }
 
-fn names_a_component(line: &str) -> bool {
+fn is_component_line(line: &str) -> bool {
     line.trim_start().strip_prefix("component").is_some_and(|rest| rest.trim_start().starts_with('='))
 }
 
@@ -67,7 +69,7 @@ mod tests {
     const PRINT: &str = "component = \"builtin:print\"\ntopics = [\"hello\"]\n";
 
     #[test]
-    fn a_manifest_that_names_a_component_gets_this_programs_own_whatever_lies_beside_it() {
+    fn a_built_in_component_takes_precedence_over_a_wasm_file() {
         let content = Content::new("another component".into(), Some(PRINT.into()));
 
         assert!(content.component.starts_with(b"\0asm"));
@@ -77,7 +79,8 @@ mod tests {
         assert_eq!(component_of("[settings]\ncomponent = \"builtin:print\""), None);
     }
 
-    /// Another version of Rust could lead past `plugins/libraries/lean/src/libc.rs`, and each call would be dearer.
+    /// Another version of Rust could bypass the replacements in
+    /// `plugins/libraries/lean/src/libc.rs`. The extra imports would slow down every call.
     #[test]
     fn the_lean_plugins_import_no_streams() {
         for name in ["aws", "broker", "webhook"] {
@@ -89,13 +92,13 @@ mod tests {
     }
 
     #[test]
-    fn a_wrong_name_and_a_slip_are_mistakes_of_the_plugin_and_no_other_component_serves() {
+    fn a_wrong_name_or_a_syntax_error_gives_an_empty_component() {
         assert_eq!(component_of("component = \"builtin:pirnt\""), Some(Bytes::new()));
         assert_eq!(component_of("component = \"builtin:print\ntopics = []"), Some(Bytes::new()));
         assert_eq!(component_of("topics = [\n[settings]\ncomponent = 1"), None);
 
-        let refusal = check("builtin:pirnt").unwrap_err();
+        let error = check("builtin:pirnt").unwrap_err();
 
-        assert!(refusal.contains("builtin:print") && refusal.contains("remove the key"), "{refusal}");
+        assert!(error.contains("builtin:print") && error.contains("remove the key"), "{error}");
     }
 }

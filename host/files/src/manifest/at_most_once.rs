@@ -1,4 +1,5 @@
-//! Refuses the settings with which `retry.at_most_once` can't keep its promise.
+//! Rejects the manifest settings that conflict with `retry.at_most_once`, because outboxd could not
+//! guarantee at-most-once delivery with them.
 
 use outboxd_base::toml_reader::Reader;
 

@@ -12,7 +12,8 @@ const BYTES_MAX: u64 = 64 << 20;
 const WAIT_DEFAULT: Duration = Duration::from_millis(10);
 /// A shutdown waits for the batches that are being collected, so this stays well below the default grace period.
 const WAIT_MAX: Duration = Duration::from_secs(10);
-/// Each call holds a whole batch, and a crash redelivers them all.
+/// The default is low, because each call holds a whole batch, and a crash redelivers the batches of
+/// all calls.
 const CONCURRENCY_DEFAULT: usize = 4;
 
 /// Adds `[batch]` to a manifest whose other keys have been read.
@@ -55,8 +56,8 @@ mod tests {
     }
 
     #[test]
-    fn each_mistake_gets_one_line() {
-        for (text, words) in [
+    fn each_invalid_setting_gives_one_error() {
+        for (text, expected) in [
             ("[batch]\ncount = 0", "batch.count"),
             ("[batch]\ncount = 1001", "batch.count"),
             ("[batch]\nwait = \"1s\"", "batch.count: is missing"),
@@ -66,7 +67,7 @@ mod tests {
         ] {
             let errors = parse(text).unwrap_err();
 
-            assert!(errors.len() == 1 && errors[0].contains(words), "{errors:?}");
+            assert!(errors.len() == 1 && errors[0].contains(expected), "{errors:?}");
         }
     }
 }

@@ -1,4 +1,5 @@
-//! The released functions that each read one key of a manifest that has been parsed without an error.
+//! Released functions that each read one key from a manifest's text, which must be valid. They
+//! remain for compatibility, and new code uses [`ManifestExtras`].
 
 use outboxd_egress::EndpointOptions;
 

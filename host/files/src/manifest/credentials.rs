@@ -26,13 +26,13 @@ pub(super) fn grants(
     for name in table.keys() {
         let grant = grant(&table, &name);
         for origin in &grant.origins {
-            let rival = grants.iter().find(|other| other.origins.contains(origin));
+            let conflict = grants.iter().find(|other| other.origins.contains(origin));
             if let Err(why) = check_allowed(&name, origin, allowlist) {
                 table.error(&name, why);
             } else if !hosts.iter().any(|host| host.covers(&origin.host)) {
                 table.error(&name, format!("{} is not in grants.hosts; add it there too", origin.host));
-            } else if let Some(rival) = rival {
-                let why = format!("{origin} already has the credential {:?}; a request gets only one", rival.name);
+            } else if let Some(conflict) = conflict {
+                let why = format!("{origin} already has the credential {:?}; a request gets only one", conflict.name);
                 table.error(&name, why);
             }
         }
@@ -41,6 +41,8 @@ pub(super) fn grants(
     grants
 }
 
+/// Reads one grant. It is either a list of origins, or a table with `hosts` and optionally the
+/// `services` and `region` for AWS.
 fn grant(table: &Reader, name: &str) -> CredentialGrant {
     let Some(entry) = table.is_table(name).then(|| table.table(name)).flatten() else {
         return CredentialGrant { name: name.into(), origins: origins(table, name), ..CredentialGrant::default() };
@@ -70,15 +72,15 @@ fn origins(reader: &Reader, key: &str) -> Vec<Origin> {
 /// A credential that the allowlist does not name may be granted for any exact origin. A wildcard needs the operator's
 /// consent, because anybody may be able to register a name that it matches.
 fn check_allowed(name: &str, origin: &Origin, allowlist: &CredentialAllowlist) -> Result<(), String> {
-    const PLACE: &str = "[sandbox.credentials] of outboxd.toml and restart the relay";
+    const WHERE_TO_ALLOW: &str = "[sandbox.credentials] of outboxd.toml and restart the relay";
     match allowlist.get(name) {
         Some(allowed) if allowed.iter().any(|allowed| allowed.covers(origin)) => Ok(()),
         Some(_) => Err(format!(
-            "{origin} is not allowed for this credential; to allow it, add \"{origin}\" to {name} in {PLACE}"
+            "{origin} is not allowed for this credential; to allow it, add \"{origin}\" to {name} in {WHERE_TO_ALLOW}"
         )),
         None if origin.host.is_exact() => Ok(()),
         None => {
-            Err(format!("{origin} has a wildcard; list exact origins, or add `{name} = [\"{origin}\"]` to {PLACE}"))
+            Err(format!("{origin} has a wildcard; list exact origins, or add `{name} = [\"{origin}\"]` to {WHERE_TO_ALLOW}"))
         }
     }
 }

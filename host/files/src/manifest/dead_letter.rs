@@ -11,6 +11,7 @@ pub(super) fn read(reader: &Reader) -> Option<String> {
     let topic = retry.string(KEY)?;
     let checked = match TopicPattern::parse(&topic) {
         Ok(TopicPattern::Exact(_)) if !CopyTopic::is_for_endpoints(&topic) => {
+            // Validate the topic by checking a sample message, as for a follow-up.
             Draft { topic: topic.clone(), payload: "{}".into(), ..Draft::default() }.check(u64::MAX)
         }
         Ok(_) => Err(format!("{topic:?} cannot be published to; name one topic, such as \"orders.dead\"")),
@@ -25,7 +26,7 @@ mod tests {
     use crate::manifest::tests::parse;
 
     #[test]
-    fn it_names_exactly_one_topic() {
+    fn the_dead_letter_topic_must_be_one_exact_topic() {
         let manifest = |topic: &str| format!("[retry]\ndead_letter_topic = {topic:?}");
 
         assert!(parse(&manifest("orders.dead")).is_ok());

@@ -25,10 +25,10 @@ pub(super) fn policy(reader: &Reader) -> Option<EndpointPolicy> {
 }
 
 /// Adds what `endpoints` implies: the topic of the copies, a limit per endpoint, the allowed hosts and the setting `url`.
-pub(super) fn complete(manifest: &mut Manifest, reader: &Reader, name: &str, ceiling: &Ceiling) {
-    let own_hosts = reader.section("grants").table("endpoints").map(|own| grants::http_targets(&own, ceiling).0);
+pub(super) fn apply_defaults(manifest: &mut Manifest, reader: &Reader, name: &str, sandbox: &Ceiling) {
+    let endpoint_hosts = reader.section("grants").table("endpoints").map(|grant| grants::http_targets(&grant, sandbox).0);
     if manifest.endpoints.is_none() {
-        if own_hosts.is_some() && !reader.has("endpoints") {
+        if endpoint_hosts.is_some() && !reader.has("endpoints") {
             reader
                 .section("grants")
                 .error("endpoints", "has no effect without `endpoints`; add that, or use grants.hosts");
@@ -41,20 +41,21 @@ pub(super) fn complete(manifest: &mut Manifest, reader: &Reader, name: &str, cei
             "a call sends to one endpoint, so it cannot take a batch; remove [batch] or `endpoints`",
         );
     }
-    let copies = endpoint_topic(name);
-    if !manifest.topics.iter().any(|pattern| pattern.matches(&copies)) {
-        manifest.topics.push(TopicPattern::Exact(copies));
+    let copy_topic = endpoint_topic(name);
+    if !manifest.topics.iter().any(|pattern| pattern.matches(&copy_topic)) {
+        manifest.topics.push(TopicPattern::Exact(copy_topic));
     }
     if manifest.order == Order::None {
         manifest.order = Order::Limited { per_key: PER_ENDPOINT_DEFAULT };
     }
-    // A blocked endpoint gets no attempts, so it would be neither delivered to nor disabled until an operator acts.
+    // Dead letters don't block an ordered endpoint by default. A blocked endpoint gets no attempts,
+    // so it would neither recover nor be disabled until an operator acts.
     if matches!(manifest.order, Order::ByKey { .. }) && !reader.has("on_dead") {
         manifest.order = Order::ByKey { on_dead: OnDead::Skip };
     }
-    manifest.grants.endpoint_hosts = own_hosts.unwrap_or_else(|| manifest.grants.hosts.clone());
+    manifest.grants.endpoint_hosts = endpoint_hosts.unwrap_or_else(|| manifest.grants.hosts.clone());
     if manifest.grants.endpoint_hosts.is_empty() {
-        let public = HostPattern::parse("https://*:*").ok().filter(|public| ceiling.admits_host(public).is_ok());
+        let public = HostPattern::parse("https://*:*").ok().filter(|public| sandbox.check_host(public).is_ok());
         if public.is_none() {
             reader.error("endpoints", "[sandbox] hosts of outboxd.toml does not allow \"https://*:*\", so list the endpoints' hosts in grants.endpoints.hosts");
         }
@@ -66,6 +67,7 @@ pub(super) fn complete(manifest: &mut Manifest, reader: &Reader, name: &str, cei
     manifest.settings.entry("url".into()).or_insert_with(|| ENDPOINT_URL.into());
 }
 
+/// Rejects the settings of `builtin:webhook` that don't work with endpoints.
 fn check_webhook_settings(manifest: &Manifest, reader: &Reader) {
     for (key, value) in &manifest.settings {
         if key == "url" || key == "secret" {
@@ -95,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn a_mistake_in_endpoints_gets_one_line() {
+    fn each_invalid_endpoints_setting_gives_one_error() {
         for (text, expected) in [
             ("endpoints.tenant = \"{key}\"\nbatch.count = 9", "cannot take a batch"),
             ("grants.endpoints = {}", "has no effect without"),

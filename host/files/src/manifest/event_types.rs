@@ -1,4 +1,5 @@
-//! Parses `event_type` and `subscribe_types`.
+//! Parses `event_type`, which names the header that holds a message's type, and `subscribe_types`,
+//! which lists the types that a subscriber wants.
 
 use std::collections::BTreeMap;
 
@@ -16,6 +17,7 @@ pub(super) fn read(reader: &Reader) -> Option<EventTypes> {
     } else if wanted.is_some() && !reader.has("event_type") {
         reader.error("subscribe_types", r#"requires a key such as event_type = "{header.type}""#);
     }
+    // `{header.NAME}` has the same syntax as the source of a tenant, so that parser is reused.
     let Some(TenantSource::Header(header)) = TenantSource::parse(&reader.string("event_type")?) else {
         reader.error("event_type", r#"must name the header that has a message's type, such as "{header.type}""#);
         return None;
@@ -23,7 +25,8 @@ pub(super) fn read(reader: &Reader) -> Option<EventTypes> {
     Some(EventTypes { header, wanted: topics::patterns(reader, "subscribe_types", wanted.unwrap_or_default()) })
 }
 
-/// Makes the built-in plugins show the type, in the formats that have one.
+/// Sets the default of the setting `type`, so that a built-in plugin sends the event type if its
+/// format has a field for one.
 pub(super) fn add_setting(settings: &mut BTreeMap<String, String>, reader: &Reader, types: &EventTypes) {
     let format = settings.get("format").map_or("", String::as_str);
     let has_type = match reader.string("component").as_deref() {

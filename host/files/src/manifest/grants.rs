@@ -9,7 +9,7 @@ use ipnet::IpNet;
 use outboxd_base::toml_reader::Reader;
 use outboxd_core::TopicPattern;
 use outboxd_egress::{
-    AddressGuard, CredentialGrant, EgressPolicy, HostPattern, ManifestName, TcpPeer, faces, is_public,
+    AddressGuard, CredentialGrant, EgressPolicy, HostPattern, ManifestName, TcpPeer, embedded_ipv4, is_public,
 };
 
 use super::credentials::{self, CredentialAllowlist};
@@ -19,7 +19,8 @@ use crate::limits::MEMORY_BYTES_MAX;
 #[derive(Clone, Debug, Default)]
 pub struct Grants {
     pub hosts: Vec<HostPattern>,
-    /// Where customer endpoints may be: their own `hosts`, or the handler's, or else any public HTTPS host. Empty without `endpoints`.
+    /// The hosts that customer endpoints may have: `grants.endpoints.hosts`, or else
+    /// `grants.hosts`, or else any public HTTPS host. Empty without `endpoints`.
     pub endpoint_hosts: Vec<HostPattern>,
     /// Private networks that the plugin may reach.
     pub private_networks: Vec<IpNet>,
@@ -79,20 +80,21 @@ impl Default for Ceiling {
 
 impl Ceiling {
     /// Checks that a manifest may grant these hosts.
-    pub(crate) fn admits_host(&self, pattern: &HostPattern) -> Result<(), String> {
+    pub(crate) fn check_host(&self, pattern: &HostPattern) -> Result<(), String> {
         if pattern.is_everything() {
             return Err(
                 "a bare \"*\" is allowed only in [sandbox] of outboxd.toml; write \"https://*\" for any public host"
                     .into(),
             );
         }
-        if !self.hosts.iter().any(|ceiling| ceiling.covers(pattern)) {
+        if !self.hosts.iter().any(|allowed| allowed.covers(pattern)) {
             return Err(format!(
                 "{pattern} is not allowed by [sandbox] hosts of outboxd.toml; to allow it, add \"{pattern}\" there and restart the relay"
             ));
         }
-        let faces = pattern.literal().map(faces).unwrap_or_default();
-        match faces.into_iter().find(|face| !is_public(*face) && !self.holds(*face)) {
+        // An IPv6 address can embed a private IPv4 address, so check those too.
+        let addresses = pattern.literal().map(embedded_ipv4).unwrap_or_default();
+        match addresses.into_iter().find(|ip| !is_public(*ip) && !self.is_in_private_networks(*ip)) {
             Some(ip) => Err(format!(
                 "{ip} is not a public address; to allow it, add \"{}\" to [sandbox] private_networks in outboxd.toml and restart the relay",
                 IpNet::from(ip)
@@ -102,8 +104,8 @@ impl Ceiling {
     }
 
     /// Checks that a manifest may grant this network.
-    pub(crate) fn admits_network(&self, network: &IpNet) -> Result<(), String> {
-        if self.private_networks.iter().any(|ceiling| ceiling.contains(network)) {
+    pub(crate) fn check_network(&self, network: &IpNet) -> Result<(), String> {
+        if self.private_networks.iter().any(|allowed| allowed.contains(network)) {
             return Ok(());
         }
         Err(format!(
@@ -112,14 +114,14 @@ impl Ceiling {
     }
 
     /// Checks that a manifest may grant raw TCP to this peer.
-    pub(crate) fn admits_tcp(&self, peer: &TcpPeer) -> Result<(), String> {
+    pub(crate) fn check_tcp(&self, peer: &TcpPeer) -> Result<(), String> {
         if self.tcp.contains(peer) {
             return Ok(());
         }
         Err(format!("{peer} is not allowed by [sandbox] tcp of outboxd.toml; to allow it, add \"{peer}\" there"))
     }
 
-    fn holds(&self, ip: IpAddr) -> bool {
+    fn is_in_private_networks(&self, ip: IpAddr) -> bool {
         self.private_networks.iter().any(|network| network.contains(&ip))
     }
 }
@@ -155,12 +157,12 @@ impl Grants {
 }
 
 /// Reads `[grants]`, and reports grants that `[sandbox]` does not allow.
-pub(super) fn grants(reader: &Reader, ceiling: &Ceiling) -> Grants {
-    let (hosts, private_networks) = http_targets(reader, ceiling);
+pub(super) fn grants(reader: &Reader, sandbox: &Ceiling) -> Grants {
+    let (hosts, private_networks) = http_targets(reader, sandbox);
     let mut tcp = peers(reader);
-    tcp.retain(|peer| ceiling.admits_tcp(peer).map_err(|why| reader.error("tcp", why)).is_ok());
-    let bound = reader.lists("secrets").unwrap_or_default();
-    let secrets = bound.into_iter().map(|(name, names)| {
+    tcp.retain(|peer| sandbox.check_tcp(peer).map_err(|why| reader.error("tcp", why)).is_ok());
+    let hosts_by_secret = reader.lists("secrets").unwrap_or_default();
+    let secrets = hosts_by_secret.into_iter().map(|(name, names)| {
         let patterns = patterns(reader, "secrets", names);
         for pattern in &patterns {
             if !hosts.iter().any(|host| !host.is_everything() && host.covers(pattern)) {
@@ -170,10 +172,10 @@ pub(super) fn grants(reader: &Reader, ceiling: &Ceiling) -> Grants {
         (name, patterns)
     });
     let secrets = secrets.collect();
-    let (manifest, grantable_networks) = (ManifestName(reader.file().into()), ceiling.private_networks.clone());
+    let (manifest, grantable_networks) = (ManifestName(reader.file().into()), sandbox.private_networks.clone());
     let brokers = reader.lists("brokers").unwrap_or_default();
     let brokers = brokers.into_iter().map(|(name, texts)| (name, destinations(reader, "brokers", &texts))).collect();
-    let credentials = credentials::grants(reader, &hosts, &ceiling.credentials);
+    let credentials = credentials::grants(reader, &hosts, &sandbox.credentials);
     Grants {
         hosts,
         endpoint_hosts: vec![],
@@ -188,16 +190,17 @@ pub(super) fn grants(reader: &Reader, ceiling: &Ceiling) -> Grants {
 }
 
 /// Reads `hosts` and `private_networks`.
-pub(super) fn http_targets(reader: &Reader, ceiling: &Ceiling) -> (Vec<HostPattern>, Vec<IpNet>) {
+pub(super) fn http_targets(reader: &Reader, sandbox: &Ceiling) -> (Vec<HostPattern>, Vec<IpNet>) {
     let private_networks = networks(reader, "private_networks");
     for network in &private_networks {
-        if let Err(why) = ceiling.admits_network(network) {
+        if let Err(why) = sandbox.check_network(network) {
             reader.error("private_networks", why);
         }
     }
-    // The error rejects the manifest. The host stays listed, or its secrets and credentials would be reported too.
+    // A host that is not allowed stays in the list. Its error rejects the manifest anyway, and
+    // removing it would cause further errors for its secrets and credentials.
     let hosts = patterns(reader, "hosts", reader.strings("hosts").unwrap_or_default());
-    for why in hosts.iter().filter_map(|pattern| ceiling.admits_host(pattern).err()) {
+    for why in hosts.iter().filter_map(|pattern| sandbox.check_host(pattern).err()) {
         reader.error("hosts", why);
     }
     (hosts, private_networks)
@@ -208,19 +211,19 @@ fn patterns(reader: &Reader, key: &str, texts: Vec<String>) -> Vec<HostPattern> 
     texts.iter().filter_map(parse).collect()
 }
 
-/// A list of destinations at a broker: `orders`, `orders.*`.
+/// Parses a list of destinations at a broker, such as `orders` and `orders.*`.
 pub fn destinations(reader: &Reader, key: &str, texts: &[String]) -> Vec<TopicPattern> {
-    let wrong = |text| reader.error(key, format!("{text:?} is not a destination such as \"orders\" or \"orders.*\""));
-    texts.iter().filter_map(|text| TopicPattern::parse(text).map_err(|_| wrong(text)).ok()).collect()
+    let report = |text| reader.error(key, format!("{text:?} is not a destination such as \"orders\" or \"orders.*\""));
+    texts.iter().filter_map(|text| TopicPattern::parse(text).map_err(|_| report(text)).ok()).collect()
 }
 
-/// A list of peers for raw TCP: `redis.internal:6379`, `10.0.0.7:4222`.
+/// Reads `tcp`, a list of peers such as `redis.internal:6379` and `10.0.0.7:4222`.
 pub fn peers(reader: &Reader) -> Vec<TcpPeer> {
     let parse = |text: &String| TcpPeer::parse(text).map_err(|why| reader.error("tcp", why)).ok();
     reader.strings("tcp").unwrap_or_default().iter().filter_map(parse).collect()
 }
 
-/// A list of networks: `10.0.0.0/8`, `fd00::/8`, or single addresses.
+/// Reads a list of networks, such as `10.0.0.0/8` and `fd00::/8`, or of single addresses.
 pub fn networks(reader: &Reader, key: &str) -> Vec<IpNet> {
     let parse = |text: &String| {
         let network = text.parse::<IpNet>().ok().or_else(|| text.parse::<std::net::IpAddr>().ok().map(IpNet::from));

@@ -1,4 +1,8 @@
-//! `NAME.toml`, the manifest of a plugin: its topics, grants, limits and settings.
+//! Parses `NAME.toml`, the manifest of a plugin: its topics, grants, limits and settings.
+//!
+//! The parsers report mistakes to a [`Reader`] and continue, so that the user sees all errors at
+//! once. Grants and limits are checked against `[sandbox]` of outboxd.toml, whose type is
+//! [`Ceiling`].
 
 mod at_most_once;
 mod batch;
@@ -78,15 +82,16 @@ pub struct Manifest {
 }
 
 impl Manifest {
-    /// Parses a manifest and checks it against `ceiling`. Errors cite `file`, and `stem` is the plugin's name.
+    /// Parses a manifest, and checks it against the global allowlist and limits in `sandbox`.
+    /// Errors cite `file`, and `stem` is the plugin's name.
     pub fn parse(
         file: &str,
         text: &str,
         stem: &str,
-        ceiling: &Ceiling,
+        sandbox: &Ceiling,
         default_retry: &RetryPolicy,
     ) -> Result<Manifest, Vec<ConfigError>> {
-        Manifest::read(&Reader::parse(file, text)?, stem, ceiling, default_retry)
+        Manifest::read(&Reader::parse(file, text)?, stem, sandbox, default_retry)
     }
 
     /// Returns which messages the plugin `name` gets.
@@ -127,7 +132,7 @@ impl Manifest {
     fn read(
         reader: &Reader,
         stem: &str,
-        ceiling: &Ceiling,
+        sandbox: &Ceiling,
         default_retry: &RetryPolicy,
     ) -> Result<Manifest, Vec<ConfigError>> {
         if let Some(Err(why)) = reader.string("component").map(|name| builtin::check(&name)) {
@@ -137,7 +142,7 @@ impl Manifest {
             Some("minimal") => Profile::Minimal,
             _ => Profile::Std,
         };
-        let mut grants = grants::grants(&reader.section("grants"), ceiling);
+        let mut grants = grants::grants(&reader.section("grants"), sandbox);
         let extras = ManifestExtras::read(reader);
         // A plugin that may read a secret can also sign with it.
         for name in extras.read_secrets {
@@ -148,7 +153,8 @@ impl Manifest {
         }
         let (topics, subscriptions) = topics::handled(reader, stem);
         let publish = topics::granted(&reader.section("grants"));
-        // The topics of fan-out copies come last, one for each subscription.
+        // A schedule may not publish to the topics of fan-out copies. Those are last in `topics`,
+        // one for each subscription.
         let schedules = schedules::read(reader, stem, &topics[..topics.len() - subscriptions.len()], &publish);
         let mut manifest = Manifest {
             topics,
@@ -159,10 +165,10 @@ impl Manifest {
             profile,
             grants,
             concurrency: reader.section("limits").integer("concurrency", 1..=1000).map(|number| number as usize),
-            limits: limits(&reader.section("limits"), ceiling),
+            limits: limits(&reader.section("limits"), sandbox),
             retry: retry(&reader.section("retry"), default_retry),
             order: order::order(reader, &reader.section("limits")),
-            spacing: order::spacing(&reader.section("limits")),
+            spacing: order::per_key_interval(&reader.section("limits")),
             rate: order::rate(&reader.section("limits")),
             reuse: reader.section("instances").integer("reuse", 1..=1_000_000).map_or(1, |number| number as u32),
             rollout: Rollout::read(&reader.section("rollout")),
@@ -170,10 +176,10 @@ impl Manifest {
             settings: settings::read(reader),
         };
         if sends_only_email(reader, &manifest.grants) && !reader.section("limits").has("deadline") {
-            manifest.limits.deadline = EMAIL_DEADLINE_DEFAULT.min(ceiling.deadline);
+            manifest.limits.deadline = EMAIL_DEADLINE_DEFAULT.min(sandbox.deadline);
         }
         batch::add(reader, &mut manifest);
-        endpoints::complete(&mut manifest, reader, stem, ceiling);
+        endpoints::apply_defaults(&mut manifest, reader, stem, sandbox);
         if let Some(types) = &extras.event_types {
             event_types::add_setting(&mut manifest.settings, reader, types);
         }
@@ -185,32 +191,35 @@ impl Manifest {
     }
 }
 
-/// A mail server may take minutes to confirm an email, and a relay that gives up sooner sends it again.
+/// The default deadline of a plugin that only sends email. A mail server may take minutes to
+/// confirm an email, and a relay that gives up sooner sends it again.
 const EMAIL_DEADLINE_DEFAULT: Duration = Duration::from_secs(300);
 
-/// The destinations at a mail server are the senders' addresses. A plugin's HTTP timeouts follow from its deadline too.
+/// Returns whether the plugin's only targets are mail servers. Those are granted like brokers, but
+/// their destinations are sender addresses, with an `@`. A plugin with other targets doesn't
+/// qualify, because the longer deadline would also lengthen its HTTP timeouts.
 fn sends_only_email(reader: &Reader, grants: &Grants) -> bool {
     let mut destinations = grants.brokers.values().flatten().peekable();
-    let are_senders = destinations.peek().is_some() && destinations.all(|one| one.to_string().contains('@'));
+    let are_senders = destinations.peek().is_some() && destinations.all(|destination| destination.to_string().contains('@'));
     let has_other_targets = !grants.hosts.is_empty() || !grants.tcp.is_empty() || reader.has("endpoints");
     reader.string("component").as_deref() == Some("builtin:smtp") || (are_senders && !has_other_targets)
 }
 
-fn limits(reader: &Reader, ceiling: &Ceiling) -> Limits {
+fn limits(reader: &Reader, sandbox: &Ceiling) -> Limits {
     let mut limits = Limits::default();
     // The defaults must not exceed the global limits either.
-    limits.memory = limits.memory.min(ceiling.memory);
-    limits.cpu = limits.cpu.min(ceiling.cpu);
-    limits.deadline = limits.deadline.min(ceiling.deadline);
+    limits.memory = limits.memory.min(sandbox.memory);
+    limits.cpu = limits.cpu.min(sandbox.cpu);
+    limits.deadline = limits.deadline.min(sandbox.deadline);
     if let Some(memory) = reader.size("memory") {
-        let max = ceiling.memory.min(MEMORY_BYTES_MAX);
+        let max = sandbox.memory.min(MEMORY_BYTES_MAX);
         if !(64 << 10..=max).contains(&memory) {
             reader.error("memory", format!("must be between 64KiB and [sandbox] memory, {} MiB", max >> 20));
         }
         limits.memory = memory.min(max);
     }
-    limits.cpu = bounded_time(reader, "cpu", ceiling.cpu, limits.cpu);
-    limits.deadline = bounded_time(reader, "deadline", ceiling.deadline, limits.deadline);
+    limits.cpu = bounded_time(reader, "cpu", sandbox.cpu, limits.cpu);
+    limits.deadline = bounded_time(reader, "deadline", sandbox.deadline, limits.deadline);
     let count =
         |key: &str, max: u64, default: u32| reader.integer(key, 0..=max).map_or(default, |number| number as u32);
     limits.requests = count("requests", 10_000, limits.requests);
@@ -232,13 +241,14 @@ fn limits(reader: &Reader, ceiling: &Ceiling) -> Limits {
     limits
 }
 
-fn bounded_time(reader: &Reader, key: &str, ceiling: Duration, default: Duration) -> Duration {
+/// Reads a duration that must be between 1 ms and `max`.
+fn bounded_time(reader: &Reader, key: &str, max: Duration, default: Duration) -> Duration {
     let Some(time) = reader.duration(key) else { return default };
-    if time < Duration::from_millis(1) || time > ceiling {
-        let ceiling = humantime::format_duration(ceiling);
-        reader.error(key, format!("must be between 1ms and [sandbox] {key}, {ceiling}"));
+    if time < Duration::from_millis(1) || time > max {
+        let max = humantime::format_duration(max);
+        reader.error(key, format!("must be between 1ms and [sandbox] {key}, {max}"));
     }
-    time.min(ceiling)
+    time.min(max)
 }
 
 fn retry(reader: &Reader, default: &RetryPolicy) -> RetryPolicy {
@@ -262,17 +272,17 @@ mod tests {
     use super::*;
     use outboxd_egress::{HostPattern, TcpPeer};
 
-    fn parse_under(ceiling: &Ceiling, text: &str) -> Result<Manifest, Vec<String>> {
-        Manifest::parse("shop.toml", text, "shop", ceiling, &RetryPolicy::default())
+    fn parse_with(sandbox: &Ceiling, text: &str) -> Result<Manifest, Vec<String>> {
+        Manifest::parse("shop.toml", text, "shop", sandbox, &RetryPolicy::default())
             .map_err(|errors| errors.iter().map(ConfigError::to_string).collect())
     }
 
     pub(super) fn parse(text: &str) -> Result<Manifest, Vec<String>> {
-        parse_under(&Ceiling::default(), text)
+        parse_with(&Ceiling::default(), text)
     }
 
     #[test]
-    fn without_a_manifest_a_plugin_handles_its_name_and_reaches_nothing() {
+    fn without_a_manifest_a_plugin_handles_its_name_and_has_no_grants() {
         let manifest = parse("").unwrap();
 
         assert_eq!(manifest.topics, [TopicPattern::Exact("shop".into())]);
@@ -351,7 +361,7 @@ mod tests {
     }
 
     #[test]
-    fn a_setting_that_names_a_variable_is_pointed_to_the_overrides() {
+    fn a_variable_in_a_setting_gives_an_error_or_a_warning() {
         for value in ["{ env = 'URL' }", "{ file = 'url' }"] {
             let errors = parse(&format!("settings.url = {value}")).unwrap_err();
             assert!(errors.len() == 1 && errors[0].contains("[plugin.NAME] of outboxd.toml"), "{errors:#?}");
@@ -362,7 +372,7 @@ mod tests {
     }
 
     #[test]
-    fn all_mistakes_come_at_once_by_file_line_and_key() {
+    fn all_errors_are_reported_at_once_with_file_line_and_key() {
         let errors = parse(
             "topics = [\"a.*\", \"a.b\"]\n[grants]\nhosts = [\"*\", \"example.com\"]\nprivate_networks = [\"10.0.0.0/8\"]\n\
              [limits]\nmemory = \"1GiB\"\ncpu = \"1h\"\nconcurency = 4\n[grants.secrets]\nK = [\"https://b.example\"]\n",
@@ -370,7 +380,7 @@ mod tests {
         .unwrap_err();
 
         let found =
-            |line: &str, words: &str| errors.iter().any(|error| error.starts_with(line) && error.contains(words));
+            |line: &str, expected: &str| errors.iter().any(|error| error.starts_with(line) && error.contains(expected));
         assert!(found("shop.toml:1: topics", "overlap"), "{errors:#?}");
         assert!(found("shop.toml:3: grants.hosts", "bare"), "{errors:#?}");
         assert!(found("shop.toml:3: grants.hosts", "no scheme"), "{errors:#?}");
@@ -382,13 +392,13 @@ mod tests {
     }
 
     #[test]
-    fn a_literal_private_address_needs_the_operators_leave_and_nothing_more() {
+    fn a_literal_private_address_only_needs_to_be_allowed_by_the_sandbox() {
         let text = "[grants]\nhosts = [\"http://127.0.0.1:9000\"]\n";
         let errors = parse(text).unwrap_err();
         assert!(errors[0].contains("add \"127.0.0.1/32\" to [sandbox] private_networks"), "{errors:?}");
 
-        let ceiling = Ceiling { private_networks: vec!["127.0.0.0/8".parse().unwrap()], ..Ceiling::default() };
-        let manifest = parse_under(&ceiling, text).unwrap();
+        let sandbox = Ceiling { private_networks: vec!["127.0.0.0/8".parse().unwrap()], ..Ceiling::default() };
+        let manifest = parse_with(&sandbox, text).unwrap();
 
         let destination = outboxd_egress::Destination::of(&"http://127.0.0.1:9000".parse().unwrap()).unwrap();
         let guard = manifest.grants.guard(&[]);
@@ -397,12 +407,12 @@ mod tests {
     }
 
     #[test]
-    fn raw_tcp_is_granted_to_the_peers_that_the_operator_names_and_no_other() {
-        let ceiling = Ceiling { tcp: vec![TcpPeer::parse("redis.internal:6379").unwrap()], ..Ceiling::default() };
-        let granted = |peer: &str| parse_under(&ceiling, &format!("[grants]\ntcp = [\"{peer}\"]"));
+    fn raw_tcp_can_only_be_granted_to_peers_that_the_sandbox_lists() {
+        let sandbox = Ceiling { tcp: vec![TcpPeer::parse("redis.internal:6379").unwrap()], ..Ceiling::default() };
+        let granted = |peer: &str| parse_with(&sandbox, &format!("[grants]\ntcp = [\"{peer}\"]"));
 
-        assert_eq!(granted("redis.internal:6379").unwrap().grants.tcp, ceiling.tcp);
-        for (peer, words) in [
+        assert_eq!(granted("redis.internal:6379").unwrap().grants.tcp, sandbox.tcp);
+        for (peer, expected) in [
             ("redis.internal:6380", "add \"redis.internal:6380\""),
             ("10.0.0.7:6379", "not allowed by [sandbox] tcp"),
             ("redis.internal", "names no port"),
@@ -410,19 +420,19 @@ mod tests {
             ("*.internal:6379", "not a valid host name"),
         ] {
             let errors = granted(peer).unwrap_err();
-            assert!(errors[0].starts_with("shop.toml:2: grants.tcp") && errors[0].contains(words), "{errors:?}");
+            assert!(errors[0].starts_with("shop.toml:2: grants.tcp") && errors[0].contains(expected), "{errors:?}");
         }
         let minimal = "profile = \"minimal\"\n[grants]\ntcp = [\"redis.internal:6379\"]";
-        assert!(parse_under(&ceiling, minimal).unwrap_err()[0].contains("no sockets"));
+        assert!(parse_with(&sandbox, minimal).unwrap_err()[0].contains("no sockets"));
     }
 
     #[test]
-    fn a_manifest_grants_nothing_beyond_the_ceiling() {
+    fn a_manifest_cannot_exceed_the_sandbox_allowlist_and_limits() {
         let hosts = vec![HostPattern::parse("https://*.example.com").unwrap()];
-        let ceiling = Ceiling { hosts, memory: 32 << 20, ..Ceiling::default() };
+        let sandbox = Ceiling { hosts, memory: 32 << 20, ..Ceiling::default() };
 
-        assert!(parse_under(&ceiling, "[grants]\nhosts = [\"https://a.example.com\"]").is_ok());
-        assert!(parse_under(&ceiling, "[grants]\nhosts = [\"https://*\"]").is_err());
-        assert_eq!(parse_under(&ceiling, "").unwrap().limits.memory, 32 << 20);
+        assert!(parse_with(&sandbox, "[grants]\nhosts = [\"https://a.example.com\"]").is_ok());
+        assert!(parse_with(&sandbox, "[grants]\nhosts = [\"https://*\"]").is_err());
+        assert_eq!(parse_with(&sandbox, "").unwrap().limits.memory, 32 << 20);
     }
 }

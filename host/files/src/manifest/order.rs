@@ -9,31 +9,35 @@ use outboxd_core::{OnDead, Order, Rate};
 const PER_KEY_MAX: u64 = 100;
 
 /// The shortest interval between a key's calls, since the tables store milliseconds.
-const SPACING_MIN: Duration = Duration::from_millis(1);
+const INTERVAL_MIN: Duration = Duration::from_millis(1);
 /// The longest interval. Anything slower is better served by scheduling.
-const SPACING_MAX: Duration = Duration::from_secs(3600);
+const INTERVAL_MAX: Duration = Duration::from_secs(3600);
 
-pub(super) fn spacing(limits: &Reader) -> Duration {
+/// Reads `per_key_rate` as the minimum interval between a key's calls. It is zero without a rate
+/// limit.
+pub(super) fn per_key_interval(limits: &Reader) -> Duration {
     let Some(rate) = limits.rate("per_key_rate") else { return Duration::ZERO };
-    let spacing = Duration::try_from_secs_f64(1.0 / rate).unwrap_or(Duration::MAX);
-    if !(SPACING_MIN..=SPACING_MAX).contains(&spacing) {
+    let interval = Duration::try_from_secs_f64(1.0 / rate).unwrap_or(Duration::MAX);
+    if !(INTERVAL_MIN..=INTERVAL_MAX).contains(&interval) {
         limits.error("per_key_rate", "must be between 1/h and 1000/s");
     }
-    spacing.clamp(SPACING_MIN, SPACING_MAX)
+    interval.clamp(INTERVAL_MIN, INTERVAL_MAX)
 }
 
 pub(super) fn rate(limits: &Reader) -> Option<Rate> {
     limits.rate_limit("rate")
 }
 
+/// Reads `ordered`, `on_dead` and `limits.per_key`, and reports combinations that contradict each
+/// other.
 pub(super) fn order(reader: &Reader, limits: &Reader) -> Order {
     let on_dead = reader.word("on_dead", &["block", "skip"]);
     let per_key = limits.integer("per_key", 1..=PER_KEY_MAX).map(|number| number as u32);
     let ordered = reader.bool("ordered").unwrap_or(false);
-    let is_spaced = limits.has("per_key_rate");
+    let has_rate_limit = limits.has("per_key_rate");
     if per_key.is_some() && ordered {
         limits.error("per_key", "an ordered topic delivers each key's messages one at a time; remove this key");
-    } else if per_key.is_some_and(|per_key| per_key > 1) && is_spaced {
+    } else if per_key.is_some_and(|per_key| per_key > 1) && has_rate_limit {
         limits.error("per_key", "with per_key_rate, each key's calls run one at a time; remove this key");
     }
     if !ordered {
@@ -42,7 +46,7 @@ pub(super) fn order(reader: &Reader, limits: &Reader) -> Order {
         }
         return match per_key {
             Some(per_key) => Order::Limited { per_key },
-            None if is_spaced => Order::Limited { per_key: 1 },
+            None if has_rate_limit => Order::Limited { per_key: 1 },
             None => Order::None,
         };
     }
@@ -59,7 +63,7 @@ mod tests {
     use crate::manifest::tests::parse;
 
     #[test]
-    fn limits_by_key_are_read_and_contradictions_are_named() {
+    fn per_key_limits_are_read_and_contradictions_are_reported() {
         let limited =
             |text: &str| parse(&format!("[limits]\n{text}\n")).map(|manifest| (manifest.order, manifest.spacing));
         let milliseconds = Duration::from_millis;
@@ -69,7 +73,7 @@ mod tests {
         let ordered = parse("ordered = true\n[limits]\nper_key_rate = \"30/m\"").unwrap();
         assert_eq!((ordered.order, ordered.spacing), (Order::ByKey { on_dead: OnDead::Block }, milliseconds(2000)));
 
-        for (text, words) in [
+        for (text, expected) in [
             (
                 "ordered = true\n[limits]\nper_key = 2",
                 "limits.per_key: an ordered topic delivers each key's messages one at a time",
@@ -83,7 +87,7 @@ mod tests {
             ("[limits]\nper_key = 0", "limits.per_key: expected an integer from 1 to 100, found 0"),
         ] {
             let errors = parse(text).unwrap_err();
-            assert!(errors.len() == 1 && errors[0].contains(words), "{text:?}: {errors:?}");
+            assert!(errors.len() == 1 && errors[0].contains(expected), "{text:?}: {errors:?}");
         }
     }
 
@@ -91,24 +95,24 @@ mod tests {
     fn rates_beyond_their_range_are_refused() {
         let read = |key: &str, value: &str| parse(&format!("[limits]\n{key} = {value}\n"));
 
-        for (key, most, more) in [("rate", "100000/s", "100001/s"), ("per_key_rate", "1000/s", "1001/s")] {
-            for within in ["1/h", "60/h", "0.5/s", "30/m", most] {
+        for (key, max, above_max) in [("rate", "100000/s", "100001/s"), ("per_key_rate", "1000/s", "1001/s")] {
+            for within in ["1/h", "60/h", "0.5/s", "30/m", max] {
                 assert!(read(key, &format!("{within:?}")).is_ok(), "{key} = {within:?}");
             }
-            for beyond in ["0.9/h", "1e-9/s", more, "1e300/s"] {
+            for beyond in ["0.9/h", "1e-9/s", above_max, "1e300/s"] {
                 let errors = read(key, &format!("{beyond:?}")).unwrap_err();
-                let said = format!("limits.{key}: must be between 1/h and {most}");
-                assert!(errors.len() == 1 && errors[0].contains(&said), "{key} = {beyond:?}: {errors:?}");
+                let expected_error = format!("limits.{key}: must be between 1/h and {max}");
+                assert!(errors.len() == 1 && errors[0].contains(&expected_error), "{key} = {beyond:?}: {errors:?}");
             }
-            for none in ["\"0/s\"", "\"-1/s\"", "\"inf/s\"", "\"NaN/s\"", "\"5\"", "\"5/d\"", "\"/s\"", "\"\"", "5"] {
-                let errors = read(key, none).unwrap_err();
-                assert!(errors.len() == 1 && errors[0].contains("a rate such as"), "{key} = {none}: {errors:?}");
+            for invalid in ["\"0/s\"", "\"-1/s\"", "\"inf/s\"", "\"NaN/s\"", "\"5\"", "\"5/d\"", "\"/s\"", "\"\"", "5"] {
+                let errors = read(key, invalid).unwrap_err();
+                assert!(errors.len() == 1 && errors[0].contains("a rate such as"), "{key} = {invalid}: {errors:?}");
             }
         }
     }
 
     #[test]
-    fn the_dead_block_their_key_unless_the_manifest_says_otherwise() {
+    fn a_dead_letter_blocks_its_ordered_key_by_default() {
         assert_eq!(parse("").unwrap().order, Order::None);
         assert_eq!(parse("ordered = true").unwrap().order, Order::ByKey { on_dead: OnDead::Block });
 

@@ -4,6 +4,7 @@ use outboxd_base::schedule::{Schedule, Timetable};
 use outboxd_base::toml_reader::Reader;
 use outboxd_core::TopicPattern;
 
+/// The keys of a schedule. Any other table inside `[schedule]` is a named schedule.
 const KEYS: [&str; 6] = ["cron", "timezone", "topic", "payload", "expires", "outbox"];
 const SCHEDULES_MAX: usize = 100;
 const PAYLOAD_BYTES_MAX: u64 = 64 << 10;
@@ -11,6 +12,7 @@ const PAYLOAD_BYTES_MAX: u64 = 64 << 10;
 /// Reads the schedules of `plugin`. They may publish to the topics that it owns, or that `grants.publish` lists.
 pub(super) fn read(root: &Reader, plugin: &str, owned: &[TopicPattern], granted: &[TopicPattern]) -> Vec<Schedule> {
     let Some(table) = root.table("schedule") else { return vec![] };
+    // Mark the keys as known, so that an error about a misspelt key can suggest them.
     KEYS.iter().for_each(|key| table.skip(key));
     let named: Vec<_> = table.keys().into_iter().filter(|key| table.is_table(key) && !KEYS.contains(&&**key)).collect();
     if named.len() > SCHEDULES_MAX {
@@ -36,6 +38,7 @@ fn schedule(table: &Reader, name: String, owned: &[TopicPattern], granted: &[Top
         table.error("outbox", format!("{name:?} is not a name; write that of an outbox or of an entry in [outboxes]"));
     }
     let schedule = Schedule { name, timetable: timetable?, topic: topic?, payload, expires, outbox };
+    // Check a sample tick as any published message is checked, and reword the error for a schedule.
     if let Err(why) = schedule.message(0).check(PAYLOAD_BYTES_MAX) {
         let why = why.replace("of payload_max", "that a schedule may have").replace("the key", "the schedule's name");
         table.error(if why.contains("payload") { "payload" } else { "topic" }, why);

@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 
 use outboxd_base::toml_reader::Reader;
 
-/// Keys of the manifest. TOML puts an appended key into the last table, which is usually `[settings]`.
+/// Manifest keys that are probably misplaced if they appear in `[settings]`. That happens easily:
+/// TOML puts a key at the end of the file into the last table, which is usually `[settings]`.
 const MISPLACED: [&str; 11] = [
     "ordered",
     "on_dead",
@@ -39,6 +40,7 @@ pub(super) fn warnings(settings: &BTreeMap<String, String>) -> Vec<String> {
     misplaced.chain(unexpanded).collect()
 }
 
+/// Explains how to fill a setting from a variable or a file. `source` is `env` or `file`.
 fn advice(name: &str, source: &str, value: &str) -> String {
     format!("write settings.{} = {{ {source} = {value:?} }} under [plugin.NAME] of outboxd.toml", name.escape_debug())
 }

@@ -6,8 +6,8 @@ use outboxd_core::{Subscription, TopicPattern};
 /// The most topics in one list, since the overlap check is quadratic.
 const TOPICS_MAX: usize = 100;
 
-/// Reads `topics` and `subscribe`. A plugin also owns the topics of its copies. Without either key, it owns the topic
-/// `name`.
+/// Reads `topics` and `subscribe`, and returns the owned topics and the subscriptions. A subscriber
+/// also owns the topics of its copies. Without either key, the plugin owns the topic `name`.
 pub(super) fn handled(reader: &Reader, name: &str) -> (Vec<TopicPattern>, Vec<Subscription>) {
     let [topics, subscribe] = ["topics", "subscribe"].map(|key| {
         let names = reader.strings(key)?;
@@ -37,6 +37,7 @@ pub(super) fn granted(grants: &Reader) -> Vec<TopicPattern> {
     patterns(grants, "publish", grants.strings("publish").unwrap_or_default())
 }
 
+/// Parses a list of topic patterns, and reports those that are invalid or overlap.
 pub(super) fn patterns(reader: &Reader, key: &str, names: Vec<String>) -> Vec<TopicPattern> {
     let mut topics: Vec<TopicPattern> = vec![];
     if names.len() > TOPICS_MAX {

@@ -1,4 +1,4 @@
-//! A message, with the facts that decide whether and how it is replayed.
+//! A message that a replay has found, with the facts that decide whether and how it is replayed.
 
 use std::collections::{HashMap, HashSet};
 
@@ -10,6 +10,7 @@ use crate::format::is_in_doubt;
 #[derive(Clone, Debug)]
 pub struct Candidate {
     pub id: MessageId,
+    /// Its position in publish order.
     pub seq: i64,
     pub topic: String,
     pub key: Option<String>,
@@ -19,17 +20,19 @@ pub struct Candidate {
     pub is_expired: bool,
     pub is_discarded: bool,
     pub is_in_doubt: bool,
-    /// Its last attempt has a result. After a lease expiry, only a relay can decide whether the message is in doubt.
+    /// It has had an attempt, and no lease has expired. After a lease expiry, only a relay can
+    /// decide whether the message is in doubt.
     pub has_result: bool,
     /// No plugin version ran in its last attempt. The host itself delivered it, by making copies.
     pub was_copied: bool,
 }
 
 impl Candidate {
-    /// Loads those of the messages that exist.
+    /// Loads the messages, and skips IDs that don't exist. A delivered copy counts as expired if
+    /// its original has expired.
     pub async fn load(store: &dyn OutboxAdmin, ids: &[MessageId]) -> Result<Vec<Candidate>, StoreError> {
         let facts = store.replays()?.replay_facts(ids).await?;
-        let mut facts: HashMap<String, ReplayFacts> = facts.into_iter().map(|one| (one.id.to_string(), one)).collect();
+        let mut facts: HashMap<String, ReplayFacts> = facts.into_iter().map(|row| (row.id.to_string(), row)).collect();
         let candidate = |Listed { summary, last, .. }: Listed| {
             let ReplayFacts { id, seq, headers, is_expired } = facts.remove(&summary.id)?;
             Some(Candidate {
@@ -69,7 +72,8 @@ impl Candidate {
         self.lineage().original()?.message_id()
     }
 
-    /// The original of a delivered copy. Only that one expires if the message is replaced or cancelled now.
+    /// Returns the original if this is a delivered copy. Cancelling or replacing a delivered
+    /// message expires only the original and not its copies, so the original must be checked too.
     pub fn delivered_original(&self) -> Option<MessageId> {
         self.original().filter(|_| self.state == State::Delivered)
     }
@@ -78,8 +82,9 @@ impl Candidate {
         CopyTopic::is_for_endpoints(&self.topic)
     }
 
-    /// Whether delivering it again would copy it to all subscribers or endpoints. Its history decides if none of the
-    /// plugins knows its topic, as on a machine without the manifests.
+    /// Returns whether delivering it again would copy it to all subscribers or endpoints. If no
+    /// plugin owns its topic, as on a machine without the manifests, its history also counts as
+    /// evidence.
     pub fn fans_out(&self, plugins: &[Routing]) -> bool {
         if self.is_endpoint_copy() {
             return false;
@@ -91,8 +96,8 @@ impl Candidate {
     }
 }
 
-/// Returns those of the messages that have expired, or were cancelled or replaced.
+/// Returns the messages among `ids` that have expired, or were cancelled or replaced.
 pub async fn expired(store: &dyn OutboxAdmin, ids: Vec<MessageId>) -> Result<HashSet<MessageId>, StoreError> {
     let facts = if ids.is_empty() { Vec::new() } else { store.replays()?.replay_facts(&ids).await? };
-    Ok(facts.iter().filter(|one| one.is_expired).map(|one| one.id).collect())
+    Ok(facts.iter().filter(|row| row.is_expired).map(|row| row.id).collect())
 }

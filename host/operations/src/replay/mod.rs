@@ -1,10 +1,13 @@
-//! Replays delivered messages. As with the other actions, a dry run and the replay itself start from the same selection.
+//! Replays delivered messages. As with the other actions, a dry run and the real replay start from
+//! the same [`Selection`].
 //!
-//! A message that one plugin handled becomes pending again under its ID. One that was fanned out never does, because every
-//! subscriber would get it again. Its replay names a [`Recipient`] instead, whose copy becomes pending again, or is made if
-//! there is none.
+//! A message that one plugin handled becomes pending again, under the same ID. A message that was
+//! fanned out does not, because every subscriber would get it again. Instead, its replay names one
+//! [`Recipient`]: a subscriber or an endpoint. That recipient's copy becomes pending again, or a
+//! new copy is inserted if it has none.
 //!
-//! A copy that is made gets an ID derived from its original's, so concurrent replays insert it once.
+//! The ID of a new copy is derived from its original's ID, so concurrent replays insert it only
+//! once.
 
 mod candidate;
 mod recipient;
@@ -17,15 +20,15 @@ use outboxd_core::{MessageId, Routing, State};
 use outboxd_store::{Copies, OutboxAdmin, RecipientSearch, StoreError};
 
 use self::recipient::Recipient;
-use self::select::Change;
+use self::select::RowChange;
 pub use self::select::{Counts, Selection};
 use super::actor::Person;
-use super::bulk::{BATCH, Broken, Done, times};
+use super::bulk::{BATCH, ChangeError, Done, times};
 use super::endpoints;
 use super::event_types::PluginTypes;
 use super::filter::{Filter, IdPart, Query, Terms};
 use super::format::counted;
-use super::recipients::instead_of_events;
+use super::recipients::replace_events_with_copies;
 use super::stable_ids::row_id;
 use crate::OperationError;
 
@@ -38,19 +41,22 @@ pub struct Request {
     pub endpoint: Option<String>,
     /// If it is given, the endpoint must belong to this tenant.
     pub tenant: Option<String>,
-    /// Leaves out what the subscriber or endpoint has received.
+    /// Sends only what the subscriber or endpoint has not received.
     pub missed: bool,
     pub include_expired: bool,
-    /// The time from one message to the next.
+    /// The interval between messages, which limits the rate of the replay.
     pub spacing: Duration,
 }
 
-/// A valid request.
+/// A [`Request`] that has been validated.
 pub struct Replay {
     request: Request,
     query: Query,
-    /// Selects among the copies that exist, unlike `recipient`.
+    /// The filters on plugin and endpoint, and whether an event's copies match too. They only
+    /// select copies that exist.
     copies: RecipientSearch,
+    /// The subscriber or endpoint to replay to. It also gets new copies of the messages that it has
+    /// none of.
     recipient: Option<Recipient>,
     plugins: Vec<Routing>,
     types: PluginTypes,
@@ -71,7 +77,8 @@ impl Replay {
         request.ids.dedup();
         let Filter { query, recipients: mut copies, in_doubt } =
             request.terms.filter_at(at_ms, &plugins).map_err(OperationError::Invalid)?;
-        // Released commands must not start to send more.
+        // A replay includes an event's copies only if the filter names a recipient. Otherwise,
+        // commands that were written for a released version would send more than they did.
         if !request.terms.names_recipient() {
             copies.copies = Copies::None;
         } else if request.subscriber.is_some() || request.endpoint.is_some() {
@@ -92,6 +99,7 @@ impl Replay {
                 Some(Recipient::endpoint(endpoint, &plugins, query.search.states.is_empty())?)
             }
         };
+        // A replay to one recipient also resends its dead letters and waiting retries.
         let states = [State::Delivered, State::Dead, State::Pending];
         let states = if recipient.is_some() { &states } else { &states[..1] };
         let Some(mut query) = query.within(states) else {
@@ -104,28 +112,30 @@ impl Replay {
         Ok(Replay { request, query, copies, recipient, plugins, types, in_doubt })
     }
 
-    /// Makes it follow the plugins' `event_type` and `subscribe_types`.
+    /// Makes the replay respect the plugins' `event_type` and `subscribe_types`.
     #[doc(hidden)]
     pub fn with_types(self, types: PluginTypes) -> Replay {
         Replay { types, ..self }
     }
 
-    /// Makes a fanned-out event stand for the recipients that have received it, unless one recipient is named.
+    /// Makes the replay of a fanned-out event apply to all of its delivered copies. It has no
+    /// effect if the request names a subscriber or an endpoint.
     #[doc(hidden)]
     pub async fn with_recipients(mut self, store: &dyn OutboxAdmin) -> Result<Replay, StoreError> {
         if self.recipient.is_none() {
             self.copies.copies = Copies::All;
+            // A filter that consists of one full ID is treated like naming that ID.
             if let Some(id) =
                 self.query.id.as_ref().and_then(IdPart::whole).filter(|_| self.request.terms.pairs().count() == 1)
             {
                 self.request.ids.push(row_id(store, id).await?);
             }
-            self.request.ids = instead_of_events(store, &self.request.ids, &[State::Delivered]).await?;
+            self.request.ids = replace_events_with_copies(store, &self.request.ids, &[State::Delivered]).await?;
         }
         Ok(self)
     }
 
-    /// The number of IDs that the operator named.
+    /// Returns the number of IDs in the request, or `None` if it has none.
     pub fn named(&self) -> Option<u64> {
         Some(self.request.ids.len() as u64).filter(|count| *count > 0)
     }
@@ -143,8 +153,8 @@ impl Replay {
         selection: &Selection,
         person: &Person,
         progress: &(dyn Fn(u64) + Sync),
-    ) -> Result<Done, Broken> {
-        let what = self.audit_entry();
+    ) -> Result<Done, ChangeError> {
+        let what = self.audit_description();
         person.changes(store, "replay", &what, self.write(store, selection, progress)).await
     }
 
@@ -153,41 +163,44 @@ impl Replay {
         store: &dyn OutboxAdmin,
         selection: &Selection,
         progress: &(dyn Fn(u64) + Sync),
-    ) -> Result<Done, Broken> {
+    ) -> Result<Done, ChangeError> {
         let (replays, mut changed) = (store.replays()?, 0);
         for steps in selection.steps.chunks(BATCH as usize) {
             let (mut requeued, mut copies) = (Vec::new(), Vec::new());
-            let required = Vec::from_iter(steps.iter().flat_map(|step| step.requires.iter().copied()));
-            let expired = candidate::expired(store, required).await.map_err(|error| Broken { changed, error })?;
-            let current = steps.iter().filter(|step| !step.requires.iter().any(|id| expired.contains(id)));
-            for (index, step) in current.enumerate() {
+            // Check the expiry again, because a message may have been cancelled since it was
+            // selected.
+            let ids_to_check = Vec::from_iter(steps.iter().flat_map(|step| step.skip_if_expired.iter().copied()));
+            let expired = candidate::expired(store, ids_to_check).await.map_err(|error| ChangeError { changed, error })?;
+            let unexpired = steps.iter().filter(|step| !step.skip_if_expired.iter().any(|id| expired.contains(id)));
+            for (index, step) in unexpired.enumerate() {
                 let after = times(self.request.spacing, changed + index as u64);
                 match step.change.clone() {
-                    Change::Requeue(message) => requeued.push(outboxd_store::Requeue { after, ..message }),
-                    Change::Copy(copy) => copies.push(outboxd_store::NewCopy { after, ..copy }),
+                    RowChange::Requeue(message) => requeued.push(outboxd_store::Requeue { after, ..message }),
+                    RowChange::Copy(copy) => copies.push(outboxd_store::NewCopy { after, ..copy }),
                 }
             }
             if !requeued.is_empty() {
-                changed += replays.requeue(&requeued).await.map_err(|error| Broken { changed, error })?;
+                changed += replays.requeue(&requeued).await.map_err(|error| ChangeError { changed, error })?;
             }
-            // Without fan-out, the role may lack the privilege to insert.
+            // Don't run an empty insert: without fan-out, the role may lack the insert privilege.
             if !copies.is_empty() {
-                changed += replays.insert_copies(&copies).await.map_err(|error| Broken { changed, error })?;
+                changed += replays.insert_copies(&copies).await.map_err(|error| ChangeError { changed, error })?;
             }
             progress(changed);
         }
-        // What an endpoint has missed would otherwise wait for its circuit breaker.
+        // The endpoint's failed messages would otherwise wait until its circuit breaker closes.
         if let Some(Recipient::Endpoint(endpoint, _)) = &self.recipient
             && changed > 0
             && selection.counts().dead > 0
         {
-            endpoints::resume(store, endpoint).await.map_err(|error| Broken { changed, error })?;
+            endpoints::close_circuit_breaker(store, endpoint).await.map_err(|error| ChangeError { changed, error })?;
         }
         Ok(Done { changed, more: selection.more })
     }
 
-    /// The recipient comes first, because a long list of IDs is cut.
-    fn audit_entry(&self) -> String {
+    /// Describes the replay for the audit log. The recipient comes first, because a long
+    /// description is truncated.
+    fn audit_description(&self) -> String {
         let Request { ids, terms, missed, .. } = &self.request;
         let messages = match &ids[..] {
             [] => terms.to_string(),

@@ -1,4 +1,5 @@
-//! The one subscriber or endpoint that a fanned-out message is replayed to: which copies are its own, and which it would get.
+//! The subscriber or endpoint that a fanned-out message is replayed to. This module decides which
+//! existing copies belong to it, and which new copies it would get.
 
 use std::fmt;
 use std::time::Duration;
@@ -14,11 +15,13 @@ use crate::event_types::PluginTypes;
 
 pub enum Recipient {
     Subscriber(Routing),
-    /// With the plugins that deliver to endpoints.
+    /// An endpoint, and the plugins that deliver to endpoints.
     Endpoint(Box<Endpoint>, Vec<Routing>),
 }
 
 impl Recipient {
+    /// Finds the subscriber `name`. `missed` says that the replay sends only what it has not
+    /// received.
     pub fn subscriber(name: &str, plugins: &[Routing], missed: bool) -> Result<Recipient, OperationError> {
         let subscribers = || plugins.iter().filter(|plugin| !plugin.subscriptions.is_empty());
         let Some(plugin) = subscribers().find(|plugin| plugin.plugin == name) else {
@@ -29,7 +32,8 @@ impl Recipient {
             };
             return Err(OperationError::Invalid(format!("there is no subscriber {name:?}; {known}")));
         };
-        // Its copies would be copied again, so each endpoint would have two rows for one message.
+        // A replayed copy of this subscriber would be copied for its endpoints again, so each
+        // endpoint would have two rows for one message.
         if plugin.tenant.is_some() && !missed {
             let advice = "name one endpoint instead, or replay only what the subscriber missed";
             return Err(OperationError::Invalid(format!("subscriber {name:?} delivers to endpoints; {advice}")));
@@ -37,7 +41,8 @@ impl Recipient {
         Ok(Recipient::Subscriber(plugin.clone()))
     }
 
-    /// `makes_copies` is false if only the endpoint's existing copies are selected, which needs no manifest.
+    /// Checks that the endpoint can be replayed to. `makes_copies` is false if only its existing
+    /// copies are selected, which needs no manifest.
     pub fn endpoint(endpoint: Endpoint, plugins: &[Routing], makes_copies: bool) -> Result<Recipient, OperationError> {
         let plugins: Vec<Routing> = plugins.iter().filter(|plugin| plugin.tenant.is_some()).cloned().collect();
         let why = if endpoint.state == EndpointState::Disabled {
@@ -54,7 +59,7 @@ impl Recipient {
     }
 
     /// Whether the message is one of the recipient's copies.
-    pub fn has(&self, message: &Candidate) -> bool {
+    pub fn owns_copy(&self, message: &Candidate) -> bool {
         match self {
             Recipient::Subscriber(plugin) => plugin.has_copies_in(&message.topic),
             Recipient::Endpoint(endpoint, _) => {
@@ -65,15 +70,17 @@ impl Recipient {
         }
     }
 
-    /// Whether the recipient still asks for the topic or the type of one of its copies.
+    /// Returns whether an endpoint's patterns still match the topic or the event type of one of its
+    /// copies. For a subscriber, it is always true.
     pub fn still_wants(&self, copy: &Candidate, types: &PluginTypes) -> bool {
         let Recipient::Endpoint(endpoint, _) = self else { return true };
-        let Some(of) = copy.lineage().original() else { return false };
+        let Some(original) = copy.lineage().original() else { return false };
         let wants = |name: &str| endpoint_wants(&endpoint.topics, name);
         match types.owner(&copy.topic) {
-            Some(plugin) => wants(types.matched(plugin, of.topic, &copy.headers).unwrap_or(of.topic)),
-            // Without the manifest, any header may have the type for which this copy was made.
-            None => wants(of.topic) || copy.headers.iter().any(|(_, value)| wants(value)),
+            Some(plugin) => wants(types.name_for_endpoints(plugin, original.topic, &copy.headers).unwrap_or(original.topic)),
+            // Without the manifest, it is unknown which header holds the event type, so try all of
+            // them.
+            None => wants(original.topic) || copy.headers.iter().any(|(_, value)| wants(value)),
         }
     }
 
@@ -90,33 +97,33 @@ impl Recipient {
         };
         match self {
             Recipient::Subscriber(plugin)
-                if plugin.subscribes_to(topic) && !types.declines(plugin, topic, &message.headers) =>
+                if plugin.subscribes_to(topic) && !types.filters_out(plugin, topic, &message.headers) =>
             {
                 vec![copy(plugin.topic_of_copy(topic), None, vec![Lineage::header_of_copies(message.id)])]
             }
-            Recipient::Endpoint(endpoint, plugins) if is_for(endpoint, message) => {
+            Recipient::Endpoint(endpoint, plugins) if may_be_copied_for(endpoint, message) => {
                 let key = message.key.as_deref();
                 let delivers = |plugin: &&Routing| {
                     let tenant = plugin.tenant.as_ref().and_then(|source| source.of(key, &message.headers));
-                    let matched = types.matched(plugin, topic, &message.headers);
+                    let name_to_match = types.name_for_endpoints(plugin, topic, &message.headers);
                     tenant == Some(endpoint.tenant.as_str())
                         && (plugin.subscribes_to(topic) || plugin.owns(topic))
-                        && !types.declines(plugin, topic, &message.headers)
-                        && matched.is_some_and(|name| endpoint_wants(&endpoint.topics, name))
+                        && !types.filters_out(plugin, topic, &message.headers)
+                        && name_to_match.is_some_and(|name| endpoint_wants(&endpoint.topics, name))
                 };
-                let made = |plugin: &Routing| {
+                let copy_for = |plugin: &Routing| {
                     let original = Original { id: &id, topic, key };
-                    let made = EndpointCopy::new(&plugin.plugin, &endpoint.id, &endpoint.tenant, original);
-                    copy(made.topic, Some(made.endpoint), made.headers.into_iter().collect())
+                    let endpoint_copy = EndpointCopy::new(&plugin.plugin, &endpoint.id, &endpoint.tenant, original);
+                    copy(endpoint_copy.topic, Some(endpoint_copy.endpoint), endpoint_copy.headers.into_iter().collect())
                 };
-                plugins.iter().filter(delivers).map(made).collect()
+                plugins.iter().filter(delivers).map(copy_for).collect()
             }
             _ => Vec::new(),
         }
     }
 
     /// Narrows a search to the recipient's copies, as far as the database can compare them.
-    pub fn among_copies(&self, mut search: Search) -> Search {
+    pub fn narrow_to_copies(&self, mut search: Search) -> Search {
         if let Recipient::Endpoint(endpoint, _) = self
             && search.keys.is_empty()
         {
@@ -125,15 +132,17 @@ impl Recipient {
         search
     }
 
-    /// Narrows a search to the messages that the recipient may get copies of. Each plugin finds the tenant its own way.
-    pub fn among_originals(&self, search: Search) -> Vec<Search> {
+    /// Narrows a search to the messages that the recipient may get copies of. For an endpoint, it
+    /// returns a search for each plugin, because plugins read the tenant from different places.
+    pub fn narrow_to_originals(&self, search: Search) -> Vec<Search> {
         let Recipient::Endpoint(endpoint, plugins) = self else { return vec![search] };
-        // A header that a plain insert wrote as a number is the same tenant, but the database would not match it.
-        let is_only_text = serde_json::from_str::<serde_json::Value>(&endpoint.tenant).is_err();
+        // A tenant such as `7` may be stored as a JSON number, which a search by header would miss.
+        // So search by header only if the tenant can't be anything but a string.
+        let is_always_string = serde_json::from_str::<serde_json::Value>(&endpoint.tenant).is_err();
         let narrow = |plugin: &Routing| {
             let mut search = search.clone();
             match &plugin.tenant {
-                Some(TenantSource::Header(name)) if is_only_text => {
+                Some(TenantSource::Header(name)) if is_always_string => {
                     search.headers.entry(name.clone()).or_insert_with(|| endpoint.tenant.clone());
                 }
                 Some(TenantSource::Key) if search.keys.is_empty() => search.keys = vec![endpoint.tenant.clone()],
@@ -147,15 +156,16 @@ impl Recipient {
     }
 }
 
-/// Whether a message is a producer's, and is not meant for another endpoint.
-fn is_for(endpoint: &Endpoint, message: &Candidate) -> bool {
+/// Returns whether a message is an original, and is not addressed to another endpoint.
+fn may_be_copied_for(endpoint: &Endpoint, message: &Candidate) -> bool {
     message.original().is_none()
         && !message.is_endpoint_copy()
         && message.header(ENDPOINT_HEADER).is_none_or(|only| only == endpoint.id)
 }
 
-/// Derives a new copy's ID, so that two replays at the same time insert it once. Like the ID of any copy, it begins with
-/// the time of the original's delivery, by which `story.rs` finds it.
+/// Derives a new copy's ID, so that two concurrent replays insert it only once. Like the ID of any
+/// copy, it begins with the time of the original's delivery, which is how `message_context.rs`
+/// finds it.
 fn id_of_copy(original: &Candidate, topic: &str, key: Option<&str>) -> MessageId {
     let digest = Sha256::digest(format!("{}\0{topic}\0{}", original.id, key.unwrap_or_default()));
     let bits: [u8; 10] = std::array::from_fn(|index| digest[index]);

@@ -1,4 +1,12 @@
 //! Finds the messages of a replay, and changes nothing.
+//!
+//! The result is a list of *steps*. Each step either makes an existing row pending again, or
+//! inserts a new copy. A replay to one recipient finds them in three stages:
+//!
+//! - Search for the matching originals, and plan a new copy for each one that the recipient would
+//!   get. Also search for the recipient's own copies.
+//! - Drop the planned copies that a relay is still going to make.
+//! - Where a planned copy already exists, use that row instead.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -18,7 +26,7 @@ use crate::find::{self, COUNT_MAX, Scan};
 use crate::format::counted;
 use crate::recipients::LeftOut;
 
-/// How much earlier than its original's delivery the time in a copy's ID is assumed to be, at most.
+/// The time in a copy's ID is assumed to be at most this much earlier than its original's delivery.
 const ID_SKEW_MS: i64 = 60_000;
 
 /// The changes that a replay would make.
@@ -36,31 +44,35 @@ pub struct Selection {
     repeated_topics: BTreeSet<String>,
 }
 
+/// The replay of one message.
 #[derive(Clone, Debug)]
 pub(super) struct Step {
-    pub change: Change,
+    pub change: RowChange,
     seq: i64,
     is_expired: bool,
-    /// The step is skipped if one of these has expired or was cancelled by the time that it is written.
-    pub requires: Vec<MessageId>,
+    /// The step is skipped if one of these messages has expired or was cancelled by the time that
+    /// the step is written.
+    pub skip_if_expired: Vec<MessageId>,
 }
 
 #[derive(Clone, Debug)]
-pub(super) enum Change {
+pub(super) enum RowChange {
+    /// Makes an existing row pending again.
     Requeue(Requeue),
+    /// Inserts a new copy.
     Copy(NewCopy),
 }
 
 impl Step {
-    fn new(change: Change, message: &Candidate) -> Step {
-        let requires = [message.id].into_iter().chain(message.delivered_original()).collect();
-        Step { change, seq: message.seq, is_expired: message.is_expired, requires }
+    fn new(change: RowChange, message: &Candidate) -> Step {
+        let skip_if_expired = [message.id].into_iter().chain(message.delivered_original()).collect();
+        Step { change, seq: message.seq, is_expired: message.is_expired, skip_if_expired }
     }
 
     fn id(&self) -> MessageId {
         match &self.change {
-            Change::Requeue(message) => message.id,
-            Change::Copy(copy) => copy.id,
+            RowChange::Requeue(message) => message.id,
+            RowChange::Copy(copy) => copy.id,
         }
     }
 }
@@ -84,7 +96,8 @@ pub struct Counts {
 }
 
 impl Counts {
-    /// Splits up the total, unless all messages were delivered before.
+    /// Breaks the total down by kind, as in `3 delivered before, 2 failed`. Returns `None` if all
+    /// messages were delivered before.
     pub fn describe_kinds(&self) -> Option<String> {
         let kinds = [(self.delivered, "delivered before"), (self.dead, "failed"), (self.new, "never sent")];
         let kinds = kinds.iter().filter(|(count, _)| *count > 0).map(|(count, kind)| format!("{count} {kind}"));
@@ -113,11 +126,11 @@ impl Selection {
         let mut counts =
             Counts { fanned_out: self.fanned_out.count, expired_skipped: self.expired_skipped, ..Counts::default() };
         for step in &self.steps {
-            *match &step.change {
-                Change::Requeue(Requeue { state: State::Dead | State::Pending, .. }) => &mut counts.dead,
-                Change::Requeue(_) => &mut counts.delivered,
-                Change::Copy(_) => &mut counts.new,
-            } += 1;
+            match &step.change {
+                RowChange::Requeue(Requeue { state: State::Dead | State::Pending, .. }) => counts.dead += 1,
+                RowChange::Requeue(_) => counts.delivered += 1,
+                RowChange::Copy(_) => counts.new += 1,
+            }
             counts.expired += u64::from(step.is_expired);
         }
         counts
@@ -156,16 +169,18 @@ impl Selection {
     }
 }
 
-/// What the searches have found so far. A copy can be found twice: by itself and through its original.
+/// What the searches have found so far. The steps are kept by ID, because a copy can be found
+/// twice: by itself and through its original.
 #[derive(Default)]
-struct Found {
+struct Findings {
     steps: BTreeMap<MessageId, Step>,
-    /// The copies to make unless they exist, by original and topic.
-    wanted: BTreeMap<(MessageId, String), Step>,
-    /// The least ID that an existing one of those can have.
-    first_copy: Option<Uuid>,
-    /// The topics of their originals.
+    /// The copies to insert unless they already exist, by their original's ID and their topic.
+    planned_copies: BTreeMap<(MessageId, String), Step>,
+    /// The lowest ID that an existing row for one of the planned copies can have.
+    lowest_copy_id: Option<Uuid>,
+    /// The topics of the planned copies' originals.
     topics: BTreeSet<String>,
+    /// The messages that are skipped because they have expired. The next two sets are alike.
     expired: BTreeSet<MessageId>,
     discarded: BTreeSet<MessageId>,
     in_doubt: BTreeSet<MessageId>,
@@ -176,26 +191,28 @@ struct Found {
 impl Replay {
     /// Finds at most `limit` messages to replay.
     pub async fn select(&self, store: &dyn OutboxAdmin, limit: usize) -> Result<Selection, StoreError> {
-        let mut found = Found::default();
-        self.consider_all(store, &self.request.ids, &mut found).await?;
-        // A recipient may have received any number of the originals, so these don't count as missed yet.
-        let is_full = |found: &Found| found.steps.len() > limit || !self.request.missed && found.wanted.len() > limit;
+        let mut found = Findings::default();
+        self.classify_all(store, &self.request.ids, &mut found).await?;
+        // With `missed`, planned copies don't count toward the limit, because the recipient may
+        // turn out to have received any number of them.
+        let is_full = |found: &Findings| found.steps.len() > limit || !self.request.missed && found.planned_copies.len() > limit;
         for filter in self.filters() {
             let mut scan = Scan::new(store, &filter, None).await?;
             while !is_full(&found)
                 && let Some(ids) = scan.next(COUNT_MAX).await?
             {
-                self.consider_all(store, &ids, &mut found).await?;
+                self.classify_all(store, &ids, &mut found).await?;
             }
         }
         let stopped_early = is_full(&found);
         if let Some(recipient) = &self.recipient {
-            // In this order, a message that the relay copies meanwhile is found by one of the two.
-            leave_to_the_relay(store, recipient, &mut found).await?;
+            // The order matters: a message that a relay copies meanwhile is then found by one of
+            // these two calls.
+            drop_copies_in_progress(store, recipient, &mut found).await?;
             self.use_existing_copies(store, recipient, &mut found).await?;
         }
-        for step in std::mem::take(&mut found.wanted).into_values() {
-            // A filter on the state selects among the copies that exist.
+        for step in std::mem::take(&mut found.planned_copies).into_values() {
+            // A filter on the state, or on messages in doubt, selects only copies that exist.
             if self.request.terms.values("state").is_empty() && !self.in_doubt {
                 self.add(step, &mut found);
             }
@@ -215,6 +232,7 @@ impl Replay {
         })
     }
 
+    /// Returns the searches to run. A request with IDs needs none.
     fn filters(&self) -> Vec<Filter> {
         let search = self.query.search.clone();
         let searches = match &self.recipient {
@@ -222,7 +240,7 @@ impl Replay {
             None => vec![search],
             Some(recipient) => {
                 let mut searches =
-                    recipient.among_originals(Search { states: vec![State::Delivered], ..search.clone() });
+                    recipient.narrow_to_originals(Search { states: vec![State::Delivered], ..search.clone() });
                 // A subscriber's delivered copies are among the matches of the search for originals.
                 let is_subscriber = matches!(recipient, Recipient::Subscriber(_));
                 let is_searched = |state: &State| *state == State::Dead || *state == State::Delivered && !is_subscriber;
@@ -231,30 +249,32 @@ impl Replay {
                 let waiting = search.states.iter().copied().filter(|state| *state == State::Pending).collect();
                 let retries = Search { states: waiting, failed: true, ..search.clone() };
                 let copies = [finished, retries].into_iter().filter(|copies| !copies.states.is_empty());
-                searches.extend(copies.map(|copies| recipient.among_copies(copies)));
+                searches.extend(copies.map(|copies| recipient.narrow_to_copies(copies)));
                 searches
             }
         };
-        // A copy in doubt can also be found through its original, which is not in doubt.
+        // The searches ignore `in_doubt`, because a copy in doubt can also be found through its
+        // original, which is not in doubt. `requeue` applies that filter.
         let filter = Filter { query: self.query.clone(), recipients: self.copies.clone(), in_doubt: false };
         searches.into_iter().map(|search| filter.with(search)).collect()
     }
 
-    async fn consider_all(
+    async fn classify_all(
         &self,
         store: &dyn OutboxAdmin,
         ids: &[MessageId],
-        found: &mut Found,
+        found: &mut Findings,
     ) -> Result<(), StoreError> {
         for ids in ids.chunks(BATCH as usize) {
-            Candidate::load(store, ids).await?.iter().for_each(|message| self.consider(message, found));
+            Candidate::load(store, ids).await?.iter().for_each(|message| self.classify(message, found));
         }
         Ok(())
     }
 
-    fn consider(&self, message: &Candidate, found: &mut Found) {
+    /// Decides what the replay does with a message: requeue it, plan copies of it, or skip it.
+    fn classify(&self, message: &Candidate, found: &mut Findings) {
         match &self.recipient {
-            Some(recipient) if recipient.has(message) => {
+            Some(recipient) if recipient.owns_copy(message) => {
                 if self.has_ids() || recipient.still_wants(message, &self.types) {
                     self.requeue(message, found);
                 }
@@ -262,20 +282,24 @@ impl Replay {
             _ if message.state != State::Delivered => {}
             Some(recipient) => {
                 for copy in recipient.copies_of(message, &self.types) {
+                    // An ID starts with 48 bits of time, so this is the lowest ID at that time.
                     let ms = (message.delivered_at_ms - ID_SKEW_MS).clamp(0, (1 << 48) - 1);
                     let first = Uuid::from_u128((ms as u128) << 80).min(message.id.0);
-                    found.first_copy = Some(found.first_copy.map_or(first, |least| least.min(first)));
+                    found.lowest_copy_id = Some(found.lowest_copy_id.map_or(first, |lowest| lowest.min(first)));
                     found.topics.insert(message.topic.clone());
-                    let place = (message.id, copy.topic.clone());
-                    found.wanted.insert(place, Step::new(Change::Copy(copy), message));
+                    let original_and_topic = (message.id, copy.topic.clone());
+                    found.planned_copies.insert(original_and_topic, Step::new(RowChange::Copy(copy), message));
                 }
             }
             None => {
-                // A wide filter must not reach every subscriber and customer through their copies.
+                // A broad filter must not reach every subscriber and customer through their copies.
+                // So a copy is replayed only if the filter names a key for an endpoint's copy, or a
+                // topic for a subscriber's.
                 let search = &self.query.search;
-                let names_recipient = match message.is_endpoint_copy() {
-                    true => !search.keys.is_empty(),
-                    false => message.original().is_none() || !search.topics.is_empty(),
+                let names_recipient = if message.is_endpoint_copy() {
+                    !search.keys.is_empty()
+                } else {
+                    message.original().is_none() || !search.topics.is_empty()
                 };
                 let includes_copies = self.copies.copies == Copies::All;
                 if !message.fans_out(&self.plugins) && (names_recipient || includes_copies || self.has_ids()) {
@@ -290,33 +314,34 @@ impl Replay {
 
     /// Returns the plugins that a fanned-out message or a copy goes to.
     fn plugins_of<'a>(&'a self, message: &'a Candidate) -> impl Iterator<Item = &'a str> {
-        let own = message.original().and(CopyTopic::parse(&message.topic)).map(CopyTopic::plugin);
-        let gets_it = move |plugin: &&Routing| {
-            own.is_none()
+        let plugin_of_copy = message.original().and(CopyTopic::parse(&message.topic)).map(CopyTopic::plugin);
+        let receives_message = move |plugin: &&Routing| {
+            plugin_of_copy.is_none()
                 && (plugin.subscribes_to(&message.topic) || plugin.owns(&message.topic))
-                && !self.types.declines(plugin, &message.topic, &message.headers)
+                && !self.types.filters_out(plugin, &message.topic, &message.headers)
         };
-        own.into_iter().chain(self.plugins.iter().filter(gets_it).map(|plugin| plugin.plugin.as_str()))
+        plugin_of_copy.into_iter().chain(self.plugins.iter().filter(receives_message).map(|plugin| plugin.plugin.as_str()))
     }
 
-    /// Replaces each wanted copy by the one that exists. No index leads to those, but they are newer than their originals.
+    /// Replaces each planned copy with the existing row, if there is one. No index leads from an
+    /// original to its copies, but they are newer than it, so the scan starts at `lowest_copy_id`.
     async fn use_existing_copies(
         &self,
         store: &dyn OutboxAdmin,
         recipient: &Recipient,
-        found: &mut Found,
+        found: &mut Findings,
     ) -> Result<(), StoreError> {
-        let Some(first) = found.first_copy else { return Ok(()) };
-        let topics = BTreeSet::from_iter(found.wanted.keys().map(|(_, topic)| topic.clone())).into_iter().collect();
+        let Some(first) = found.lowest_copy_id else { return Ok(()) };
+        let topics = BTreeSet::from_iter(found.planned_copies.keys().map(|(_, topic)| topic.clone())).into_iter().collect();
         let search = Search { ids: first..=Uuid::max(), topics, oldest_first: true, ..Search::default() };
-        let mut scan = Scan::new(store, &recipient.among_copies(search).into(), None).await?;
-        while !found.wanted.is_empty()
+        let mut scan = Scan::new(store, &recipient.narrow_to_copies(search).into(), None).await?;
+        while !found.planned_copies.is_empty()
             && let Some(ids) = scan.next(COUNT_MAX).await?
         {
             for ids in ids.chunks(BATCH as usize) {
                 for copy in Candidate::load(store, ids).await? {
-                    let original = copy.original().filter(|_| recipient.has(&copy));
-                    if original.is_some_and(|original| found.wanted.remove(&(original, copy.topic.clone())).is_some()) {
+                    let original = copy.original().filter(|_| recipient.owns_copy(&copy));
+                    if original.is_some_and(|original| found.planned_copies.remove(&(original, copy.topic.clone())).is_some()) {
                         self.requeue(&copy, found);
                     }
                 }
@@ -325,10 +350,10 @@ impl Replay {
         Ok(())
     }
 
-    /// Adds a message that exists, if the replay applies to its state. One that is in flight or waits for its first
-    /// attempt is left alone.
-    fn requeue(&self, message: &Candidate, found: &mut Found) {
-        if self.is_declined(message) || self.in_doubt && !message.is_in_doubt {
+    /// Adds a step for an existing row, if the replay applies to its state. A message that is in
+    /// flight or waits for its first attempt is left alone.
+    fn requeue(&self, message: &Candidate, found: &mut Findings) {
+        if self.is_filtered_out(message) || self.in_doubt && !message.is_in_doubt {
             return;
         }
         let search = &self.query.search;
@@ -339,22 +364,29 @@ impl Replay {
             _ => false,
         };
         if message.is_discarded && !applies {
-            found.discarded.extend((message.state == State::Dead).then_some(message.id));
-        } else if message.is_in_doubt && !self.in_doubt && !self.names(message.id) {
-            found.in_doubt.extend(search.takes(message.state).then_some(message.id));
+            if message.state == State::Dead {
+                found.discarded.insert(message.id);
+            }
+        } else if message.is_in_doubt && !self.in_doubt && !self.is_named_by_own_id(message.id) {
+            if search.takes(message.state) {
+                found.in_doubt.insert(message.id);
+            }
         } else if applies && search.takes(message.state) {
-            found.repeated_topics.extend((message.state == State::Delivered).then(|| message.topic.clone()));
+            if message.state == State::Delivered {
+                found.repeated_topics.insert(message.topic.clone());
+            }
             let (id, state, frees_dedup_key) = (message.id, message.state, message.original().is_some());
-            let change = Change::Requeue(Requeue { id, state, frees_dedup_key, after: Duration::ZERO });
+            let change = RowChange::Requeue(Requeue { id, state, frees_dedup_key, after: Duration::ZERO });
             self.add(Step::new(change, message), found);
         }
     }
 
-    fn add(&self, mut step: Step, found: &mut Found) {
+    /// Adds a step, or counts it as skipped if its message has expired.
+    fn add(&self, mut step: Step, found: &mut Findings) {
         let includes_expired =
             self.request.include_expired || self.has_ids() || self.query.search.reasons.contains(&Reason::Expired);
         if includes_expired {
-            step.requires.clear();
+            step.skip_if_expired.clear();
         }
         if step.is_expired && !includes_expired {
             found.expired.insert(step.id());
@@ -363,14 +395,14 @@ impl Replay {
         }
     }
 
-    /// Whether it is a copy of a type that its plugin doesn't subscribe to.
-    fn is_declined(&self, copy: &Candidate) -> bool {
+    /// Returns whether the message is a copy whose event type its plugin doesn't subscribe to.
+    fn is_filtered_out(&self, copy: &Candidate) -> bool {
         let found = self.types.owner(&copy.topic).zip(copy.lineage().original());
-        found.is_some_and(|(plugin, of)| self.types.declines(plugin, of.topic, &copy.headers))
+        found.is_some_and(|(plugin, original)| self.types.filters_out(plugin, original.topic, &copy.headers))
     }
 
     /// Whether the operator has named a message by its own ID, and not by that of its event.
-    fn names(&self, id: MessageId) -> bool {
+    fn is_named_by_own_id(&self, id: MessageId) -> bool {
         self.request.ids.binary_search(&id).is_ok() || self.query.id.as_ref().and_then(IdPart::whole) == Some(id)
     }
 
@@ -380,12 +412,13 @@ impl Replay {
     }
 }
 
-/// Drops the endpoint copies that a relay is still going to make. A plugin that subscribes first gets a copy of its own,
-/// and only that one is copied for the endpoints.
-async fn leave_to_the_relay(
+/// Drops the planned endpoint copies that a relay is still going to make. A plugin that subscribes
+/// to a topic first gets a copy of its own, which is then copied for its endpoints. While that
+/// first copy is waiting, the endpoints' copies are yet to come.
+async fn drop_copies_in_progress(
     store: &dyn OutboxAdmin,
     recipient: &Recipient,
-    found: &mut Found,
+    found: &mut Findings,
 ) -> Result<(), StoreError> {
     let Recipient::Endpoint(_, plugins) = recipient else { return Ok(()) };
     for plugin in plugins {
@@ -398,7 +431,7 @@ async fn leave_to_the_relay(
         let query = Query::from(Search { states, topics, ..Search::default() });
         for ids in find::all(store, &query, None, usize::MAX).await?.chunks(BATCH as usize) {
             for original in Candidate::load(store, ids).await?.iter().filter_map(Candidate::original) {
-                found.wanted.remove(&(original, endpoint_topic(&plugin.plugin)));
+                found.planned_copies.remove(&(original, endpoint_topic(&plugin.plugin)));
             }
         }
     }

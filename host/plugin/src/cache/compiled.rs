@@ -20,8 +20,9 @@ use crate::compile::error_chain;
 use crate::rejection::Rejection;
 
 impl Cache {
-    /// Returns the compiled component. It is shared with the versions that already use it, or else loaded from disk, and
-    /// compiled only on a cache miss. If the future is dropped, a compilation that has started still fills the cache.
+    /// Returns the compiled component. It is taken from a version that already uses it, or else
+    /// loaded from disk, and compiled only if both fail. If the future is dropped, a compilation
+    /// that has started still fills the cache.
     pub(crate) async fn component(
         self: &Arc<Self>,
         engine: &Engine,
@@ -34,6 +35,8 @@ impl Cache {
         if let Some(component) = shared.upgrade().filter(|component| Engine::same(component.engine(), engine)) {
             return Ok(component);
         }
+        // Makes a component available to other versions. This closure owns the lock, so they wait
+        // until it has been called or dropped.
         let mut share = move |component| {
             let component = Arc::new(component);
             *shared = Arc::downgrade(&component);
@@ -60,6 +63,7 @@ impl Cache {
         compiled.await.map_err(failed)?
     }
 
+    /// Compiles a component, and stores the machine code at `path` if that is given.
     fn compile(&self, engine: &Engine, executable: &Executable, path: Option<&Path>) -> Result<Component, Rejection> {
         if executable.sha256 == ENGINE.sha256 {
             info!("compiling the JavaScript engine, which is cached for later starts");
@@ -68,8 +72,8 @@ impl Cache {
         let artefact = self.compiler.compile(engine, &executable.bytes)?;
         metrics::histogram!("outboxd_plugin_compile_seconds").record(started.elapsed().as_secs_f64());
         let cached = path.and_then(|path| {
-            let kept = self.keep(path, &artefact);
-            kept.inspect_err(|error| {
+            let stored = self.store(path, &artefact);
+            stored.inspect_err(|error| {
                 warn!("cannot write the compiled plugin {path:?}: {error}; the next start compiles it again")
             })
             .ok()?;
@@ -80,6 +84,7 @@ impl Cache {
         loaded.map_err(|error| format!("it needs more than this host provides: {error}").into())
     }
 
+    /// Returns `None` on a cache miss, or if the cached file can't be used.
     fn load_if_usable(&self, engine: &Engine, path: &Path) -> Option<Component> {
         let log = |error: &io::Error| {
             if error.kind() != io::ErrorKind::NotFound {
@@ -89,8 +94,11 @@ impl Cache {
         self.load(engine, path).inspect_err(log).ok()
     }
 
-    /// Maps a private copy of the file, so that only the code that runs takes memory, and restoring the cache can't change it.
-    /// On a full disk or a `noexec` mount, it reads the file into memory instead.
+    /// Verifies and loads a cached component.
+    ///
+    /// It maps a private copy of the file into memory. Only the code that runs then takes memory,
+    /// and overwriting the cache folder can't change that code. On a full disk or a `noexec` mount,
+    /// it reads the file into memory instead.
     fn load(&self, engine: &Engine, path: &Path) -> io::Result<Component> {
         let expected = fs::read(path.with_extension("mac"))?;
         let verify =
@@ -112,7 +120,8 @@ impl Cache {
         Ok(component)
     }
 
-    fn keep(&self, path: &Path, artefact: &[u8]) -> io::Result<()> {
+    /// Writes an artefact, and its HMAC in a file beside it.
+    fn store(&self, path: &Path, artefact: &[u8]) -> io::Result<()> {
         // Never write in place: another process may be reading this file.
         write_atomically(path, artefact)?;
         write_atomically(&path.with_extension("mac"), &self.mac(path).chain_update(artefact).finalize().into_bytes())
@@ -123,14 +132,14 @@ impl Cache {
         let mut file = fs::File::open(path)?;
         let mut copy = create_private(to)?;
         let mut mac = self.mac(path);
-        let mut piece = vec![0; 256 << 10];
+        let mut chunk = vec![0; 256 << 10];
         loop {
-            let read = file.read(&mut piece)?;
+            let read = file.read(&mut chunk)?;
             if read == 0 {
                 return Ok(mac);
             }
-            mac.update(&piece[..read]);
-            copy.write_all(&piece[..read])?;
+            mac.update(&chunk[..read]);
+            copy.write_all(&chunk[..read])?;
         }
     }
 }
@@ -223,7 +232,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_artefact_that_was_touched_or_renamed_is_never_loaded() {
+    async fn a_modified_or_renamed_artefact_is_never_loaded() {
         let dir = tempfile::tempdir().unwrap();
         let cache = open(dir.path());
         cache.component(&engine(), &content()).await.unwrap();

@@ -1,7 +1,7 @@
 //! The cache folder that survives restarts: compiled plugins, and the last good version of each.
 
 mod compiled;
-mod good;
+mod last_good;
 mod queue;
 
 use std::collections::HashMap;
@@ -23,14 +23,16 @@ use crate::compile::Compiler;
 
 /// Caches compiled components to speed up startup, and stores each plugin's last good version.
 ///
-/// Cached machine code runs without further checks, so it must not be forgeable. The folder is private to the relay's
-/// user, each artefact has an HMAC, and its name covers the content, the engine's settings and the wasmtime version. On
-/// any mismatch, the component is recompiled. No fault of the folder keeps a plugin from loading.
+/// An *artefact* is the machine code of a component. It runs without further checks, so it must not
+/// be forgeable. The folder is private to the relay's user, each artefact has an HMAC, and its name
+/// covers the content, the engine's settings and the wasmtime version. On any mismatch, the
+/// component is recompiled. A problem with the folder never keeps a plugin from loading.
 pub(crate) struct Cache {
     /// The folder of the compiled components, if there is a usable one.
     dir: Option<PathBuf>,
     /// The folder of the last good versions.
-    versions: Option<PathBuf>,
+    last_good_dir: Option<PathBuf>,
+    /// The HMAC key.
     key: [u8; 32],
     compiler: Compiler,
     queue: CompileQueue,
@@ -58,17 +60,18 @@ impl Cache {
         });
         let (dir, key) = opened.unzip();
         let key = key.unwrap_or_default();
-        Cache { versions: dir.clone(), dir, key, compiler, queue: CompileQueue::default(), in_use: Mutex::default() }
+        Cache { last_good_dir: dir.clone(), dir, key, compiler, queue: CompileQueue::default(), in_use: Mutex::default() }
     }
 
     /// Returns a cache that neither uses nor changes the last good versions of relays.
-    pub(crate) fn without_versions(self) -> Cache {
-        Cache { versions: None, ..self }
+    pub(crate) fn without_last_good(self) -> Cache {
+        Cache { last_good_dir: None, ..self }
     }
 
     /// Deletes old artefacts that this process does not use, and abandoned temporary files. Another process can still read
     /// a file that it has mapped.
     pub(crate) fn evict(&self) {
+        // Forget the components that are neither being loaded nor used by any version.
         self.in_use.lock().retain(|_, shared| {
             Arc::strong_count(shared) > 1 || shared.try_lock().is_ok_and(|component| component.strong_count() > 0)
         });
@@ -116,11 +119,11 @@ fn open_private(dir: &Path) -> io::Result<[u8; 32]> {
     if meta.mode() & 0o077 != 0 {
         fs::set_permissions(dir, fs::Permissions::from_mode(0o700))?;
     }
-    key(&dir.join("key"))
+    read_or_create_key(&dir.join("key"))
 }
 
 /// Returns the folder's HMAC key, and creates it on first use.
-fn key(path: &Path) -> io::Result<[u8; 32]> {
+fn read_or_create_key(path: &Path) -> io::Result<[u8; 32]> {
     for _ in 0..2 {
         match fs::read(path) {
             Ok(bytes) if bytes.len() == 32 => return Ok(bytes.try_into().expect("it has 32 bytes")),
@@ -170,7 +173,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_compiled_plugin_is_deleted_if_it_was_long_unused() {
+    fn a_compiled_plugin_is_deleted_after_a_long_time_without_use() {
         let dir = tempfile::tempdir().unwrap();
         let (used, unused) = (dir.path().join("used.cwasm"), dir.path().join("unused.cwasm"));
         fs::write(&used, "x").unwrap();

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use tokio::sync::watch;
 
-/// A compilation starts beside others only if they are this many times as large. All together then need about a third
-/// more memory than the largest.
+/// A compilation starts while others are running only if each of them is at least this many times
+/// as large. All of them together then need about a third more memory than the largest.
 const SIZE_RATIO_MIN: usize = 4;
 
 #[derive(Default)]
@@ -19,6 +19,7 @@ struct Sizes {
 }
 
 impl Sizes {
+    /// Returns whether this size is the smallest that waits, and much smaller than all that run.
     fn may_start(&self, size: usize) -> bool {
         self.waiting.iter().all(|other| size <= *other)
             && self.running.iter().all(|other| size * SIZE_RATIO_MIN <= *other)

@@ -109,13 +109,13 @@ impl ChildCompiler {
         use std::os::unix::process::ExitStatusExt;
         const SIGXCPU: i32 = 24;
         const SIGKILL: i32 = 9;
-        let bounds = format!("{} MiB of memory and {} s of CPU time", self.memory >> 20, self.cpu.as_secs());
+        let limits = format!("{} MiB of memory and {} s of CPU time", self.memory >> 20, self.cpu.as_secs());
         match status.signal() {
             Some(SIGXCPU | SIGKILL) => {
                 format!("it took more than {} s of CPU time, or the machine ran out of memory", self.cpu.as_secs())
             }
             // A failed allocation or a stack overflow aborts the process.
-            Some(signal) => format!("the compiler was killed by signal {signal}; its limits are {bounds}"),
+            Some(signal) => format!("the compiler was killed by signal {signal}; its limits are {limits}"),
             None => {
                 format!("the compiler exited with {status} ({})", diagnostics.lines().next().unwrap_or("no output"))
             }
@@ -187,12 +187,13 @@ pub fn child_main() -> Option<ExitCode> {
 
 /// Applies the resource limits. Call it before reading any input.
 fn apply_limits(memory: u64, cpu: u64) -> io::Result<()> {
-    let limit = |resource, most| setrlimit(resource, Rlimit { current: Some(most), maximum: Some(most) });
+    let limit = |resource, max| setrlimit(resource, Rlimit { current: Some(max), maximum: Some(max) });
     platform::limit_address_space(memory)?;
     limit(Resource::Cpu, cpu)?;
     limit(Resource::Core, 0)?;
     limit(Resource::Fsize, 0)?;
-    // It keeps the relay's priority. At a lower one it would starve on a busy host, while messages wait for it.
+    // The compiler keeps the relay's priority. At a lower one it would starve on a busy host, while
+    // messages wait for the plugin.
     platform::die_with_parent()
 }
 

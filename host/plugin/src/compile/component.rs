@@ -1,5 +1,5 @@
-//! Checks that a file is a component for a supported version of the plugin interface, and explains what it is
-//! otherwise.
+//! Checks that a file is a component for a supported version of the plugin interface. If it is
+//! something else, the error says what it is.
 
 use outboxd_files::COMPONENT_BYTES_MAX;
 use wasmparser::BinaryReader;
@@ -10,8 +10,8 @@ use wasmtime::component::Component;
 const PACKAGE: &str = "outboxd:plugin/";
 const HANDLER: &str = "outboxd:plugin/handler@";
 /// The interface version that this host implements, as shown in errors.
-const CONTRACT_VERSION: &str = "1.3";
-const CONTRACT_MAJOR: &str = "1";
+const INTERFACE_VERSION: &str = "1.3";
+const INTERFACE_MAJOR: &str = "1";
 
 /// The two kinds of WebAssembly.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -78,10 +78,10 @@ pub fn check_world(component: &Component) -> Result<(), String> {
     let (ty, engine) = (component.component_type(), component.engine());
     let exports: Vec<String> = ty.exports(engine).map(|(name, _)| name.to_string()).collect();
     let versions: Vec<&str> = exports.iter().filter_map(|name| name.strip_prefix(HANDLER)).collect();
-    let is_supported = |version: &str| major(version) == CONTRACT_MAJOR;
+    let is_supported = |version: &str| major(version) == INTERFACE_MAJOR;
     match versions.as_slice() {
         [] if exports.is_empty() => {
-            return Err(format!("it exports nothing; a plugin exports outboxd:plugin/handler@{CONTRACT_VERSION}.0"));
+            return Err(format!("it exports nothing; a plugin exports outboxd:plugin/handler@{INTERFACE_VERSION}.0"));
         }
         [] => {
             return Err(format!(
@@ -91,7 +91,7 @@ pub fn check_world(component: &Component) -> Result<(), String> {
         }
         [version] if is_supported(version) => {}
         [version] => {
-            return Err(format!("it was built for outboxd:plugin {version}; this relay supports {CONTRACT_VERSION}"));
+            return Err(format!("it was built for outboxd:plugin {version}; this relay supports {INTERFACE_VERSION}"));
         }
         several => {
             return Err(format!(
@@ -104,7 +104,7 @@ pub fn check_world(component: &Component) -> Result<(), String> {
         let version = name.strip_prefix(PACKAGE).and_then(|rest| rest.split_once('@'));
         if let Some((_, version)) = version.filter(|(_, version)| !is_supported(version)) {
             return Err(format!(
-                "it imports {name}, of outboxd:plugin {version}; this relay supports {CONTRACT_VERSION}"
+                "it imports {name}, of outboxd:plugin {version}; this relay supports {INTERFACE_VERSION}"
             ));
         }
     }
@@ -119,7 +119,7 @@ pub fn memory_at_start(component: &Component) -> u64 {
 }
 
 /// Returns the names of a component's exports and imports.
-pub fn surface(component: &Component) -> (Vec<String>, Vec<String>) {
+pub fn exports_and_imports(component: &Component) -> (Vec<String>, Vec<String>) {
     let (ty, engine) = (component.component_type(), component.engine());
     let exports = ty.exports(engine).map(|(name, _)| name.to_string()).collect();
     (exports, ty.imports(engine).map(|(name, _)| name.to_string()).collect())
@@ -140,14 +140,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn errors_name_the_version_of_the_contract() {
-        let package = format!("package outboxd:plugin@{CONTRACT_VERSION}.");
+    fn errors_name_the_current_interface_version() {
+        let package = format!("package outboxd:plugin@{INTERFACE_VERSION}.");
 
         assert!(include_str!("../../../../wit/v1/plugin.wit").contains(&package));
     }
 
     #[test]
-    fn bytes_that_are_no_component_are_named() {
+    fn the_error_says_what_a_file_is_if_it_is_not_a_component() {
         for (bytes, words) in [
             (&b""[..], "empty"),
             (b"\0asm\x01\0\0\0", "core WebAssembly module"),

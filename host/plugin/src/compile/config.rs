@@ -44,7 +44,8 @@ mod tests {
 
     use super::*;
 
-    /// The engine is asked at run time, since features unify across a build and defaults change with versions.
+    /// This queries the engine at run time, because Cargo unifies features across a build, and
+    /// wasmtime's defaults change between versions.
     #[test]
     fn exactly_the_wanted_proposals_are_on() {
         let engine = Engine::new(&strict_config()).unwrap();
@@ -72,7 +73,8 @@ mod tests {
         assert_eq!(on, wanted);
     }
 
-    /// This build of wasmtime has no `gc` feature, which the check of a call's type must not rely on.
+    /// This build of wasmtime lacks the `gc` feature. The type check of an indirect call must work
+    /// without it.
     #[test]
     fn an_indirect_call_of_the_wrong_type_traps() {
         let engine = Engine::new(&strict_config()).unwrap();

@@ -1,7 +1,9 @@
 //! Removes the empty data segments from a component's modules before they are compiled.
 //!
-//! A snapshot of a snapshot keeps an empty segment for each of the first one's, about 10,000 in a JavaScript project, and
-//! wasmtime sets up every segment in every new instance.
+//! A pre-initialized component is a snapshot of an instance's memory. If it was made from another
+//! snapshot, it keeps an empty segment for each segment of that one, which is about 10,000 in a
+//! JavaScript project. wasmtime sets up every segment in every new instance, so they slow each
+//! call.
 
 use std::borrow::Cow;
 
@@ -9,17 +11,19 @@ use wasm_encoder::{ComponentSectionId, DataCountSection, DataSection, Module, Ra
 use wasmparser::types::TypesRef;
 use wasmparser::{BinaryReader, DataKind, Operator, Parser, Payload, Result};
 
-/// Fewer cost nothing measurable.
+/// A module with fewer empty segments is left unchanged, since they cost nothing measurable.
 const EMPTY_SEGMENTS_MIN: usize = 100;
 const HEADER_BYTES: usize = 8;
 const PAGE_BYTES: u64 = 64 << 10;
 
-/// Returns the component as it is if it is malformed, so that the compiler reports that.
+/// Returns the component without its empty segments. A malformed component is returned unchanged,
+/// so that the compiler reports the error.
 pub(super) fn without_empty_segments(component: &[u8]) -> Cow<'_, [u8]> {
-    rewritten(component).ok().flatten().map_or(component.into(), Cow::from)
+    rewrite_component(component).ok().flatten().map_or(component.into(), Cow::from)
 }
 
-fn rewritten(component: &[u8]) -> Result<Option<Vec<u8>>> {
+/// Returns `None` if no module of the component has changed.
+fn rewrite_component(component: &[u8]) -> Result<Option<Vec<u8>>> {
     if !Parser::is_component(component) {
         return Ok(None);
     }
@@ -29,15 +33,16 @@ fn rewritten(component: &[u8]) -> Result<Option<Vec<u8>>> {
     while !reader.eof() {
         let (id, length) = (reader.read_u8()?, reader.read_var_u32()?);
         let data = reader.read_bytes(length as usize)?;
-        let module = if id == ComponentSectionId::CoreModule as u8 { rewritten_module(data)? } else { None };
+        let module = if id == ComponentSectionId::CoreModule as u8 { rewrite_module(data)? } else { None };
         has_changed |= module.is_some();
         output.section(&RawSection { id, data: module.as_deref().unwrap_or(data) });
     }
     Ok(has_changed.then(|| output.finish()))
 }
 
-/// Returns `None` if there is little to gain, or if the code names a segment by its index.
-fn rewritten_module(module: &[u8]) -> Result<Option<Vec<u8>>> {
+/// Returns the module without its empty segments. Returns `None` if there are only a few, or if the
+/// code refers to a segment by its index, which removing segments would change.
+fn rewrite_module(module: &[u8]) -> Result<Option<Vec<u8>>> {
     let payloads = Parser::new(0).parse_all(module).collect::<Result<Vec<_>>>()?;
     let Some(segments) = payloads.iter().find_map(|payload| match payload {
         Payload::DataSection(segments) => Some(segments.clone()),
@@ -45,7 +50,7 @@ fn rewritten_module(module: &[u8]) -> Result<Option<Vec<u8>>> {
     }) else {
         return Ok(None);
     };
-    let (count, mut kept) = (segments.count(), DataSection::new());
+    let (count, mut remaining) = (segments.count(), DataSection::new());
     if (count as usize) < EMPTY_SEGMENTS_MIN {
         return Ok(None);
     }
@@ -53,17 +58,17 @@ fn rewritten_module(module: &[u8]) -> Result<Option<Vec<u8>>> {
     for segment in segments {
         let segment = segment?;
         if !segment.data.is_empty() || may_trap(&segment.kind, types.as_ref()) {
-            kept.raw(&module[segment.range]);
+            remaining.raw(&module[segment.range]);
         }
     }
-    if ((count - kept.len()) as usize) < EMPTY_SEGMENTS_MIN || names_a_segment(&payloads)? {
+    if ((count - remaining.len()) as usize) < EMPTY_SEGMENTS_MIN || refers_to_a_segment(&payloads)? {
         return Ok(None);
     }
     let mut output = Module::new();
     for payload in &payloads {
         match (payload, payload.as_section()) {
-            (Payload::DataSection(_), _) => output.section(&kept),
-            (Payload::DataCountSection { .. }, _) => output.section(&DataCountSection { count: kept.len() }),
+            (Payload::DataSection(_), _) => output.section(&remaining),
+            (Payload::DataCountSection { .. }, _) => output.section(&DataCountSection { count: remaining.len() }),
             (_, Some((id, range))) => output.section(&RawSection { id, data: &module[range] }),
             (_, None) => continue,
         };
@@ -83,7 +88,7 @@ fn may_trap(segment: &DataKind<'_>, types: TypesRef<'_>) -> bool {
     }
 }
 
-fn names_a_segment(payloads: &[Payload<'_>]) -> Result<bool> {
+fn refers_to_a_segment(payloads: &[Payload<'_>]) -> Result<bool> {
     for payload in payloads {
         let Payload::CodeSectionEntry(function) = payload else { continue };
         for operator in function.get_operators_reader()? {

@@ -6,8 +6,8 @@ use super::halt::Halt;
 use crate::runtime::call_state::Call;
 
 impl Call {
-    /// Ends a batch call that uses a feature which refers to one message. A batch of one is no exception, so that the
-    /// mistake does not depend on the load.
+    /// Ends a batch call that uses a feature which only works for a single message. It also ends a
+    /// batch of one, so that the mistake shows at any load.
     pub(super) fn reject_in_batch(&self, feature: &str) -> Result<(), Halt> {
         match self.batch {
             Some(_) => Err(Halt::Denied(format!("a batch call cannot {feature}; remove [batch] from the manifest"))),

@@ -1,4 +1,7 @@
-//! The interface `brokers` of the contract.
+//! The WIT interface `brokers`: sends messages to Kafka, RabbitMQ, NATS, Redis and SMTP servers.
+//!
+//! Each message has an ID, by which a broker can drop duplicates. If the handler sets none, the
+//! host derives it from the call's idempotency key: `KEY`, `KEY-2`, `KEY-3` and so on.
 
 use outboxd_brokers::{Outgoing, Protocol, SendError};
 use outboxd_core::BATCH_COUNT_MAX;
@@ -8,20 +11,21 @@ use crate::runtime::bindings::outboxd::plugin::brokers as wit;
 use crate::runtime::bindings::outboxd::plugin::context::Host as _;
 use crate::runtime::call_state::CallState;
 
-/// A default ID counts the sends of a call. Another attempt may send other messages, which a broker would then drop as
-/// duplicates.
+/// The error for a send without an ID in a batch. A default ID only numbers the sends of a call.
+/// Another attempt may send different messages under the same numbers, and a broker would drop them
+/// as duplicates.
 const NEEDS_ID: &str = "a broker message needs an id in a batch; pass the ID of its outbox message";
 
 impl wit::Host for CallState {
     async fn send(&mut self, broker: String, message: wit::Outgoing) -> wasmtime::Result<Result<(), wit::SendError>> {
         self.check_has_message()?;
-        let step = match (&self.call.batch, &message.id) {
+        let id_prefix = match (&self.call.batch, &message.id) {
             (None, _) => self.idempotency_key()?,
             (Some(_), Some(_)) => String::new(),
             (Some(_), None) => return Err(Halt::Denied(NEEDS_ID.into()).into()),
         };
         self.call.check_kafka_order(&broker, std::slice::from_ref(&message));
-        Ok(self.send_in_step(step, &broker, message).await.map_err(to_wit))
+        Ok(self.send_one(id_prefix, &broker, message).await.map_err(to_wit))
     }
 
     async fn send_all(
@@ -63,11 +67,12 @@ impl CallState {
         Ok(())
     }
 
-    async fn send_in_step(&mut self, step: String, broker: &str, message: wit::Outgoing) -> Result<(), SendError> {
-        let (own, mut message) = (message.id.clone(), from_wit(message));
-        // The budgets come first: they bound what the ids keep.
+    /// Sends one message. If it has no ID, it gets one that starts with `id_prefix`.
+    async fn send_one(&mut self, id_prefix: String, broker: &str, message: wit::Outgoing) -> Result<(), SendError> {
+        let (explicit_id, mut message) = (message.id.clone(), from_wit(message));
+        // Check the budgets first, since they also limit how much `send_ids` has to remember.
         self.call.egress.admit_send(broker, &message)?;
-        self.call.send_ids.assign(step, broker, own, &mut message)?;
+        self.call.send_ids.assign(id_prefix, broker, explicit_id, &mut message)?;
         let sent = self.call.egress.send_to_broker(broker, &message).await;
         if !matches!(sent, Ok(()) | Err(SendError::Refused(_))) {
             self.call.send_ids.note_failure(broker, message);

@@ -1,4 +1,5 @@
-//! The checkpoint of a call's message, behind `save` and `saved` of the interface `context`.
+//! Reads and saves a message's checkpoint, for the functions `saved` and `save` of the WIT
+//! interface `context`.
 
 use std::sync::Arc;
 
@@ -30,9 +31,10 @@ impl CallCheckpoint {
         self.last.as_ref().map_or(0, |last| last.step)
     }
 
-    /// Saves a checkpoint. That is an error if the call `has_published` a follow-up, which a resumed call would skip.
+    /// Saves a checkpoint, and returns whether it has changed.
     ///
-    /// Returns whether the checkpoint has changed.
+    /// It fails if the call has already published a follow-up. Follow-ups are written only when the
+    /// call succeeds, so an attempt that resumed from this checkpoint would skip that publish.
     pub(crate) async fn save(&mut self, bytes: Vec<u8>, has_published: bool) -> Result<bool, Halt> {
         let describe = |why: &str| format!("cannot save a checkpoint: {why}");
         let over_limit = |why: String| Err(Halt::OverLimit(describe(&why)));

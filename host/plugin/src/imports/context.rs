@@ -54,7 +54,7 @@ impl Host for CallState {
         let headers =
             self.call.claim.iter().filter(|_| self.call.batch.is_none()).flat_map(|claim| &claim.message.headers);
         let mut traceparents = headers.filter(|(name, _)| name.eq_ignore_ascii_case("traceparent"));
-        // A longer value of the producer is no traceparent.
+        // The producer may have set any value. One that is longer than this is not a traceparent.
         Ok(traceparents.next().map(|(_, value)| value.clone()).filter(|value| value.len() <= 64))
     }
 
@@ -69,15 +69,17 @@ impl Host for CallState {
     }
 
     async fn save(&mut self, checkpoint: Vec<u8>) -> wasmtime::Result<()> {
+        // A repeated call would see the checkpoint, so pacing may no longer hold this call back.
         self.call.bounds.pacing.iter().for_each(|pacing| pacing.rule_out_holding());
         self.call.reject_in_batch("save a checkpoint")?;
         self.call.egress.check_stored(&checkpoint).map_err(Halt::Denied)?;
         let has_published = !self.call.follow_ups.drafts.is_empty();
-        // An unchanged checkpoint can't tell a later attempt to skip the writes before it.
+        // Only a changed checkpoint counts as progress. An unchanged one can't tell a later attempt
+        // to skip the writes that came before it.
         if self.call.context.checkpoint.save(checkpoint, has_published).await? {
             self.call.egress.note_saved_checkpoint();
         }
-        self.call.note_step();
+        self.call.record_checkpoint_step();
         Ok(())
     }
 
@@ -85,8 +87,10 @@ impl Host for CallState {
         self.call.reject_in_batch("read a checkpoint")?;
         let saved = self.call.context.checkpoint.saved().await?;
         self.call.egress.end_prelude();
-        self.call.note_step();
-        saved.iter().for_each(|checkpoint| self.call.egress.note_received(checkpoint));
+        self.call.record_checkpoint_step();
+        if let Some(checkpoint) = &saved {
+            self.call.egress.note_received(checkpoint);
+        }
         Ok(saved)
     }
 }

@@ -1,3 +1,8 @@
+//! Lets an instance's sockets find the call that the instance is running.
+//!
+//! A reused instance can keep a socket open from one call to the next. Its use is checked and
+//! counted under the current call, not under the call that opened it.
+
 use std::net::SocketAddr;
 use std::sync::Arc;
 
@@ -5,8 +10,7 @@ use outboxd_egress::CallEgress;
 use parking_lot::{Mutex, MutexGuard};
 use wasmtime_wasi::sockets::SocketAddrUse;
 
-/// The call that an instance serves at the moment. Its sockets are checked and counted under this call, also those that
-/// an earlier call opened.
+/// The network access of an instance's current call. Clones share it.
 #[derive(Clone)]
 pub(crate) struct CurrentCall(Arc<Mutex<CallEgress>>);
 
@@ -23,11 +27,12 @@ impl CurrentCall {
         self.0.lock()
     }
 
-    /// Admits a use of a socket: only connections, and only where the guard lets them go. Nothing listens.
+    /// Returns whether a guest may use a socket in this way. It may only connect, and only to an
+    /// address that its grants and the SSRF protection allow. It may never listen.
     pub(crate) fn admits(&self, address: SocketAddr, usage: SocketAddrUse) -> bool {
         match usage {
             SocketAddrUse::TcpConnect => self.get().admit_connection(address).is_ok(),
-            // Before it connects, a socket is bound to no port and no address in particular.
+            // Before it connects, a socket is implicitly bound to any address and any port.
             SocketAddrUse::TcpBind => address.ip().is_unspecified() && address.port() == 0,
             _ => false,
         }

@@ -1,4 +1,8 @@
-//! What an SDK reports about its handler's mistakes, through the names that wit/README.md reserves.
+//! Collects what an SDK reports about mistakes in its handler, through the names that wit/README.md
+//! reserves.
+//!
+//! An SDK can report warnings. An interpreter can also poll whether the CPU budget is spent, and
+//! then report the file and line that it is running, so that the error points to the endless loop.
 
 use std::time::Duration;
 
@@ -14,15 +18,15 @@ const WARNINGS_MAX: usize = 5;
 pub(crate) struct Diagnostics {
     /// The likely mistakes that don't fail the call, one per line.
     pub(crate) warning: Option<String>,
-    /// The file and line for the error about a spent CPU budget.
-    pub(crate) place: Option<String>,
+    /// The file and line that the guest was running when its CPU budget was spent.
+    pub(crate) location: Option<String>,
     cpu_budget: Duration,
     has_polled_cpu: bool,
 }
 
 impl Diagnostics {
     pub(crate) fn new(cpu_budget: Duration) -> Diagnostics {
-        Diagnostics { warning: None, place: None, cpu_budget, has_polled_cpu: false }
+        Diagnostics { warning: None, location: None, cpu_budget, has_polled_cpu: false }
     }
 
     /// Keeps a warning of one line, unless the call already has it, or has too many.
@@ -37,14 +41,16 @@ impl Diagnostics {
         }
     }
 
-    /// Returns whether the budget is spent. A guest that asks is expected to report its place then.
+    /// Returns whether the CPU budget is spent. A guest that polls this is expected to report its
+    /// location once it is.
     pub(super) fn poll_cpu(&mut self, cpu: &CpuMeter) -> bool {
         self.has_polled_cpu = true;
         cpu.is_spent()
     }
 
-    /// Returns whether a guest that has spent its budget may continue, to report its place.
-    pub(crate) fn awaits_place(&self, cpu: &CpuMeter) -> bool {
-        self.has_polled_cpu && self.place.is_none() && cpu.spent() < self.cpu_budget.saturating_add(CPU_GRACE)
+    /// Returns whether a guest that has spent its budget may run a little longer, to report its
+    /// location.
+    pub(crate) fn awaits_location(&self, cpu: &CpuMeter) -> bool {
+        self.has_polled_cpu && self.location.is_none() && cpu.spent() < self.cpu_budget.saturating_add(CPU_GRACE)
     }
 }

@@ -1,17 +1,17 @@
-//! Ends a call whose follow-up or checkpoint is rejected.
+//! The error with which the host ends a call whose follow-up, checkpoint or broker send it rejects.
 //!
-//! These functions return no error to the guest. A handler could ignore one, and its message would then be delivered
-//! without the follow-up.
+//! The guest is not given an error to handle. A handler could ignore it, and its message would then
+//! count as delivered without the follow-up.
 
 use outboxd_base::plugins::CheckpointError;
 
-/// Why the host ended a call during `publish`, `save` or `saved`.
+/// Why the host ended a call from within a host function.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Halt {
     /// The handler or its manifest is wrong.
     #[error("{0}")]
     Denied(String),
-    /// This message leads to more than a limit allows. Other messages may pass.
+    /// Handling this message exceeds a limit. Other messages may stay within it.
     #[error("{0}")]
     OverLimit(String),
     /// The chain of follow-ups is too long, and stays so in every attempt.

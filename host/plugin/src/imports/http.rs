@@ -12,16 +12,16 @@ use crate::runtime::call_state::CallState;
 /// The memory that even an empty header takes.
 const HEADER_BYTES_MIN: usize = size_of::<(String, String)>();
 
-type Sent = Result<wit::Response, wit::HttpError>;
+type HttpResult = Result<wit::Response, wit::HttpError>;
 
 impl wit::Host for CallState {
-    async fn send(&mut self, request: wit::Request) -> wasmtime::Result<Sent> {
+    async fn send(&mut self, request: wit::Request) -> wasmtime::Result<HttpResult> {
         if self.call.requests.is_empty() {
             self.call.check_fifo_order(&request);
             let egress = self.call.egress.clone();
             return Ok(self.host_call.run(|| send(egress, request)).await.map_err(|error| to_wit(&error)));
         }
-        // It takes its turn behind the requests that were started earlier.
+        // Other requests were started earlier, so this one joins their queue.
         let id = self.start(request)?;
         let finished = self.wait_for(Some(id), None).await;
         finished.map(|(_, sent)| sent).ok_or_else(|| wasmtime::format_err!("a request was lost, please report it"))
@@ -36,7 +36,7 @@ impl wit::Host for CallState {
         self.call.requests.start(bytes, send(egress, request).boxed(), &self.call.egress)
     }
 
-    async fn wait(&mut self, timeout_ms: Option<u64>) -> wasmtime::Result<Option<(u32, Sent)>> {
+    async fn wait(&mut self, timeout_ms: Option<u64>) -> wasmtime::Result<Option<(u32, HttpResult)>> {
         Ok(self.wait_for(None, timeout_ms.map(Duration::from_millis)).await)
     }
 
@@ -47,8 +47,8 @@ impl wit::Host for CallState {
 }
 
 impl CallState {
-    /// Waits for the request `id`, or for any.
-    async fn wait_for(&mut self, id: Option<u32>, timeout: Option<Duration>) -> Option<(u32, Sent)> {
+    /// Waits for the request `id` to finish, or for any request if `id` is `None`.
+    async fn wait_for(&mut self, id: Option<u32>, timeout: Option<Duration>) -> Option<(u32, HttpResult)> {
         let mut requests = self.call.requests.take();
         let work = move || async move { (requests.next(id, timeout).await, requests) };
         let (finished, requests) = self.host_call.run(work).await;
@@ -57,9 +57,10 @@ impl CallState {
     }
 }
 
+/// Validates a guest's request, checks it against the grants, and sends it.
 async fn send(egress: CallEgress, request: wit::Request) -> Result<wit::Response, EgressError> {
     let refused = |error| egress.noted_about(error, Asked::Text(""));
-    let malformed = |why: String, asked: &str| egress.noted_about(EgressError::Malformed(why), Asked::Text(asked));
+    let malformed = |why: String, input: &str| egress.noted_about(EgressError::Malformed(why), Asked::Text(input));
     if request.url.len() > 16 << 10 {
         return Err(refused(EgressError::UrlTooLong));
     }
@@ -82,8 +83,8 @@ async fn send(egress: CallEgress, request: wit::Request) -> Result<wit::Response
         headers.append(name, value);
     }
     let ticket = egress.admit(method, url, headers).inspect_err(|_| egress.redactor().watch_body(&request.body))?;
-    let total = request.timeout_ms.map(Duration::from_millis);
-    let (status, headers, body) = egress.send_buffered(ticket, request.body.into(), total).await?;
+    let total_timeout = request.timeout_ms.map(Duration::from_millis);
+    let (status, headers, body) = egress.send_buffered(ticket, request.body.into(), total_timeout).await?;
     let text = |value: &http::HeaderValue| String::from_utf8_lossy(value.as_bytes()).into_owned();
     let headers = headers.iter().map(|(name, value)| (name.as_str().to_string(), text(value))).collect();
     Ok(wit::Response { status, headers, body: body.into() })

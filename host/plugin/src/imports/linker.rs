@@ -13,7 +13,8 @@ use crate::runtime::call_state::CallState;
 // This interface has only types.
 impl messages::Host for CallState {}
 
-/// Links all of WASI 0.2, though empty, or the little of it that a plugin without a language runtime needs.
+/// Creates the linker for a profile. `Std` has all of WASI 0.2, but no files or environment
+/// variables. `Minimal` has only the parts that a plugin without a language runtime needs.
 pub(crate) fn linker(engine: &Engine, profile: Profile) -> wasmtime::Result<Linker<CallState>> {
     let mut linker = Linker::new(engine);
     match profile {

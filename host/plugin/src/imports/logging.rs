@@ -1,4 +1,5 @@
-//! The interface `wasi:logging`.
+//! The WIT interface `wasi:logging`. Entries with a context that wit/README.md reserves are reports
+//! from an SDK to the host, and are not logged as output.
 
 use std::time::Duration;
 
@@ -27,7 +28,7 @@ impl logging::Host for CallState {
                 let warning = redacted();
                 self.call.diagnostics.warn(warning);
             }
-            "outboxd:place" if is_short => self.call.diagnostics.place = Some(redacted()),
+            "outboxd:place" if is_short => self.call.diagnostics.location = Some(redacted()),
             "outboxd:throttled" if is_short => {
                 self.call.egress.report_throttled(message.parse().ok().map(Duration::from_millis));
             }

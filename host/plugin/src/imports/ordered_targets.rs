@@ -1,4 +1,6 @@
-//! Recognizes the sends whose consumers expect each key in order: to Kafka, and to FIFO queues and topics of AWS.
+//! Recognizes sends to targets that keep each key in order: Kafka, and the FIFO queues and topics
+//! of AWS. It passes them to [`crate::order_check`], which warns if outboxd doesn't keep that
+//! order.
 
 use outboxd_brokers::Protocol;
 use outboxd_core::Message;
@@ -13,13 +15,15 @@ impl Call {
         if sends.iter().all(|send| send.key.is_none()) || self.egress.protocol_of(broker) != Some(Protocol::Kafka) {
             return;
         }
-        let common = self.message_of_only_topic();
+        // The check needs the topic that each send comes from. If a batch has several topics, the
+        // send's ID identifies its message.
+        let common = self.first_message_if_same_topic();
         for send in sends.iter().filter(|send| send.key.is_some()) {
             let source = common.or_else(|| {
                 let id: uuid::Uuid = send.id.as_ref()?.parse().ok()?;
                 self.messages().find(|message| message.shown_id().0 == id)
             });
-            check.note(|| format!("the Kafka topic {:?} of broker {broker:?}", send.destination), source);
+            check.check_send(|| format!("the Kafka topic {:?} of broker {broker:?}", send.destination), source);
         }
     }
 
@@ -28,7 +32,7 @@ impl Call {
         if self.messages().any(|message| message.key.is_some())
             && let Some(name) = fifo_name(&request.body)
         {
-            check.note(|| format!("the FIFO destination {name:?}"), self.message_of_only_topic());
+            check.check_send(|| format!("the FIFO destination {name:?}"), self.first_message_if_same_topic());
         }
     }
 
@@ -36,19 +40,20 @@ impl Call {
         self.batch.as_deref().unwrap_or(self.claim.as_slice()).iter().map(|claim| &claim.message)
     }
 
-    /// Returns any message of the call, unless they differ in their topics.
-    fn message_of_only_topic(&self) -> Option<&Message> {
+    /// Returns the call's first message if all of its messages have the same topic.
+    fn first_message_if_same_topic(&self) -> Option<&Message> {
         self.messages().next().filter(|first| self.messages().all(|message| message.topic == first.topic))
     }
 }
 
-/// The service is named in the host's placeholder for a signature, and in a signature of an AWS SDK.
+/// Recognizes the service by its name in the `authorization` header. Both the host's placeholder
+/// for a signature and a signature from an AWS SDK contain that name.
 fn is_for_sqs_or_sns(headers: &[(String, String)]) -> bool {
     let mut signatures = headers.iter().filter(|(name, _)| name.eq_ignore_ascii_case("authorization"));
     signatures.any(|(_, value)| value.split([':', '/']).any(|part| matches!(part, "sqs" | "sns")))
 }
 
-/// Reads a request's queue or topic, from JSON or a form.
+/// Returns the name of the FIFO queue or topic that a request sends to. The body is JSON or a form.
 fn fifo_name(body: &[u8]) -> Option<&str> {
     let body = str::from_utf8(body).ok().filter(|body| body.contains("MessageGroupId"))?;
     let address = match body.split_once("\"QueueUrl\"") {

@@ -47,7 +47,7 @@ impl FollowUps {
         FollowUps { grant, drafts: Vec::new(), drafts_bytes: 0 }
     }
 
-    /// Checks a follow-up of `cause`, and keeps it for the settle.
+    /// Checks a follow-up of the message `cause`, and keeps it until that message is settled.
     fn publish(&mut self, message: NewMessage, cause: &Message) -> Result<(), Halt> {
         let grant = &*self.grant;
         let shown = one_line(&message.topic, 100);

@@ -1,4 +1,5 @@
-//! The interface `secrets`: signatures with keys that never enter the guest, and the secrets that it may read.
+//! The WIT interface `secrets`. A guest can sign with a secret without seeing it, and can read only
+//! the secrets that its manifest lists in `read_secrets`.
 
 use std::sync::Arc;
 
@@ -16,8 +17,11 @@ const SIGNATURES_MAX: u32 = 64;
 /// The secrets that a manifest grants. A guest can sign with no others.
 #[derive(Clone)]
 pub(crate) struct GrantedSecrets {
+    /// The secrets that the guest may sign with.
     pub(crate) names: Arc<[String]>,
+    /// The secrets whose values the guest may read.
     pub(crate) readable: Arc<[String]>,
+    /// All of the relay's secrets, whether they are granted or not.
     pub(crate) all: Secrets,
 }
 
@@ -39,6 +43,8 @@ impl Signing {
 
 impl Host for CallState {
     fn hmac_sha256(&mut self, secret: String, data: Vec<u8>) -> wasmtime::Result<Result<Vec<u8>, SignError>> {
+        // `whsec_NAME` asks for a webhook signature with the secret `NAME`, unless a secret with
+        // that full name is granted.
         match secret.strip_prefix("whsec_").filter(|_| !self.call.signing.granted.names.contains(&secret)) {
             Some(name) => self.sign_bytes(name, "whsec", &data, webhook_hmac_sha256),
             None => self.sign_bytes(&secret, "HMAC", &data, hmac_sha256),
@@ -51,13 +57,13 @@ impl Host for CallState {
 
     fn sign(&mut self, name: String, algorithm: String, data: Vec<u8>) -> wasmtime::Result<Result<Vec<u8>, String>> {
         let signed = |secret| sign_token(&name, &secret, &algorithm, &data);
-        let signature = self.signing_key(&name)?.and_then(signed).map_err(|why| self.denied(why));
+        let signature = self.signing_key(&name)?.and_then(signed).map_err(|why| self.record_denial(why));
         Ok(signature.map(|signature| self.call.egress.signature_for_guest(signature, &name, &algorithm, &data)))
     }
 
     fn read(&mut self, name: String) -> wasmtime::Result<Result<String, String>> {
         if !self.call.signing.granted.readable.contains(&name) {
-            return Ok(Err(self.denied(format!(
+            return Ok(Err(self.record_denial(format!(
                 "reading the secret {:?} is not granted; to allow it, add it to [grants] read_secrets of the manifest and to [sandbox] read_secrets of outboxd.toml",
                 safe_text(&name, 64)
             ))));
@@ -87,13 +93,14 @@ impl CallState {
                 .map(|signature| self.call.egress.signature_for_guest(signature.into(), name, algorithm, data))
                 .map_err(|WrongKind| SignError::WrongKind),
             Err(why) => {
-                self.denied(why);
+                self.record_denial(why);
                 Err(SignError::Unavailable)
             }
         })
     }
 
-    /// Charges a signature to the call, and returns the secret if it is granted.
+    /// Counts a signature toward the call's limit, and returns the secret if it is granted. The
+    /// outer error ends the call, and the inner one is for the guest.
     fn signing_key(&mut self, name: &str) -> wasmtime::Result<Result<SecretString, String>> {
         let signing = &mut self.call.signing;
         signing.signatures_left = match signing.signatures_left.checked_sub(1) {
@@ -106,7 +113,7 @@ impl CallState {
     }
 
     /// Records a refusal, which then explains the attempt's failure.
-    fn denied(&self, why: String) -> String {
+    fn record_denial(&self, why: String) -> String {
         self.call.egress.note(&EgressError::Denied(why.clone()));
         why
     }

@@ -1,8 +1,9 @@
 //! `wasi:sockets` for manifests that grant TCP.
 //!
-//! The functions of `wasmtime_wasi` do the work. This file replaces those that need the guard or the call's budget:
-//! making a socket, looking a name up, and ending a connection attempt. The crate asks [`CurrentCall::admits`] before
-//! it connects to an address.
+//! `wasmtime_wasi` implements most of the interface. This file replaces the functions that have to
+//! check the grants or count toward the call's limits: creating a socket, resolving a name, and
+//! finishing a connection attempt. Before it connects to an address, `wasmtime_wasi` asks
+//! [`CurrentCall::admits`].
 
 use std::future::Future;
 use std::net::IpAddr;
@@ -42,7 +43,7 @@ pub(crate) fn add_to_linker(linker: &mut Linker<CallState>) -> wasmtime::Result<
     let mut tcp = linker.instance("wasi:sockets/tcp@0.2.12")?;
     tcp.resource("tcp-socket", ResourceType::host::<TcpSocket>(), |mut store, rep| {
         let state: &mut CallState = store.data_mut();
-        state.sockets = state.sockets.saturating_sub(1);
+        state.open_sockets = state.open_sockets.saturating_sub(1);
         HostTcpSocket::drop(&mut state.sockets(), Resource::new_own(rep))
     })?;
     tcp.func_wrap("[method]tcp-socket.finish-connect", |mut store: Store<'_>, (socket,): (Resource<TcpSocket>,)| {
@@ -58,8 +59,8 @@ pub(crate) fn add_to_linker(linker: &mut Linker<CallState>) -> wasmtime::Result<
     names.func_wrap("resolve-addresses", |mut store: Store<'_>, (_network, name): (Resource<Network>, String)| {
         let state = store.data_mut();
         let addresses = match state.call.egress.look_up(&name) {
-            Ok(look_up) => Ok(state.sockets().table.push(Addresses::Coming(look_up))?),
-            Err(error) => Err(in_wasi(&error)),
+            Ok(look_up) => Ok(state.sockets().table.push(Addresses::Resolving(look_up))?),
+            Err(error) => Err(to_error_code(&error)),
         };
         Ok((addresses,))
     })?;
@@ -86,24 +87,27 @@ type Streams = (Resource<DynInputStream>, Resource<DynOutputStream>);
 impl CallState {
     fn create_socket(&mut self, family: IpAddressFamily) -> wasmtime::Result<Result<Resource<TcpSocket>, ErrorCode>> {
         if let Err(error) = self.call.egress.admit_socket() {
-            return Ok(Err(in_wasi(&error)));
+            return Ok(Err(to_error_code(&error)));
         }
-        if self.sockets >= SOCKETS_MAX {
+        if self.open_sockets >= SOCKETS_MAX {
             self.call
                 .egress
                 .note(&EgressError::Denied(format!("an instance holds at most {SOCKETS_MAX} sockets at once")));
             return Ok(Err(ErrorCode::NewSocketLimit));
         }
-        let socket = error_code(self.sockets().create_tcp_socket(family))?;
-        self.sockets += u32::from(socket.is_ok());
+        let socket = split_error_code(self.sockets().create_tcp_socket(family))?;
+        self.open_sockets += u32::from(socket.is_ok());
         Ok(socket)
     }
 
+    /// Records the result of a connection attempt, and makes the connection's bytes count toward
+    /// the call's budgets.
     fn finish_connect(&mut self, socket: Resource<TcpSocket>) -> wasmtime::Result<Result<Streams, ErrorCode>> {
-        let connected = match error_code(self.sockets().finish_connect(socket))? {
+        let connected = match split_error_code(self.sockets().finish_connect(socket))? {
             Ok(connected) => connected,
             Err(code) => {
-                // Only errors of the network are noted; the guest's own mistakes tell nothing about the target.
+                // Record only network errors. The guest's own mistakes say nothing about the
+                // target.
                 if matches!(
                     code,
                     ErrorCode::ConnectionRefused
@@ -123,44 +127,44 @@ impl CallState {
         let table = self.sockets().table;
         let input = table.get_mut(&connected.0)?;
         let inner = std::mem::replace(input, Box::new(ClosedInputStream));
-        *input = Box::new(Counted { inner, call: call.clone() });
+        *input = Box::new(BudgetedStream { inner, call: call.clone() });
         let output = table.get_mut(&connected.1)?;
         let inner = std::mem::replace(output, Box::new(ClosedOutputStream));
-        *output = Box::new(Counted { inner, call });
+        *output = Box::new(BudgetedStream { inner, call });
         Ok(Ok(connected))
     }
 }
 
-/// Separates the crate's error codes from its traps.
-fn error_code<T>(result: SocketResult<T>) -> wasmtime::Result<Result<T, ErrorCode>> {
+/// Separates the error codes of `wasmtime_wasi`, which the guest gets, from its traps.
+fn split_error_code<T>(result: SocketResult<T>) -> wasmtime::Result<Result<T, ErrorCode>> {
     match result {
         Ok(value) => Ok(Ok(value)),
         Err(error) => Ok(Err(error.downcast()?)),
     }
 }
 
-fn in_wasi(error: &EgressError) -> ErrorCode {
+fn to_error_code(error: &EgressError) -> ErrorCode {
     match error {
         EgressError::Dns(_) => ErrorCode::NameUnresolvable,
         _ => ErrorCode::AccessDenied,
     }
 }
 
-/// The addresses that a look-up finds, one after the other.
+/// A name lookup, whose addresses the guest reads one at a time.
 enum Addresses {
-    Coming(Lookup),
-    There(vec::IntoIter<IpAddr>),
-    Refused(ErrorCode),
+    Resolving(Lookup),
+    Resolved(vec::IntoIter<IpAddr>),
+    Failed(ErrorCode),
 }
 
 impl Addresses {
     fn poll(&mut self, cx: &mut Context<'_>) -> Poll<()> {
-        let Addresses::Coming(look_up) = self else { return Poll::Ready(()) };
+        let Addresses::Resolving(look_up) = self else { return Poll::Ready(()) };
         let Poll::Ready(ended) = std::pin::pin!(look_up).poll(cx) else { return Poll::Pending };
         *self = match ended {
-            Ok(Ok(ips)) => Addresses::There(ips.into_iter()),
-            Ok(Err(error)) => Addresses::Refused(in_wasi(&error)),
-            Err(_) => Addresses::Refused(ErrorCode::Unknown),
+            Ok(Ok(ips)) => Addresses::Resolved(ips.into_iter()),
+            Ok(Err(error)) => Addresses::Failed(to_error_code(&error)),
+            Err(_) => Addresses::Failed(ErrorCode::Unknown),
         };
         Poll::Ready(())
     }
@@ -168,9 +172,9 @@ impl Addresses {
     fn next(&mut self) -> Result<Option<IpAddress>, ErrorCode> {
         let _ = self.poll(&mut Context::from_waker(Waker::noop()));
         match self {
-            Addresses::Coming(_) => Err(ErrorCode::WouldBlock),
-            Addresses::There(ips) => Ok(ips.next().map(IpAddress::from)),
-            Addresses::Refused(code) => Err(*code),
+            Addresses::Resolving(_) => Err(ErrorCode::WouldBlock),
+            Addresses::Resolved(ips) => Ok(ips.next().map(IpAddress::from)),
+            Addresses::Failed(code) => Err(*code),
         }
     }
 }
@@ -183,13 +187,13 @@ impl Pollable for Addresses {
 }
 
 /// A stream whose bytes count against the call's budget.
-struct Counted<S> {
+struct BudgetedStream<S> {
     inner: S,
     call: CurrentCall,
 }
 
-impl<S> Counted<S> {
-    fn spent(&self, error: EgressError) -> StreamError {
+impl<S> BudgetedStream<S> {
+    fn over_budget(&self, error: EgressError) -> StreamError {
         let call = self.call.get();
         call.note(&error);
         StreamError::LastOperationFailed(wasmtime::Error::msg(error.to_string()))
@@ -197,23 +201,23 @@ impl<S> Counted<S> {
 }
 
 #[async_trait]
-impl Pollable for Counted<DynInputStream> {
+impl Pollable for BudgetedStream<DynInputStream> {
     async fn ready(&mut self) {
         self.inner.ready().await;
     }
 }
 
 #[async_trait]
-impl InputStream for Counted<DynInputStream> {
+impl InputStream for BudgetedStream<DynInputStream> {
     fn read(&mut self, size: usize) -> StreamResult<Bytes> {
         let budget = self.call.get().download_left.clone();
         let left = usize::try_from(budget.load(Ordering::Acquire)).unwrap_or(usize::MAX);
         if left == 0 && size > 0 {
-            return Err(self.spent(EgressError::DownloadSpent));
+            return Err(self.over_budget(EgressError::DownloadSpent));
         }
         let bytes = self.inner.read(size.min(left))?;
         if !take(&budget, bytes.len()) {
-            return Err(self.spent(EgressError::DownloadSpent));
+            return Err(self.over_budget(EgressError::DownloadSpent));
         }
         Ok(bytes)
     }
@@ -224,18 +228,18 @@ impl InputStream for Counted<DynInputStream> {
 }
 
 #[async_trait]
-impl Pollable for Counted<DynOutputStream> {
+impl Pollable for BudgetedStream<DynOutputStream> {
     async fn ready(&mut self) {
         self.inner.ready().await;
     }
 }
 
 #[async_trait]
-impl OutputStream for Counted<DynOutputStream> {
+impl OutputStream for BudgetedStream<DynOutputStream> {
     fn write(&mut self, bytes: Bytes) -> StreamResult<()> {
         let budget = self.call.get().upload_left.clone();
         if !take(&budget, bytes.len()) {
-            return Err(self.spent(EgressError::UploadSpent));
+            return Err(self.over_budget(EgressError::UploadSpent));
         }
         self.inner.write(bytes)
     }

@@ -1,4 +1,4 @@
-//! The interface `wasi:http`.
+//! The standard interface `wasi:http`, which streams request and response bodies.
 
 use std::future::{Future, ready};
 use std::sync::Arc;
@@ -15,37 +15,38 @@ use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 use wasmtime_wasi_http::{Error, ForbiddenHeaderFilter, RequestOptions, WasiBody, WasiHttpHooks};
 
-/// Guests write their bodies in pieces of at most this size. Bytes.
+/// Guests write their bodies in chunks of at most this size. Bytes.
 pub(crate) const BODY_CHUNK_BYTES: usize = 64 << 10;
 
 type IoFuture = Box<dyn Future<Output = Result<(), Error>> + Send>;
 type SendFuture = Box<dyn Future<Output = Result<(http::Response<WasiBody>, IoFuture), Error>> + Send>;
 
-/// Sends the requests of `wasi:http` through the same guard and the same budget as the contract's own `http`.
+/// Sends the requests of `wasi:http` with the same checks and budgets as those of outboxd's own
+/// interface `http`.
 pub(crate) struct EgressHooks {
     call: CallEgress,
-    /// Tasks that carry guests' bodies. They end with the call.
+    /// The tasks that copy request bodies from the guest to their targets. They end with the call.
     pumps: JoinSet<()>,
     /// Cancelled at the end of the call.
-    over: CancellationToken,
+    call_ended: CancellationToken,
 }
 
 impl EgressHooks {
     pub(crate) fn new(call: CallEgress) -> Self {
-        EgressHooks { call, pumps: JoinSet::new(), over: CancellationToken::new() }
+        EgressHooks { call, pumps: JoinSet::new(), call_ended: CancellationToken::new() }
     }
 }
 
 impl Drop for EgressHooks {
     fn drop(&mut self) {
-        self.over.cancel();
+        self.call_ended.cancel();
     }
 }
 
 impl WasiHttpHooks for EgressHooks {
     fn forbidden_header_filter(&mut self) -> ForbiddenHeaderFilter {
-        // A guest may announce the length of its body, and is held to it. Other headers of the host it may not even
-        // set.
+        // A guest may declare the length of its body, which is then enforced. It may not set the
+        // other headers that the host reserves.
         Arc::new(|name| is_reserved_header(name) && *name != header::CONTENT_LENGTH)
     }
 
@@ -66,10 +67,10 @@ impl WasiHttpHooks for EgressHooks {
         let (head, body) = request.into_parts();
         let length = content_length(&head.headers);
         let has_body = !body.is_end_stream();
-        let (onward, pieces) = mpsc::channel(1);
-        // Ended tasks are reaped here, else a call with many requests would collect them.
+        let (chunk_sender, chunks) = mpsc::channel(1);
+        // Remove the finished tasks, or they would pile up in a call with many requests.
         while self.pumps.try_join_next().is_some() {}
-        self.pumps.spawn(pump(body, self.call.clone(), onward, self.over.clone()));
+        self.pumps.spawn(pump(body, self.call.clone(), chunk_sender, self.call_ended.clone()));
         let method = head.method.clone();
         let admitted = self.call.read_url(head.uri).and_then(|url| self.call.admit(head.method, url, head.headers));
         let ticket = match admitted {
@@ -86,33 +87,36 @@ impl WasiHttpHooks for EgressHooks {
         };
         let waits = Waits::new(timeouts, call.deadline, call.call_deadline().at());
         Box::new(async move {
-            let body = if has_body { UploadBody::new(pieces, length).boxed_unsync() } else { empty() };
+            let body = if has_body { UploadBody::new(chunks, length).boxed_unsync() } else { empty() };
             let response = call.send(ticket, body, waits).await.map_err(|error| to_wasi(&error))?;
-            let may_be_cut = is_receipt(&method, response.status());
-            // An error amid the body is noted too, though its head came long ago.
-            let noted = move |error: EgressError| {
-                if may_be_cut {
+            let may_truncate_body = is_receipt(&method, response.status());
+            // An error can also occur while the guest reads the body, long after the response's
+            // headers have arrived. Record it for the call's outcome.
+            let record_error = move |error: EgressError| {
+                if may_truncate_body {
                     call.remember(&error)
                 } else {
                     call.note(&error)
                 }
                 to_wasi(&error)
             };
-            let response = response.map(|body| match body.map_err(noted) {
-                // The body ends early instead of failing: the status has told enough.
-                body if may_be_cut => {
-                    let whole = BodyStream::new(body).take_while(|frame| ready(frame.is_ok()));
-                    StreamBody::new(whole).boxed_unsync()
+            let response = response.map(|body| match body.map_err(record_error) {
+                // The status is all that the guest needs, so the body ends early instead of
+                // failing.
+                body if may_truncate_body => {
+                    let until_error = BodyStream::new(body).take_while(|frame| ready(frame.is_ok()));
+                    StreamBody::new(until_error).boxed_unsync()
                 }
                 body => body.boxed_unsync(),
             });
-            let nothing: IoFuture = Box::new(async { Ok(()) });
-            Ok((response, nothing))
+            let no_io: IoFuture = Box::new(async { Ok(()) });
+            Ok((response, no_io))
         })
     }
 }
 
-/// The length that the guest announced. Several lengths, or an odd one, are refused before they come here.
+/// Returns the length that the guest declared. Duplicate or malformed lengths are rejected before
+/// they get here.
 fn content_length(headers: &http::HeaderMap) -> Option<u64> {
     headers.get(header::CONTENT_LENGTH)?.to_str().ok()?.parse().ok()
 }

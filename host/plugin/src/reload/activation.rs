@@ -1,4 +1,7 @@
-//! Activates the versions that have loaded, and falls back to the last good version after a rejection.
+//! Activates the versions that have loaded, which means that they start to get messages.
+//!
+//! If a plugin's files are rejected and no version of it is running, its last good version is
+//! loaded from the cache as a *fallback*.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -9,34 +12,36 @@ use tracing::{info, warn};
 use super::loader::{Folder, Loader, log_ignored};
 use super::problems::Fallback;
 use super::related::{self, Change};
-use super::state::{Files, Loaded, State};
-use super::swap::{Candidate, Past, Swap, log_changes};
-use super::validator::Origin;
+use super::state::{VersionFiles, LoadResult, State};
+use super::swap::{Candidate, RunHistory, Swap, log_changes};
+use super::validator::VersionSource;
 use crate::compile::Content;
 use crate::manifest::Manifest;
 use crate::runtime::script::NO_HANDLER;
 use crate::serving::{Canary, CanaryProgress, Plugin, PluginSet};
 
 impl Loader {
-    /// Applies the results of the loads that have ended, and unloads the plugins that are `gone`.
-    pub(super) async fn advance(self: &Arc<Self>, folder: &mut Folder, gone: &[String]) {
+    /// Applies the results of the loads that have finished, and unloads the `removed` plugins. It
+    /// runs after each scan and after each load.
+    pub(super) async fn apply_finished_loads(self: &Arc<Self>, folder: &mut Folder, removed: &[String]) {
         for entry in folder.plugins.values_mut() {
-            self.conclude(&mut entry.state);
+            self.report_load_result(&mut entry.state);
         }
         for (name, state) in &mut folder.fallbacks {
-            if let Some(Loaded { result: Err(error), is_retry: false, .. }) = state.finish() {
+            if let Some(LoadResult { result: Err(error), is_retry: false, .. }) = state.finish() {
                 log_unusable_fallback(name, &error);
             }
         }
         self.update_fallbacks(folder).await;
-        let activated = self.activate(folder, gone);
-        // A conflict is a rejection too.
+        let activated = self.activate(folder, removed);
+        // The activation may have rejected more plugins, because of conflicting topics.
         self.update_fallbacks(folder).await;
-        // Code that has arrived before its manifest has no settings yet, and must not count as known.
+        // Tell the override guard which plugins have run here. Skip those without settings, since
+        // their code may have arrived before their manifest.
         for Plugin { version, .. } in self.registry.set.load_full().plugins.iter().map(Arc::as_ref) {
             self.registry
-                .holds
-                .send_if_modified(|holds| !version.manifest.settings.is_empty() && holds.note_running(&version.name));
+                .override_guard
+                .send_if_modified(|guard| !version.manifest.settings.is_empty() && guard.note_running(&version.name));
         }
         for (name, content) in activated {
             let loader = self.clone();
@@ -52,10 +57,10 @@ impl Loader {
         if has_version { Fallback::EarlierVersion } else { Fallback::None }
     }
 
-    /// Reports the result of a load, if it has ended.
-    fn conclude(&self, state: &mut State) {
-        let Some(Loaded { files, result, .. }) = state.finish() else { return };
-        let Files { name, path, content, .. } = &*files;
+    /// If a plugin's load has finished, logs the result and updates the list of problems.
+    fn report_load_result(&self, state: &mut State) {
+        let Some(LoadResult { files, result, .. }) = state.finish() else { return };
+        let VersionFiles { name, path, content, .. } = &*files;
         match (result, self.fallback(name)) {
             (Ok(version), _) => {
                 self.validator.warnings(&version).iter().for_each(|warning| warn!(plugin = %name, "{warning}"));
@@ -71,7 +76,8 @@ impl Loader {
                     *state = State::Live;
                 }
             }
-            // What looked like an export is part of a comment or a string.
+            // This source file is not a plugin after all. What looked like the export of a handler
+            // is part of a comment or a string.
             (Err(error), Fallback::None) if error == NO_HANDLER && content.manifest.is_none() => {
                 log_ignored(&path.file_name().unwrap_or_default().to_string_lossy());
                 self.problems.clear(name);
@@ -92,9 +98,9 @@ impl Loader {
             }
             let log = |error: String| log_unusable_fallback(&name, &error);
             let content = self.read_last_good(name.clone()).await;
-            let files = content.and_then(|content| self.files(&name, &self.dir.join(file), content).map_err(log).ok());
-            files.iter().for_each(|files| self.update_holds(folder, [(&*name, &files.manifest.settings)]));
-            let state = files.map_or(State::Rejected(None), |files| self.load(files, Origin::LastGood, retry));
+            let files = content.and_then(|content| self.parse_files(&name, &self.dir.join(file), content).map_err(log).ok());
+            files.iter().for_each(|files| self.update_override_guard(folder, [(&*name, &files.manifest.settings)]));
+            let state = files.map_or(State::Rejected(None), |files| self.start_load(files, VersionSource::LastGood, retry));
             folder.fallbacks.insert(name, state);
         }
     }
@@ -104,23 +110,26 @@ impl Loader {
         spawn_blocking(move || loader.validator.cache.last_good(&loader.dir, &name)).await.ok()?
     }
 
-    /// Switches all versions that are ready in one step, and returns the new last good versions. Those with conflicting
-    /// topics stay valid, and are activated as soon as the topics are free.
-    fn activate(&self, folder: &mut Folder, gone: &[String]) -> Vec<(String, Content)> {
-        // Readiness must not miss a plugin that is still loading when the first one is live.
+    /// Activates all versions that are ready in one step, and returns those to save as last good
+    /// versions. A version whose topics conflict with another plugin stays `Valid`, and is
+    /// activated as soon as the topics are free.
+    fn activate(&self, folder: &mut Folder, removed: &[String]) -> Vec<(String, Content)> {
+        // Publish the plugins that are still loading before any becomes live. Otherwise a readiness
+        // check could see the first live plugin and miss the others.
         self.publish_progress(folder, true);
         let _one_at_a_time = self.registry.changing.lock();
-        let now = self.registry.set.load_full();
-        let ready = folder.ready(&now);
+        let current = self.registry.set.load_full();
+        let ready = folder.ready(&current);
         let new = folder.plugins.iter().filter(|(name, _)| ready.contains(*name));
-        let new = BTreeMap::from_iter(new.filter_map(|(_, entry)| self.candidate(&entry.state, &now)));
-        let fallbacks = BTreeMap::from_iter(folder.fallbacks.values().filter_map(|state| self.candidate(state, &now)));
-        if new.is_empty() && fallbacks.is_empty() && gone.is_empty() {
+        let new = BTreeMap::from_iter(new.filter_map(|(_, entry)| self.candidate(&entry.state, &current)));
+        let fallbacks = BTreeMap::from_iter(folder.fallbacks.values().filter_map(|state| self.candidate(state, &current)));
+        if new.is_empty() && fallbacks.is_empty() && removed.is_empty() {
             return vec![];
         }
-        let restored = Swap::new(&now, gone, fallbacks);
+        // The fallbacks go first, so that they win a conflict with a new version.
+        let restored = Swap::new(&current, removed, fallbacks);
         let Swap { plugins, accepted, conflicts } = Swap::new(&PluginSet { plugins: restored.plugins }, &[], new);
-        log_changes(&now.plugins, &plugins);
+        log_changes(&current.plugins, &plugins);
         self.registry.replace_set(plugins);
         if !accepted.is_empty() || !restored.accepted.is_empty() {
             self.activated.notify_one();
@@ -134,7 +143,7 @@ impl Loader {
             self.problems.clear(name);
             let manifest = &plugin.newest().manifest;
             if manifest.rollout.canary > 0.0
-                && now.find(name).is_some_and(|old| !has_same_routes(manifest, &old.version.manifest))
+                && current.find(name).is_some_and(|old| !has_same_routes(manifest, &old.version.manifest))
             {
                 info!(plugin = %name, "plugin {name} skips its canary, because it gets other messages than before");
             }
@@ -142,20 +151,22 @@ impl Loader {
         accepted.into_iter().filter_map(|(name, candidate)| Some((name, candidate.content?))).collect()
     }
 
-    fn candidate(&self, state: &State, now: &PluginSet) -> Option<(String, Candidate)> {
+    /// Turns a validated version into a plugin that can be activated, as a canary if its manifest
+    /// asks for one. Returns `None` in any other state.
+    fn candidate(&self, state: &State, current: &PluginSet) -> Option<(String, Candidate)> {
         let State::Valid(files, version) = state else { return None };
         let name = files.name.clone();
         let content = files.content.clone();
-        if let Some(old) = now.find(&name).filter(|old| old.version.digest() != version.digest()) {
+        if let Some(old) = current.find(&name).filter(|old| old.version.digest() != version.digest()) {
             version.previous.set(old.version.digest().clone()).ok();
             if version.manifest.rollout.canary > 0.0 && has_same_routes(&version.manifest, &old.version.manifest) {
-                let trial = CanaryProgress::new(version.manifest.rollout);
-                let plugin = self.registry.with_canary(old, Canary { version: version.clone(), trial, content });
-                return Some((name, Candidate { plugin, content: None, past: Past::IsNew }));
+                let progress = CanaryProgress::new(version.manifest.rollout);
+                let plugin = self.registry.with_canary(old, Canary { version: version.clone(), progress, content });
+                return Some((name, Candidate { plugin, content: None, history: RunHistory::IsNew }));
             }
         }
         let plugin = self.registry.plugin(version.clone(), files.path.clone());
-        Some((name, Candidate { plugin, content: Some(content), past: files.past }))
+        Some((name, Candidate { plugin, content: Some(content), history: files.history }))
     }
 
     fn publish_progress(&self, folder: &Folder, is_busy: bool) {
@@ -170,12 +181,12 @@ impl Loader {
 
 impl Folder {
     /// Returns the plugins whose files are valid and wait for no other load.
-    fn ready(&self, now: &PluginSet) -> BTreeSet<String> {
+    fn ready(&self, current: &PluginSet) -> BTreeSet<String> {
         let fallbacks = self.fallbacks.values().filter(|state| state.is_loading());
         let changes = self.plugins.values().map(|entry| &entry.state).chain(fallbacks).filter_map(|state| {
-            let Files { name, manifest, past, .. } = state.upcoming()?;
-            let running = now.find(name).map(|plugin| &plugin.version.manifest);
-            Some(Change { name, new: manifest, running, past: *past, is_loading: state.is_loading() })
+            let VersionFiles { name, manifest, history, .. } = state.upcoming()?;
+            let running = current.find(name).map(|plugin| &plugin.version.manifest);
+            Some(Change { name, new: manifest, running, history: *history, is_loading: state.is_loading() })
         });
         related::ready(changes.collect())
     }
@@ -185,7 +196,9 @@ impl Folder {
     }
 }
 
-/// The running version decides what is routed to a plugin, so a canary's new topic would wait for its promotion.
+/// Returns whether a new version wants no messages that the running one doesn't get, and has the
+/// same subscriptions and endpoints. Only then can it be a canary: the running version decides what
+/// is routed to the plugin, so a new topic would wait until the canary is promoted.
 fn has_same_routes(new: &Manifest, running: &Manifest) -> bool {
     new.subscriptions == running.subscriptions
         && new.endpoints == running.endpoints

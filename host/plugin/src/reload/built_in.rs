@@ -1,4 +1,5 @@
-//! Checks a built-in plugin's settings and grants by calling it with an empty message. Nothing is sent.
+//! Checks a built-in plugin's settings and grants when it loads, by calling it with an empty
+//! message against mock targets. Nothing is sent.
 
 use std::sync::Arc;
 
@@ -13,34 +14,37 @@ use crate::serving::Version;
 use crate::test_cases::empty_claim;
 
 /// The settings that name a host.
-const TARGETS: [&str; 3] = ["url", "queue_url", "topic_arn"];
+const HOST_SETTINGS: [&str; 3] = ["url", "queue_url", "topic_arn"];
 
-/// Fails if every message would. A message that is merely cancelled for what it lacks proves nothing.
+/// Returns an error if every message would fail. A cancellation doesn't count, since the empty
+/// message may simply lack a field that real messages have.
 pub(super) async fn check(sandbox: &Arc<Sandbox>, version: &Version) -> Result<(), String> {
     let manifest = &version.manifest;
     // A missing secret can be added while the plugin runs.
     let secrets = Secrets::default().with_stand_ins(manifest.grants.secrets.keys());
     let code = Arc::new(version.code.relink(sandbox, manifest, secrets)?);
     let topic = manifest.default_topic(&version.name);
-    let Some(error) = error_of(sandbox, &code, manifest, empty_claim(topic, "key")).await? else { return Ok(()) };
-    // An error that depends on the topic or the key, as that of a destination does, spares other messages.
+    let Some(error) = configuration_error(sandbox, &code, manifest, empty_claim(topic, "key")).await? else { return Ok(()) };
+    // Try again with another key and topic. If the error changes, as one about a destination does,
+    // it doesn't affect every message.
     let has_one_topic = manifest.subscriptions.is_empty() && matches!(manifest.topics[..], [TopicPattern::Exact(_)]);
     let other = empty_claim(if has_one_topic { topic } else { "another-topic" }, "another-key");
-    match error_of(sandbox, &code, manifest, other).await? {
+    match configuration_error(sandbox, &code, manifest, other).await? {
         Some(again) if again == error => Err(format!("{}.toml: {error}", version.name)),
         _ => Ok(()),
     }
 }
 
-/// The error that a message gets without any service's doing.
-async fn error_of(
+/// Calls the plugin, and returns its error if no target is the cause of that error.
+async fn configuration_error(
     sandbox: &Arc<Sandbox>,
     code: &Arc<GuestCode>,
     manifest: &Manifest,
     claim: Claim,
 ) -> Result<Option<String>, String> {
     let (claim, mut error) = (Arc::new(claim), None);
-    // A broker whose URL is a secret is unknown in CI.
+    // A broker whose URL is a secret is not configured in CI, so its protocol is unknown. Try each
+    // protocol, and fail only if none works.
     for assumed in [Kafka, Amqp, Nats, Redis, Smtp] {
         let protocol =
             |name: &String| -> (String, Protocol) { (name.clone(), sandbox.protocol_of(name).unwrap_or(assumed)) };
@@ -48,20 +52,21 @@ async fn error_of(
         let gateway = code.setup.gateway.rehearsal(Arc::new(Script::new(&[], brokers)));
         let verdict = code.call(sandbox, claim.clone(), Default::default(), Some(gateway)).await?.verdict;
         match verdict.evidence {
-            Evidence::Unaided(Reason::Denied) if may_allow_other_messages(manifest) => return Ok(None),
+            Evidence::UnexplainedRetry(Reason::Denied) if may_allow_other_messages(manifest) => return Ok(None),
             // A denial shows that the plugin has accepted its settings with this protocol.
-            Evidence::Unaided(reason) if reason == Reason::Denied || error.is_none() => {
+            Evidence::UnexplainedRetry(reason) if reason == Reason::Denied || error.is_none() => {
                 error = Some(verdict.outcome.parts().1.unwrap_or_default().to_owned())
             }
-            Evidence::Unaided(_) => {}
+            Evidence::UnexplainedRetry(_) => {}
             _ => return Ok(None),
         }
     }
     Ok(error)
 }
 
-/// Raw TCP can't be mocked, and a host with a placeholder depends on the message.
+/// Returns whether other messages may be allowed although this one was denied. Raw TCP can't be
+/// mocked, and a host with a placeholder depends on the message.
 fn may_allow_other_messages(manifest: &Manifest) -> bool {
-    let mut targets = TARGETS.iter().filter_map(|name| manifest.settings.get(*name));
+    let mut targets = HOST_SETTINGS.iter().filter_map(|name| manifest.settings.get(*name));
     !manifest.grants.tcp.is_empty() || targets.any(|target| target.split('/').take(3).any(|part| part.contains('{')))
 }

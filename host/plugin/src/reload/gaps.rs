@@ -1,4 +1,9 @@
-//! Publishes the subscriptions, ends gaps on time, and discards the copies of subscribers that have not returned.
+//! Acts on the decisions of [`super::subscriptions`], and gives the registry the current
+//! subscribers.
+//!
+//! A *gap* is the time in which a subscriber's manifest is missing from the folder, but it still
+//! gets copies. This module sets the timer that ends a gap. If the subscriber has not returned by
+//! then, it discards the copies that were made during the gap.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -8,15 +13,16 @@ use tracing::{Instrument as _, info, warn};
 
 use super::loader::{Folder, Loader};
 use super::scan::Scan;
-use super::subscriptions::{Event, GRACE, Listing};
+use super::subscriptions::{Event, GRACE_PERIOD, Listing};
 use crate::outboxes::AttachedOutbox;
-use crate::serving::{Declared, LAST_COPY_WITHIN, Registry};
+use crate::serving::{Declaration, LAST_COPY_WITHIN, Registry};
 use crate::sightings::GAP_MAX;
 
 /// The delay after a failure to discard.
 const RETRY_DELAY: Duration = Duration::from_secs(30);
 
 impl Loader {
+    /// Updates the subscribers from a scan of the folder.
     pub(super) fn update_subscriptions(self: &Arc<Self>, folder: &mut Folder, scan: &Scan) {
         let code = scan.found.iter().filter_map(|(name, found)| match &found.content {
             Some(content) => Some((name.as_str(), content.component_sha256)),
@@ -27,8 +33,9 @@ impl Loader {
         self.publish_subscriptions(folder, events);
     }
 
+    /// Gives the registry the current subscribers, and handles the events.
     fn publish_subscriptions(self: &Arc<Self>, folder: &Folder, events: Vec<Event>) {
-        self.registry.declared.store(Arc::new(folder.subscriptions.declared()));
+        self.registry.declarations.store(Arc::new(folder.subscriptions.declarations()));
         let roster = folder.subscriptions.roster();
         if **self.registry.outboxes.roster.borrow() != roster {
             self.registry.outboxes.roster.send_replace(Arc::new(roster));
@@ -38,16 +45,16 @@ impl Loader {
                 Event::GapOpened { name } => {
                     let minutes = GAP_MAX.as_secs() / 60;
                     info!(plugin = %name, "the manifest of subscriber {name} is missing, so its copies wait for up to {minutes} minutes; to unsubscribe now, create _{name}.toml");
-                    self.expire_later();
+                    self.start_gap_timer();
                 }
                 Event::Renamed { from, to } => {
                     info!(plugin = %to, "subscriber {from} was renamed to {to}, which takes over its copies while this relay runs");
                 }
-                Event::Abandoned { declared, since } => {
-                    info!(plugin = %declared.name, "subscriber {} has not returned, and gets no more copies", declared.name);
+                Event::Abandoned { declaration, since } => {
+                    info!(plugin = %declaration.name, "subscriber {} has not returned, and gets no more copies", declaration.name);
                     for outbox in self.registry.outboxes.all() {
                         let discard =
-                            discard(Arc::downgrade(&self.registry), Arc::downgrade(&outbox), declared.clone(), since);
+                            discard_copies(Arc::downgrade(&self.registry), Arc::downgrade(&outbox), declaration.clone(), since);
                         tokio::spawn(discard.instrument(outbox.span.clone()));
                     }
                 }
@@ -55,8 +62,9 @@ impl Loader {
         }
     }
 
-    /// A gap has its own timer, since nothing scans the folder if watching is off.
-    fn expire_later(self: &Arc<Self>) {
+    /// Starts the timer that ends a new gap. A later scan can't do that, since there may be none if
+    /// watching is off.
+    fn start_gap_timer(self: &Arc<Self>) {
         let loader = Arc::downgrade(self);
         let gap = sleep(GAP_MAX);
         tokio::spawn(async move {
@@ -69,27 +77,30 @@ impl Loader {
     }
 }
 
-/// Discards the copies that `gone` got `since` then, unless a manifest wants them by now, here or on another relay. A second pass
-/// finds those that were still being written.
-async fn discard(registry: Weak<Registry>, outbox: Weak<AttachedOutbox>, gone: Declared, since: Instant) {
-    for mut delay in [GRACE, LAST_COPY_WITHIN] {
+/// Discards the copies that a removed subscriber got after `since`, unless a manifest on this or
+/// another relay wants them by now. A second pass finds the copies that were still being written
+/// during the first.
+async fn discard_copies(registry: Weak<Registry>, outbox: Weak<AttachedOutbox>, removed: Declaration, since: Instant) {
+    for mut delay in [GRACE_PERIOD, LAST_COPY_WITHIN] {
         loop {
             sleep(delay).await;
             let (Some(registry), Some(outbox)) = (registry.upgrade(), outbox.upgrade()) else { return };
-            let is_surplus = |topic: &str| {
-                gone.has_copies_in(topic)
-                    && !registry.declared.load().iter().any(|other| other.name == gone.name || other.claims(topic))
+            let is_unwanted = |topic: &str| {
+                removed.has_copies_in(topic)
+                    && !registry.declarations.load().iter().any(|other| other.name == removed.name || other.wants_to_own(topic))
             };
             let discarded = async {
-                let synced = registry.outboxes.sync(&outbox, Duration::ZERO).await?;
-                if synced.seen_at.get(&gone.name).is_some_and(|seen_at| *seen_at > since + GRACE) {
+                let synced = registry.outboxes.sync_sightings(&outbox, Duration::ZERO).await?;
+                // Another relay has seen the subscriber since it disappeared from this folder.
+                if synced.seen_at.get(&removed.name).is_some_and(|seen_at| *seen_at > since + GRACE_PERIOD) {
                     return Ok(());
                 }
-                outbox.store.discard_untried(&is_surplus, since).await
+                outbox.store.discard_untried(&is_unwanted, since).await
             };
             let Err(error) = discarded.await else { break };
+            // Log only the first failure of a pass.
             if delay != RETRY_DELAY {
-                warn!("cannot discard the copies of subscriber {}: {error}; retrying", gone.name);
+                warn!("cannot discard the copies of subscriber {}: {error}; retrying", removed.name);
             }
             delay = RETRY_DELAY;
         }

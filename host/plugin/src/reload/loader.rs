@@ -1,4 +1,5 @@
-//! Applies each scan of the plugin folder: it starts loading changed plugins, and notes which ones were removed.
+//! Applies each scan of the plugin folder: it starts loading the plugins that have changed, and
+//! finds those that were removed. `activation.rs` continues when a load has finished.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -11,15 +12,15 @@ use tokio::time::Instant;
 use tracing::instrument::WithSubscriber as _;
 use tracing::{info, warn};
 
-use super::missing::{
-    EXPORT_ADVICE, UnusedOverrides, absolute, missing, possible_subscribers, stray_code, unknown_overrides,
+use super::warnings::{
+    EXPORT_ADVICE, UnusedOverrides, absolute, missing_file_warnings, invalid_manifest_warnings, unloaded_code_warnings, unknown_override_warnings,
 };
 use super::problems::{Problems, SKIPPED_LINES_MAX};
-use super::scan::{Known, Scan, scan_folder};
-use super::state::{Files, Load, Retry, State};
-use super::subscriptions::{GRACE, Subscriptions};
-use super::swap::Past;
-use super::validator::{Origin, Validator};
+use super::scan::{KnownFiles, Scan, scan_folder};
+use super::state::{VersionFiles, Load, Retry, State};
+use super::subscriptions::{GRACE_PERIOD, Subscriptions};
+use super::swap::RunHistory;
+use super::validator::{VersionSource, Validator};
 use crate::compile::Content;
 use crate::serving::{Registry, count_reload};
 
@@ -35,13 +36,14 @@ pub(crate) struct Loader {
     pub(super) folder: tokio::sync::Mutex<Folder>,
     /// The current errors, for operators.
     pub(crate) problems: Problems,
-    /// The problem of the folder as a whole.
+    /// Reports a problem with the folder as a whole, such as that it can't be read.
     report: Report,
     pub(crate) progress: watch::Sender<Progress>,
+    /// Notified when a version has been activated.
     pub(crate) activated: Arc<Notify>,
 }
 
-/// What the folder has that is neither running nor rejected.
+/// The plugins in the folder that are neither running nor rejected.
 #[derive(Default)]
 pub(crate) struct Progress {
     /// Whether any load is in progress.
@@ -49,7 +51,7 @@ pub(crate) struct Progress {
     /// The path and the digest of each version that is on its way to being activated, by plugin name.
     pub(crate) upcoming: BTreeMap<String, (PathBuf, String)>,
     /// The manifests whose code is missing.
-    pub(crate) lone_manifests: Vec<PathBuf>,
+    pub(crate) manifests_without_code: Vec<PathBuf>,
 }
 
 /// What the loader knows about the folder.
@@ -60,23 +62,26 @@ pub(super) struct Folder {
     pub(super) fallbacks: BTreeMap<String, State>,
     pub(super) subscriptions: Subscriptions,
     /// When each plugin's component was first seen missing.
-    missing: BTreeMap<String, Instant>,
-    /// When each plugin's manifest was first seen missing, or the file that takes precedence over its source file.
-    incomplete: BTreeMap<String, Instant>,
+    missing_since: BTreeMap<String, Instant>,
+    /// When each plugin was first seen without one of its former files: its manifest, or a file
+    /// that took precedence over its source file.
+    incomplete_since: BTreeMap<String, Instant>,
     unused_overrides: UnusedOverrides,
+    /// Why the last scan couldn't read the folder.
     error: Option<String>,
     /// The warnings about missing files that have been logged.
     missing_files: BTreeSet<String>,
-    /// The same for unused handlers.
+    /// The warnings about unused handlers that have been logged.
     unused: BTreeSet<String>,
     /// The source files that have been logged as ignored.
     ignored: BTreeSet<String>,
     has_pruned_cache: bool,
 }
 
-/// A plugin's files, when they were last read.
+/// The state of one plugin, and the metadata of its files when they were last read.
 pub(super) struct Entry {
     stamps: Stamps,
+    /// A hash of the metadata of its test cases.
     test_cases: u64,
     pub(super) code_sha256: [u8; 32],
     pub(super) state: State,
@@ -84,7 +89,7 @@ pub(super) struct Entry {
 
 /// Which files a scan reads.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Read {
+pub(crate) enum ScanScope {
     Changed,
     /// The configuration may have changed, so every rejection is reconsidered.
     All,
@@ -97,7 +102,8 @@ pub(crate) enum NextScan {
     Repeat,
     /// A file has just disappeared.
     Soon,
-    /// Something matters that has no events: an import in a subfolder, or the cause of a rejection.
+    /// A change that causes no file event may matter: to an import in a subfolder, or to the cause
+    /// of a rejection.
     Poll,
     Regular,
 }
@@ -117,12 +123,12 @@ impl Loader {
     }
 
     /// Scans the folder once. The plugins that have changed are activated when they have loaded.
-    pub(super) async fn scan(self: &Arc<Self>, read: Read) -> NextScan {
+    pub(super) async fn scan(self: &Arc<Self>, scope: ScanScope) -> NextScan {
         let mut folder = self.folder.lock().await;
-        match self.read_folder(&folder, read).await {
+        match self.read_folder(&folder, scope).await {
             Ok(scan) => {
                 folder.error = None;
-                self.apply(&mut folder, scan, read).await
+                self.apply(&mut folder, scan, scope).await
             }
             Err(error) => {
                 // Keep the running plugins, since the folder may only be unmounted briefly.
@@ -137,15 +143,16 @@ impl Loader {
         }
     }
 
-    /// Returns what keeps topics from being served, apart from rejected files, and what is only suspicious.
+    /// Returns the folder's errors and warnings. An error keeps some topics from being served.
+    /// Rejected files are not included, since `problems` has them.
     pub(crate) async fn errors_and_warnings(&self) -> (Vec<String>, Vec<String>) {
         let folder = self.folder.lock().await;
         let set = self.registry.set.load_full();
-        let of_plugins = set.plugins.iter().flat_map(|plugin| self.validator.warnings(&plugin.version));
+        let plugin_warnings = set.plugins.iter().flat_map(|plugin| self.validator.warnings(&plugin.version));
         let mut errors: Vec<String> = folder.error.iter().chain(&folder.missing_files).cloned().collect();
-        let mut warnings: Vec<String> = folder.unused.iter().cloned().chain(of_plugins).collect();
+        let mut warnings: Vec<String> = folder.unused.iter().cloned().chain(plugin_warnings).collect();
         let rejected = self.problems.files_by_plugin();
-        let stray = stray_code(&self.dir, |name| set.find(name).is_some() || rejected.contains_key(name));
+        let stray = unloaded_code_warnings(&self.dir, |name| set.find(name).is_some() || rejected.contains_key(name));
         if set.plugins.is_empty() {
             errors.extend(stray);
         } else {
@@ -154,11 +161,13 @@ impl Loader {
         (errors, warnings)
     }
 
-    async fn read_folder(self: &Arc<Self>, folder: &Folder, read: Read) -> std::io::Result<Scan> {
+    /// Scans the folder on a blocking thread. It doesn't read unchanged files again, unless the
+    /// scope is `All` or a retry of their load is due.
+    async fn read_folder(self: &Arc<Self>, folder: &Folder, scope: ScanScope) -> std::io::Result<Scan> {
         let known =
-            folder.plugins.iter().filter(|(_, entry)| read == Read::Changed && entry.state.due_retry().is_none());
+            folder.plugins.iter().filter(|(_, entry)| scope == ScanScope::Changed && entry.state.due_retry().is_none());
         let known = known
-            .map(|(name, entry)| (name.clone(), Known { stamps: entry.stamps, test_cases: entry.test_cases }))
+            .map(|(name, entry)| (name.clone(), KnownFiles { stamps: entry.stamps, test_cases: entry.test_cases }))
             .collect();
         let loader = self.clone();
         let scan = tokio::task::spawn_blocking(move || {
@@ -172,99 +181,104 @@ impl Loader {
         scan.await?
     }
 
-    async fn apply(self: &Arc<Self>, folder: &mut Folder, mut scan: Scan, read: Read) -> NextScan {
+    async fn apply(self: &Arc<Self>, folder: &mut Folder, mut scan: Scan, scope: ScanScope) -> NextScan {
         self.log_findings(folder, &scan);
-        // This precedes any activation. Otherwise the slower subscribers would miss copies.
+        // Update the subscribers before any plugin is activated. Otherwise a subscriber that loads
+        // more slowly than the others would miss copies.
         self.update_subscriptions(folder, &scan);
         folder.unused_overrides = UnusedOverrides::of(&scan, &self.validator.sandbox.secrets);
-        self.update_holds(
+        self.update_override_guard(
             folder,
             scan.manifests
                 .iter()
                 .filter_map(|manifest| Some((manifest.name(), &manifest.destination.as_ref()?.settings))),
         );
         scan.found.retain(|name, _| !folder.subscriptions.would_take_its_own_topic(name));
-        let gone = self.gone(folder, &scan);
-        self.forget(folder, &scan);
-        self.progress.send_modify(|progress| progress.lone_manifests = scan.lone_manifests);
+        let removed = self.find_removed(folder, &scan);
+        self.forget_deleted_files(folder, &scan);
+        self.progress.send_modify(|progress| progress.manifests_without_code = scan.manifests_without_code);
 
         let mut found = Vec::from_iter(scan.found);
-        // The first to reach the compiler has it to itself.
+        // Start with the smallest, so that it doesn't wait for the compilation of a large one.
         found.sort_by_key(|(_, found)| found.content.as_ref().map(|content| content.executable.bytes.len()));
         for (name, found) in found {
             let test_cases = scan.test_cases[&name];
-            self.update(folder, name, found, test_cases, read);
+            self.update_plugin(folder, name, found, test_cases, scope);
         }
-        if read == Read::All {
+        if scope == ScanScope::All {
             folder.fallbacks.retain(|_, state| state.upcoming().is_some());
         }
-        self.advance(folder, &gone).await;
+        self.apply_finished_loads(folder, &removed).await;
         if scan.unstable { NextScan::Repeat } else { folder.next_scan() }
     }
 
-    /// Takes the names and the settings of plugins, before they are activated.
-    pub(super) fn update_holds<'a>(
+    /// Tells the override guard which of these plugins may have lost their overrides. `plugins` has
+    /// the name and the settings of each. Call it before they are activated.
+    pub(super) fn update_override_guard<'a>(
         &self,
         folder: &Folder,
         plugins: impl IntoIterator<Item = (&'a str, &'a BTreeMap<String, String>)>,
     ) {
         let secrets = &self.validator.sandbox.secrets;
-        let verdicts = plugins
+        let suspects = plugins
             .into_iter()
             .map(|(name, settings)| (name.into(), folder.unused_overrides.lost_by(name, settings, secrets)));
-        self.registry.holds.send_modify(|holds| holds.suspect(verdicts.collect()));
+        self.registry.override_guard.send_modify(|guard| guard.update_suspects(suspects.collect()));
     }
 
+    /// Logs the warnings of a scan that the previous scan didn't have.
     fn log_findings(&self, folder: &mut Folder, scan: &Scan) {
         self.problems.skip(&scan.skipped);
-        let mut missing = missing(&self.dir, scan);
-        missing.extend(possible_subscribers(scan));
-        // A relay without plugins is a problem of its own. An unknown override is none, since it may be for another relay.
-        let has_files = !scan.found.is_empty() || !scan.lone_manifests.is_empty();
-        self.report.set(missing.first().filter(|_| has_files).cloned());
-        missing.extend(unknown_overrides(scan, &self.validator.sandbox.secrets));
-        missing.difference(&folder.missing_files).for_each(|warning| warn!("{warning}"));
-        folder.missing_files = missing;
+        let mut warnings = missing_file_warnings(&self.dir, scan);
+        warnings.extend(invalid_manifest_warnings(scan));
+        // Report the first warning as a problem, except for an empty folder, which is reported
+        // separately. An unknown override is only logged, since it may be for another relay.
+        let has_files = !scan.found.is_empty() || !scan.manifests_without_code.is_empty();
+        self.report.set(warnings.first().filter(|_| has_files).cloned());
+        warnings.extend(unknown_override_warnings(scan, &self.validator.sandbox.secrets));
+        warnings.difference(&folder.missing_files).for_each(|warning| warn!("{warning}"));
+        folder.missing_files = warnings;
         scan.unused.difference(&folder.unused).for_each(|note| info!("{note}"));
         folder.unused.clone_from(&scan.unused);
         scan.ignored.difference(&folder.ignored).take(SKIPPED_LINES_MAX).for_each(|file| log_ignored(file));
         folder.ignored.clone_from(&scan.ignored);
     }
 
-    /// Gives a plugin the state that follows from its files, if they were read again.
-    fn update(self: &Arc<Self>, folder: &mut Folder, name: String, found: Found, test_cases: u64, read: Read) {
+    /// Updates a plugin's state from its files, if the scan has read them again.
+    fn update_plugin(self: &Arc<Self>, folder: &mut Folder, name: String, found: Found, test_cases: u64, scope: ScanScope) {
         let Found { file, stamps, content } = found;
         if folder.plugins.get(&name).is_some_and(|before| stamps.lost_a_file(&before.stamps)) {
             // Wait for the file to reappear. Without its manifest, the plugin would handle a different topic and have no
             // grants.
-            if folder.incomplete.entry(name.clone()).or_insert_with(Instant::now).elapsed() < GRACE {
+            if folder.incomplete_since.entry(name.clone()).or_insert_with(Instant::now).elapsed() < GRACE_PERIOD {
                 return;
             }
         }
-        folder.incomplete.remove(&name);
+        folder.incomplete_since.remove(&name);
         let Some(content) = content else { return };
         let before = folder.plugins.remove(&name);
         if folder.subscriptions.deferred.contains(&name) {
             return;
         }
         let code_sha256 = content.component_sha256;
-        let before = before.filter(|before| read == Read::Changed && before.test_cases == test_cases);
+        let before = before.filter(|before| scope == ScanScope::Changed && before.test_cases == test_cases);
         let state = match before.map(|before| before.state) {
             // The files were only touched, or copied again.
             Some(State::Loading(load)) if load.files.content == content => State::Loading(load),
-            before => self.state_of(&name, &file, content, before.and_then(|state| state.due_retry())),
+            before => self.next_state(&name, &file, content, before.and_then(|state| state.due_retry())),
         };
         folder.plugins.insert(name, Entry { stamps, test_cases, code_sha256, state });
     }
 
-    fn state_of(self: &Arc<Self>, name: &str, path: &Path, content: Content, retry: Option<Retry>) -> State {
+    /// Returns the state for files that were just read, and starts loading them if necessary.
+    fn next_state(self: &Arc<Self>, name: &str, path: &Path, content: Content, retry: Option<Retry>) -> State {
         let digest = content.digest.clone();
         // The same version stays rejected until it has loaded, even if it runs as the last good one.
-        let was_rejected = self.problems.rejects(name, &digest);
+        let was_rejected = self.problems.is_rejected(name, &digest);
         if !was_rejected {
             self.problems.clear(name);
         }
-        let files = match self.check_not_rolled_back(name, &digest).and_then(|()| self.files(name, path, content)) {
+        let files = match self.check_not_rolled_back(name, &digest).and_then(|()| self.parse_files(name, path, content)) {
             Ok(files) => files,
             Err(error) => {
                 self.problems.reject(name, path, &digest, error, self.fallback(name));
@@ -278,22 +292,24 @@ impl Loader {
             Some(plugin) if **plugin.version.digest() == *digest => {
                 State::Valid(Arc::new(files), plugin.version.clone())
             }
-            _ => self.load(files, Origin::Folder, retry),
+            _ => self.start_load(files, VersionSource::Folder, retry),
         }
     }
 
-    pub(super) fn files(&self, name: &str, path: &Path, content: Content) -> Result<Files, String> {
+    /// Parses the manifest of a version that was just read.
+    pub(super) fn parse_files(&self, name: &str, path: &Path, content: Content) -> Result<VersionFiles, String> {
         let manifest = self.validator.manifest(name, &content)?;
-        let past = if self.validator.cache.is_good(&self.dir, name, &content) { Past::HasServed } else { Past::IsNew };
-        Ok(Files { name: name.into(), path: path.into(), content, manifest, past })
+        let history = if self.validator.cache.is_last_good(&self.dir, name, &content) { RunHistory::HasServed } else { RunHistory::IsNew };
+        Ok(VersionFiles { name: name.into(), path: path.into(), content, manifest, history })
     }
 
-    pub(super) fn load(self: &Arc<Self>, files: Files, origin: Origin, retry: Option<Retry>) -> State {
+    /// Starts validating a version in the background. Its result is applied as soon as it finishes.
+    pub(super) fn start_load(self: &Arc<Self>, files: VersionFiles, origin: VersionSource, retry: Option<Retry>) -> State {
         let loader = Arc::downgrade(self);
         State::Loading(Load::start(self.validator.clone(), files, origin, retry, move || {
             if let Some(loader) = loader.upgrade() {
-                let advance = async move { loader.advance(&mut *loader.folder.lock().await, &[]).await };
-                tokio::spawn(advance.with_current_subscriber());
+                let finish = async move { loader.apply_finished_loads(&mut *loader.folder.lock().await, &[]).await };
+                tokio::spawn(finish.with_current_subscriber());
             }
         }))
     }
@@ -305,45 +321,46 @@ impl Loader {
             return Err(why.clone());
         }
         rolled_back.remove(name);
-        if self.validator.cache.is_bad(&self.dir, name, digest) {
+        if self.validator.cache.was_rolled_back(&self.dir, name, digest) {
             return Err("it was rolled back before; change the file to try again".into());
         }
         Ok(())
     }
 
-    /// Returns the running plugins whose files have been missing for longer than the grace period.
-    fn gone(&self, folder: &mut Folder, scan: &Scan) -> Vec<String> {
+    /// Returns the running plugins whose files have been missing for longer than the grace period,
+    /// and deletes their last good versions.
+    fn find_removed(&self, folder: &mut Folder, scan: &Scan) -> Vec<String> {
         let set = self.registry.set.load();
         // An unreadable file does not count as removed.
         let names = scan.names();
         // A disabled subscriber's grace period starts when it stops getting copies, so that it can deliver the last ones.
         let deferred = &folder.subscriptions.deferred;
-        let is_there = |name: &str| names.contains(name) || deferred.contains(name);
-        let mut gone = vec![];
-        for name in set.plugins.iter().map(|plugin| &*plugin.version.name).filter(|name| !is_there(name)) {
-            if folder.missing.entry(name.into()).or_insert_with(Instant::now).elapsed() < GRACE {
+        let exists = |name: &str| names.contains(name) || deferred.contains(name);
+        let mut removed = vec![];
+        for name in set.plugins.iter().map(|plugin| &*plugin.version.name).filter(|name| !exists(name)) {
+            if folder.missing_since.entry(name.into()).or_insert_with(Instant::now).elapsed() < GRACE_PERIOD {
                 continue;
             }
             info!(plugin = %name, "plugin {name} was removed; its topics are no longer served");
             count_reload(name, "removed");
             self.validator.cache.remove_last_good(&self.dir, name);
             self.registry.rolled_back.lock().remove(name);
-            gone.push(name.to_string());
+            removed.push(name.to_string());
         }
         if !folder.has_pruned_cache && !scan.unstable {
             // Also forget plugins that were removed while the relay was down. After an unstable scan, a file may only
             // seem to be missing.
-            self.validator.cache.retain_last_good(&self.dir, is_there);
+            self.validator.cache.retain_last_good(&self.dir, exists);
             folder.has_pruned_cache = true;
         }
-        folder.missing.retain(|name, _| set.find(name).is_some() && !is_there(name) && !gone.contains(name));
-        gone
+        folder.missing_since.retain(|name, _| set.find(name).is_some() && !exists(name) && !removed.contains(name));
+        removed
     }
 
     /// Drops the state of files that no longer exist.
-    fn forget(&self, folder: &mut Folder, scan: &Scan) {
+    fn forget_deleted_files(&self, folder: &mut Folder, scan: &Scan) {
         folder.plugins.retain(|name, _| scan.found.contains_key(name));
-        folder.incomplete.retain(|name, _| scan.found.contains_key(name));
+        folder.incomplete_since.retain(|name, _| scan.found.contains_key(name));
         self.problems.retain(|file| {
             scan.skipped.contains_key(file)
                 || file.strip_suffix(".wasm").is_some_and(|name| scan.found.contains_key(name))
@@ -355,7 +372,7 @@ impl Folder {
     fn next_scan(&self) -> NextScan {
         let needs_polling =
             |entry: &Entry| entry.stamps.has_imports_in_subfolders() || !matches!(entry.state, State::Live);
-        if !self.missing.is_empty() || !self.incomplete.is_empty() || !self.subscriptions.deferred.is_empty() {
+        if !self.missing_since.is_empty() || !self.incomplete_since.is_empty() || !self.subscriptions.deferred.is_empty() {
             NextScan::Soon
         } else if self.plugins.values().any(needs_polling) {
             NextScan::Poll

@@ -1,4 +1,8 @@
 //! Reads what each manifest in the folder subscribes to, whether or not its plugin loads.
+//!
+//! Fan-out needs this even for a broken manifest, since a missed copy can't be made later. So this
+//! module also guesses what an invalid manifest means, and tells it apart from the TOML files of
+//! other programs.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -14,7 +18,7 @@ use outboxd_files::{MANIFEST_BYTES_MAX, check_name, has_code, read_regular, vali
 use toml::{Table, Value};
 
 use crate::manifest::{Ceiling, Manifest, ManifestExtras};
-use crate::serving::Declared;
+use crate::serving::Declaration;
 
 /// A manifest's errors are truncated to this length. Characters.
 const ERRORS_CHARS_MAX: usize = 2000;
@@ -29,12 +33,12 @@ pub struct ManifestRules {
 /// A `NAME.toml` in the plugin folder.
 pub struct ManifestFile {
     pub path: PathBuf,
-    /// None if it is valid.
+    /// What is wrong with the file. `None` if it is a valid manifest.
     pub flaw: Option<Flaw>,
-    pub(super) declared: Declared,
-    /// None for a dangling link.
-    pub(super) identity: Option<Identity>,
-    /// None if it is invalid.
+    pub(super) declaration: Declaration,
+    /// `None` for a broken symbolic link.
+    pub(super) identity: Option<FileIdentity>,
+    /// `None` if the manifest is invalid.
     pub(super) destination: Option<Destination>,
 }
 
@@ -45,30 +49,31 @@ pub(super) struct Destination {
     pub(super) hosts: Vec<String>,
 }
 
-/// Why a manifest does not tell which topics its plugin wants.
+/// Why a TOML file in the plugin folder is not a valid manifest.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Flaw {
     /// It is empty, as it is while an editor saves it.
     Empty,
     /// It has only comments, and there is no component beside it.
     OnlyComments,
-    /// It seems to belong to another program. It counts only if it was a subscriber's manifest before.
+    /// It seems to belong to another program. It is ignored, unless it was a subscriber's manifest
+    /// before.
     Foreign,
-    /// The error starts with the file's name.
+    /// It is meant as a manifest, but has mistakes. The error starts with the file's name.
     Invalid(String),
 }
 
 /// The device, inode, size and modification time of a file. A rename keeps all of them.
-pub(super) type Identity = (u64, u64, u64, i64, i64);
+pub(super) type FileIdentity = (u64, u64, u64, i64, i64);
 
-pub(super) fn identity_of(path: &Path) -> Option<Identity> {
+pub(super) fn identity_of(path: &Path) -> Option<FileIdentity> {
     fs::metadata(path).ok().map(|meta| (meta.dev(), meta.ino(), meta.size(), meta.mtime(), meta.mtime_nsec()))
 }
 
 impl ManifestFile {
     /// The plugin's name, which starts the topics of its copies.
     pub fn name(&self) -> &str {
-        &self.declared.name
+        &self.declaration.name
     }
 }
 
@@ -78,7 +83,7 @@ impl ManifestRules {
         self.parse_for(name, text, &Secrets::default())
     }
 
-    /// The same with the overrides that `secrets` carry.
+    /// Like [`Self::parse`], but applies the plugin's overrides, which are stored in `secrets`.
     pub fn parse_for(&self, name: &str, text: &str, secrets: &Secrets) -> Result<Manifest, String> {
         self.parse_with(&format!("{name}.toml"), name, text, secrets).map_err(|errors| {
             let all: Vec<_> = errors.iter().map(ToString::to_string).collect();
@@ -86,12 +91,13 @@ impl ManifestRules {
         })
     }
 
-    /// Returns None if the file is not named like a manifest, or was removed since the folder was listed.
+    /// Reads a manifest. Returns `None` if the file is not named like one, or was removed since the
+    /// folder was listed.
     pub fn read(&self, path: &Path) -> Option<ManifestFile> {
         self.read_for(path, &Secrets::default())
     }
 
-    /// The same with the overrides that `secrets` carry.
+    /// Like [`Self::read`], but applies the plugin's overrides, which are stored in `secrets`.
     pub fn read_for(&self, path: &Path, secrets: &Secrets) -> Option<ManifestFile> {
         let file = path.file_name()?.to_string_lossy();
         let stem = file.strip_suffix(".toml").filter(|stem| !stem.is_empty() && !stem.starts_with(['.', '_']))?;
@@ -99,7 +105,7 @@ impl ManifestRules {
         let identity = identity_of(path);
         let (text, manifest) = match read_regular(path, MANIFEST_BYTES_MAX).and_then(input::text) {
             Ok(text) => {
-                let manifest = match why_no_manifest(&text, has_code(path)) {
+                let manifest = match why_not_a_manifest(&text, has_code(path)) {
                     Some(flaw) => Err(flaw),
                     None => check_name(stem)
                         .map_err(invalid)
@@ -113,20 +119,20 @@ impl ManifestRules {
             }
             Err(error) => (String::new(), Err(invalid(error.to_string()))),
         };
-        let declared = match &manifest {
-            Ok(manifest) => Declared::of(stem, manifest, ManifestExtras::of(&text)),
-            Err(_) => guess(valid_name(stem), &text),
+        let declaration = match &manifest {
+            Ok(manifest) => Declaration::of(stem, manifest, ManifestExtras::of(&text)),
+            Err(_) => guess_declaration(valid_name(stem), &text),
         };
         let destination = manifest.as_ref().ok().map(|manifest| Destination {
             settings: manifest.settings.clone(),
             hosts: manifest.grants.hosts.iter().map(ToString::to_string).collect(),
         });
-        Some(ManifestFile { path: path.into(), flaw: manifest.err(), declared, identity, destination })
+        Some(ManifestFile { path: path.into(), flaw: manifest.err(), declaration, identity, destination })
     }
 }
 
-/// Returns None if the text is meant as a manifest, whether or not it is valid.
-fn why_no_manifest(text: &str, has_component: bool) -> Option<Flaw> {
+/// Returns why the text is not a manifest at all, or `None` if it is meant as one, valid or not.
+fn why_not_a_manifest(text: &str, has_component: bool) -> Option<Flaw> {
     if input::without_bom(text).trim().is_empty() {
         return Some(Flaw::Empty);
     }
@@ -142,33 +148,36 @@ fn resembles_a_manifest(table: &Table) -> bool {
     const MAIN_KEYS: [&str; 3] = ["component", "topics", "subscribe"];
     // A misspelling of these is not enough: Cargo's `lints` resembles `limits`.
     const OTHER_KEYS: [&str; 4] = ["ordered", "grants", "limits", "settings"];
-    fn has_a_trace(table: &Table) -> bool {
+    fn mentions_subscribe_or_builtin(table: &Table) -> bool {
         table.iter().any(|(key, value)| match value {
-            Value::Table(inner) => has_a_trace(inner),
+            Value::Table(inner) => mentions_subscribe_or_builtin(inner),
             Value::String(text) if text.starts_with("builtin:") => true,
             _ => key == "subscribe",
         })
     }
     let is_known = |key: &String| nearest(key, MAIN_KEYS.into_iter()).is_some() || OTHER_KEYS.contains(&key.as_str());
-    table.keys().any(is_known) || has_a_trace(table)
+    table.keys().any(is_known) || mentions_subscribe_or_builtin(table)
 }
 
-/// Reads what it can from an invalid manifest. If the file does not parse, each line that does is used.
-fn guess(name: String, text: &str) -> Declared {
-    // Keeping every line's keys would get around the limit on a file's size.
+/// Guesses what an invalid manifest declares. If the file doesn't parse as TOML, each line is
+/// parsed on its own.
+fn guess_declaration(name: String, text: &str) -> Declaration {
+    // Keep only the keys that are needed. Keeping every line's keys would get around the limit on a
+    // file's size.
     let is_used = |(key, _): &(String, Value)| matches!(key.as_str(), "subscribe" | "topics" | "ordered" | "on_dead");
     let by_line = || text.lines().filter_map(plain_table).flatten().filter(is_used).collect();
     let table: Table = plain_table(text).unwrap_or_else(by_line);
     let patterns = table.get("subscribe").and_then(Value::as_array).into_iter().flatten();
     let subscriptions: Vec<_> =
         patterns.filter_map(|pattern| TopicPattern::parse(pattern.as_str()?).ok().map(Subscription)).collect();
-    // The order of an owner applies to its own topics. Imposed on others, it would make healthy subscribers wait.
+    // An owner's `ordered` applies only to its own topics. If it applied to fan-out, it would make
+    // the healthy subscribers wait.
     let is_owner = table.contains_key("topics") && !table.contains_key("subscribe");
     let is_ordered = !is_owner && table.get("ordered").is_some_and(|ordered| ordered.as_bool() != Some(false));
     let skips = table.get("on_dead").and_then(Value::as_str) == Some("skip");
     let on_dead = if skips { OnDead::Skip } else { OnDead::Block };
     let order = if is_ordered { Order::ByKey { on_dead } } else { Order::None };
-    Declared {
+    Declaration {
         event_types: None,
         name,
         is_valid: false,
@@ -207,7 +216,7 @@ mod tests {
 
     #[test]
     fn an_invalid_manifest_orders_originals_only_if_it_may_be_an_ordered_subscriber() {
-        let is_ordered = |text| read("crm.toml", text).unwrap().declared.order != Order::None;
+        let is_ordered = |text| read("crm.toml", text).unwrap().declaration.order != Order::None;
 
         assert!(is_ordered("subscribes = [\"orders\"]\nordered = true"));
         assert!(is_ordered("ordered = true\nsubscribe = [\"orders"));

@@ -1,4 +1,5 @@
-//! Applies `[plugin.NAME]` of outboxd.toml to a manifest, so that one plugin folder serves every environment. Pure.
+//! Applies a plugin's *overrides* to its manifest. They are the table `[plugin.NAME]` in
+//! outboxd.toml, which lets one plugin folder serve every environment. This module does no I/O.
 
 use std::time::Duration;
 
@@ -10,7 +11,8 @@ use super::manifests::ManifestRules;
 use crate::manifest::{Ceiling, Manifest};
 
 impl ManifestRules {
-    /// Parses the manifest of the plugin `name` with the overrides that `secrets` carry. Errors cite `file`.
+    /// Parses the manifest of the plugin `name`, and applies its overrides, which are stored in
+    /// `secrets`. Errors cite `file`.
     pub fn parse_with(
         &self,
         file: &str,
@@ -21,7 +23,7 @@ impl ManifestRules {
         let parse = |file: &str, text: &str| Manifest::parse(file, text, name, &self.ceiling, &self.default_retry);
         let Some(overrides) = secrets.overrides().get(name) else { return parse(file, text) };
         // The manifest's own mistakes are found first, because only they have line numbers.
-        let written = as_written(file, name, text)?;
+        let written = parse_without_overrides(file, name, text)?;
         if secrets.skips_overrides(name) {
             return Ok(written);
         }
@@ -33,20 +35,21 @@ impl ManifestRules {
     }
 }
 
-/// Parses a manifest without overrides. `[sandbox]` doesn't apply, since it need not allow another environment's hosts.
-pub(super) fn as_written(file: &str, name: &str, text: &str) -> Result<Manifest, Vec<ConfigError>> {
+/// Parses a manifest without its overrides. The limits of `[sandbox]` don't apply, because the
+/// manifest may name another environment's hosts, which this relay need not allow.
+pub(super) fn parse_without_overrides(file: &str, name: &str, text: &str) -> Result<Manifest, Vec<ConfigError>> {
     let tcp =
         plain_table(text).and_then(|table| table.get("grants")?.get("tcp")?.as_array().cloned()).unwrap_or_default();
-    let anything = Ceiling {
+    let permissive_ceiling = Ceiling {
         private_networks: ["0.0.0.0/0", "::/0"].iter().filter_map(|network| network.parse().ok()).collect(),
         tcp: tcp.iter().filter_map(|peer| outboxd_egress::TcpPeer::parse(peer.as_str()?).ok()).collect(),
         cpu: Duration::MAX,
         deadline: Duration::MAX,
         ..Ceiling::default()
     };
-    let any_base = outboxd_core::RetryPolicy::default();
-    let backoff = outboxd_core::Backoff { base: Duration::ZERO, max: Duration::MAX, ..any_base.backoff };
-    Manifest::parse(file, text, name, &anything, &outboxd_core::RetryPolicy { backoff, ..any_base })
+    let default_retry = outboxd_core::RetryPolicy::default();
+    let backoff = outboxd_core::Backoff { base: Duration::ZERO, max: Duration::MAX, ..default_retry.backoff };
+    Manifest::parse(file, text, name, &permissive_ceiling, &outboxd_core::RetryPolicy { backoff, ..default_retry })
 }
 
 fn merge(table: &mut Table, overrides: Table) {

@@ -70,7 +70,8 @@ impl Problems {
         }
     }
 
-    pub(super) fn rejects(&self, name: &str, digest: &str) -> bool {
+    /// Returns whether exactly this version of the plugin was rejected.
+    pub(super) fn is_rejected(&self, name: &str, digest: &str) -> bool {
         self.0.lock().get(&format!("{name}.wasm")).is_some_and(|known| known.digest.as_deref() == Some(digest))
     }
 
@@ -87,9 +88,9 @@ impl Problems {
         self.0.lock().remove(&format!("{name}.wasm"));
     }
 
-    /// Drops the errors of files that are no longer `there`.
-    pub(super) fn retain(&self, there: impl Fn(&str) -> bool) {
-        self.0.lock().retain(|file, _| there(file));
+    /// Drops the errors of the files that no longer exist.
+    pub(super) fn retain(&self, exists: impl Fn(&str) -> bool) {
+        self.0.lock().retain(|file, _| exists(file));
     }
 
     pub(crate) fn all(&self) -> BTreeMap<String, Problem> {

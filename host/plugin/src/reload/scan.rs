@@ -13,17 +13,19 @@ use outboxd_files::{
     Found, Stamps, check_name, has_code, is_ignored_source, is_plugin, is_source, plugin_name, read_plugin,
 };
 
-use super::manifests::{Flaw, Identity, ManifestFile, ManifestRules, identity_of};
+use super::manifests::{Flaw, FileIdentity, ManifestFile, ManifestRules, identity_of};
 use crate::test_cases::test_case_paths;
 
 /// The most plugins that are loaded.
 const PLUGINS_MAX: usize = 1000;
 
-/// The most warnings about unused handlers, and the most files of a subfolder that are looked at for one.
+/// The most warnings about unused handlers. It also limits how many files of a subfolder are
+/// checked.
 const UNUSED_MAX: usize = 20;
 
-/// What an earlier scan saw of a plugin. It is read again if either has changed.
-pub(crate) struct Known {
+/// The metadata of a plugin's files and test cases in an earlier scan. The plugin is read again if
+/// either has changed.
+pub(crate) struct KnownFiles {
     pub(super) stamps: Stamps,
     pub(super) test_cases: u64,
 }
@@ -31,11 +33,12 @@ pub(crate) struct Known {
 /// The result of one scan.
 #[derive(Default)]
 pub(crate) struct Scan {
+    /// The plugins, by name.
     pub(crate) found: BTreeMap<String, Found>,
     /// A hash of the metadata of each found plugin's test cases.
     pub(super) test_cases: BTreeMap<String, u64>,
-    /// Each `_NAME.toml`, by `NAME`.
-    pub(super) disabled: BTreeMap<String, Identity>,
+    /// The disabled manifests, which are named `_NAME.toml`, by `NAME`.
+    pub(super) disabled: BTreeMap<String, FileIdentity>,
     /// The files that cannot be plugins, each with the reason.
     pub(crate) skipped: BTreeMap<String, String>,
     /// The source files that are not plugins, because they export no handler.
@@ -43,7 +46,7 @@ pub(crate) struct Scan {
     /// Warnings about handlers that are never loaded.
     pub(crate) unused: BTreeSet<String>,
     /// Manifests whose component is missing.
-    pub(crate) lone_manifests: Vec<PathBuf>,
+    pub(crate) manifests_without_code: Vec<PathBuf>,
     /// All manifests, whether their plugins load or not.
     pub(crate) manifests: Vec<ManifestFile>,
     /// A file changed while it was read, so the scan must be repeated soon.
@@ -58,13 +61,14 @@ impl Scan {
     }
 }
 
-/// Lists the folder's plugins and reads those whose stamps changed. It never blocks on a pipe or a device.
+/// Lists the folder's plugins, and reads those whose metadata differs from `known`. It never blocks
+/// on a pipe or a device.
 ///
-/// `ran_from_source` tells whether a plugin's last good version is a source file. If that file no longer exports a
-/// handler, it is a broken plugin, not a removed one.
+/// `ran_from_source` says whether a plugin's last good version is a source file. If that file no
+/// longer exports a handler, it is a broken plugin, not a removed one.
 pub(crate) fn scan_folder(
     dir: &Path,
-    known: &BTreeMap<String, Known>,
+    known: &BTreeMap<String, KnownFiles>,
     (rules, secrets): (&ManifestRules, &Secrets),
     ran_from_source: impl Fn(&str) -> bool,
 ) -> io::Result<Scan> {
@@ -74,45 +78,47 @@ pub(crate) fn scan_folder(
     let paths = fs::read_dir(dir)?.map(|entry| Ok(entry?.path())).collect::<io::Result<Vec<PathBuf>>>()?;
     scan.unused = paths.iter().filter_map(|path| why_unused(path)).take(UNUSED_MAX).collect();
     for path in paths {
-        let shown = one_line(&path.file_name().unwrap_or_default().to_string_lossy(), 300);
-        if let Some(name) = shown.strip_prefix('_').and_then(|rest| rest.strip_suffix(".toml")) {
+        let file_name = one_line(&path.file_name().unwrap_or_default().to_string_lossy(), 300);
+        if let Some(name) = file_name.strip_prefix('_').and_then(|rest| rest.strip_suffix(".toml")) {
             scan.disabled.extend(identity_of(&path).map(|identity| (name.into(), identity)));
         }
         let manifest = rules.read_for(&path, secrets);
+        // `None` if the file is not a manifest, and `Some(None)` if it is a valid one.
         let flaw = manifest.as_ref().map(|manifest| manifest.flaw.clone());
         scan.manifests.extend(manifest);
         if is_ignored_source(&path) {
-            if !plugin_name(&shown).is_some_and(&ran_from_source) {
-                scan.ignored.insert(shown);
+            if !plugin_name(&file_name).is_some_and(&ran_from_source) {
+                scan.ignored.insert(file_name);
                 continue;
             }
         } else if !is_plugin(&path) {
-            // The manifest of a built-in component is its plugin's only file. As a skipped file, a broken one leaves the
-            // last good version running.
+            // This may be a manifest without code. For a built-in component, the manifest is the
+            // plugin's only file. A broken one therefore counts as skipped rather than removed,
+            // which leaves the last good version running.
             match flaw.filter(|_| !has_code(&path)) {
-                Some(Some(Flaw::Invalid(error))) => drop(scan.skipped.insert(shown, error)),
-                Some(Some(Flaw::Empty)) => drop(scan.skipped.insert(shown, "the file is empty".into())),
-                Some(Some(Flaw::OnlyComments) | None) => scan.lone_manifests.push(path),
+                Some(Some(Flaw::Invalid(error))) => drop(scan.skipped.insert(file_name, error)),
+                Some(Some(Flaw::Empty)) => drop(scan.skipped.insert(file_name, "the file is empty".into())),
+                Some(Some(Flaw::OnlyComments) | None) => scan.manifests_without_code.push(path),
                 Some(Some(Flaw::Foreign)) | None => {}
             }
             continue;
         }
         let Some(stem) = path.file_stem().and_then(|stem| stem.to_str()) else {
-            scan.skipped.insert(shown, "its name is not UTF-8".into());
+            scan.skipped.insert(file_name, "its name is not UTF-8".into());
             continue;
         };
         if stem.starts_with(['.', '_']) {
             continue;
         }
         if let Err(why) = check_name(stem) {
-            scan.skipped.insert(shown, why);
+            scan.skipped.insert(file_name, why);
             continue;
         }
         if scan.found.len() >= PLUGINS_MAX {
-            scan.skipped.insert(shown, format!("the limit of {PLUGINS_MAX} plugins is reached"));
+            scan.skipped.insert(file_name, format!("the limit of {PLUGINS_MAX} plugins is reached"));
             continue;
         }
-        let test_cases = stamp_test_cases(&path);
+        let test_cases = hash_test_case_metadata(&path);
         let known = known.get(stem).filter(|known| known.test_cases == test_cases);
         match read_plugin(&path, known.map(|known| &known.stamps)) {
             Ok(Some(found)) => {
@@ -125,21 +131,22 @@ pub(crate) fn scan_folder(
                 scan.unstable = true
             }
             Err(error) if path.is_symlink() && path.metadata().is_err() => {
-                scan.skipped.insert(shown, format!("broken symbolic link: {error}"));
+                scan.skipped.insert(file_name, format!("broken symbolic link: {error}"));
             }
             Err(error) => {
-                scan.skipped.insert(shown, error.to_string());
+                scan.skipped.insert(file_name, error.to_string());
             }
         }
     }
     Ok(scan)
 }
 
-fn stamp_test_cases(plugin: &Path) -> u64 {
-    let stamp = |path: PathBuf| {
+/// Hashes the metadata of a plugin's test cases, so that a later scan can detect a change.
+fn hash_test_case_metadata(plugin: &Path) -> u64 {
+    let metadata_of = |path: PathBuf| {
         (fs::metadata(&path).ok().map(|meta| (meta.ino(), meta.size(), meta.ctime(), meta.ctime_nsec())), path)
     };
-    let stamps = test_case_paths(plugin).map(|paths| Vec::from_iter(paths.into_iter().map(stamp)));
+    let stamps = test_case_paths(plugin).map(|paths| Vec::from_iter(paths.into_iter().map(metadata_of)));
     BuildHasherDefault::<DefaultHasher>::default().hash_one(stamps)
 }
 

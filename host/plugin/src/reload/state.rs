@@ -11,8 +11,8 @@ use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
 use tracing::instrument::WithSubscriber as _;
 
-use super::swap::Past;
-use super::validator::{Origin, Validator};
+use super::swap::RunHistory;
+use super::validator::{VersionSource, Validator};
 use crate::compile::Content;
 use crate::manifest::Manifest;
 use crate::rejection::Rejection;
@@ -21,26 +21,28 @@ use crate::serving::Version;
 
 /// The shortest delay before a transient rejection is reconsidered.
 const RETRY_DELAY_MIN: Duration = Duration::from_secs(5);
-/// The delay is the duration of the failed load, doubled for each retry up to this many times. A component that exhausts
-/// the compiler then takes a small share of the CPU.
+/// The retry delay starts at the duration of the failed load, and doubles with each retry, up to
+/// this many times. So a component that exhausts the compiler takes only a small share of the CPU.
 const RETRY_DOUBLINGS_MAX: u32 = 6;
 
 /// One version of a plugin, as it was read.
-pub(super) struct Files {
+pub(super) struct VersionFiles {
     pub(super) name: String,
     /// The component, the source file, or the manifest that names a built-in component.
     pub(super) path: PathBuf,
     pub(super) content: Content,
     pub(super) manifest: Manifest,
-    pub(super) past: Past,
+    pub(super) history: RunHistory,
 }
 
 pub(super) enum State {
     Loading(Load),
-    /// It waits for related plugins to load, or for another plugin to give up its topics.
-    Valid(Arc<Files>, Arc<Version>),
+    /// The version has passed validation. It waits for related plugins to load, or for another
+    /// plugin to give up its topics.
+    Valid(Arc<VersionFiles>, Arc<Version>),
     /// It was activated, perhaps as a canary.
     Live,
+    /// The version did not load. It is retried only if the cause may be transient.
     Rejected(Option<Retry>),
 }
 
@@ -53,7 +55,7 @@ pub(super) struct Retry {
 
 /// A validation in the background. Dropping it stops the validation.
 pub(super) struct Load {
-    pub(super) files: Arc<Files>,
+    pub(super) files: Arc<VersionFiles>,
     started: Instant,
     retries: u32,
     result: oneshot::Receiver<Result<Arc<Version>, Rejection>>,
@@ -61,11 +63,11 @@ pub(super) struct Load {
 }
 
 impl Load {
-    /// Calls `on_end` when [`State::finish`] has a result.
+    /// Starts validating `files`. It calls `on_end` once [`State::finish`] can return the result.
     pub(super) fn start(
         validator: Arc<Validator>,
-        files: Files,
-        origin: Origin,
+        files: VersionFiles,
+        source: VersionSource,
         retry: Option<Retry>,
         on_end: impl FnOnce() + Send + 'static,
     ) -> Load {
@@ -73,7 +75,7 @@ impl Load {
         let (sender, result) = oneshot::channel();
         let validated = files.clone();
         let validation = async move {
-            let result = AssertUnwindSafe(validator.validate(&validated, origin)).catch_unwind().await;
+            let result = AssertUnwindSafe(validator.validate(&validated, source)).catch_unwind().await;
             let result = result.unwrap_or_else(|panic| {
                 Err(format!("outboxd itself failed, please report it: {}", panic_text(&*panic)).into())
             });
@@ -93,25 +95,25 @@ impl Load {
 }
 
 /// The result of a load.
-pub(super) struct Loaded {
-    pub(super) files: Arc<Files>,
+pub(super) struct LoadResult {
+    pub(super) files: Arc<VersionFiles>,
     pub(super) result: Result<Arc<Version>, String>,
     pub(super) is_retry: bool,
 }
 
 impl State {
     /// If a load has ended, moves on to the state that follows from its result, and returns that result.
-    pub(super) fn finish(&mut self) -> Option<Loaded> {
+    pub(super) fn finish(&mut self) -> Option<LoadResult> {
         let State::Loading(load) = self else { return None };
         let result = load.result.try_recv().ok()?;
         let files = load.files.clone();
         let is_retry = load.retries > 0;
         *self = match &result {
             Ok(version) => State::Valid(files.clone(), version.clone()),
-            Err(Rejection::Lasting(_)) => State::Rejected(None),
+            Err(Rejection::Permanent(_)) => State::Rejected(None),
             Err(Rejection::Transient(_)) => State::Rejected(Some(load.next_retry())),
         };
-        Some(Loaded { files, result: result.map_err(String::from), is_retry })
+        Some(LoadResult { files, result: result.map_err(String::from), is_retry })
     }
 
     pub(super) fn due_retry(&self) -> Option<Retry> {
@@ -124,7 +126,7 @@ impl State {
     }
 
     /// Returns the version that is on its way to being activated.
-    pub(super) fn upcoming(&self) -> Option<&Files> {
+    pub(super) fn upcoming(&self) -> Option<&VersionFiles> {
         match self {
             State::Loading(Load { files, .. }) | State::Valid(files, _) => Some(files),
             State::Live | State::Rejected(_) => None,

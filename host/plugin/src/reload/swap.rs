@@ -13,12 +13,13 @@ pub(super) struct Candidate {
     pub(super) plugin: Arc<Plugin>,
     /// The content to save as the last good version. A canary is saved when it is promoted.
     pub(super) content: Option<Content>,
-    pub(super) past: Past,
+    pub(super) history: RunHistory,
 }
 
-/// If two candidates want the same topic, the one that has run before wins.
+/// Whether a version is the plugin's last good one, and so has run before. If two candidates want
+/// the same topic, the one that has run before wins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Past {
+pub(super) enum RunHistory {
     HasServed,
     IsNew,
 }
@@ -32,23 +33,25 @@ pub(super) struct Swap {
 }
 
 impl Swap {
-    /// Replaces plugins by their candidates and removes those that are `gone`. If topics collide, the newest plugins
-    /// lose.
-    pub(super) fn new(now: &PluginSet, gone: &[String], mut candidates: BTreeMap<String, Candidate>) -> Swap {
+    /// Replaces the current plugins by their candidates, and leaves out the `removed` ones. If two
+    /// plugins want the same topic, a version that has never run loses, and its plugin keeps the
+    /// version that it had.
+    pub(super) fn new(current: &PluginSet, removed: &[String], mut candidates: BTreeMap<String, Candidate>) -> Swap {
         let mut wanted: BTreeMap<&str, Arc<Plugin>> =
-            now.plugins.iter().map(|plugin| (&*plugin.version.name, plugin.clone())).collect();
-        wanted.retain(|name, _| !gone.iter().any(|gone| gone == name));
+            current.plugins.iter().map(|plugin| (&*plugin.version.name, plugin.clone())).collect();
+        wanted.retain(|name, _| !removed.iter().any(|removed| removed == name));
         wanted.extend(candidates.iter().map(|(name, candidate)| (name.as_str(), candidate.plugin.clone())));
         let mut plugins: Vec<Arc<Plugin>> = wanted.into_values().collect();
         let mut conflicts = BTreeMap::new();
-        while let Some((i, j, error)) = conflict(&plugins) {
-            let candidate = |at: &usize| candidates.get(&*plugins[*at].version.name);
-            let is_new = |at: &usize| candidate(at).is_some_and(|candidate| candidate.past == Past::IsNew);
+        while let Some((i, j, error)) = find_conflict(&plugins) {
+            let candidate = |index: &usize| candidates.get(&*plugins[*index].version.name);
+            let is_new = |index: &usize| candidate(index).is_some_and(|candidate| candidate.history == RunHistory::IsNew);
+            // `j` is the higher index. It comes first, so that removing it doesn't shift `i`.
             let mut losers: Vec<usize> = [j, i].into_iter().filter(is_new).collect();
             // An empty manifest claims the topic of its name, but may only be half saved. A source file without a
             // manifest may not be meant as a plugin. Neither must hold up the other plugin.
-            let is_tentative = |at: &usize| {
-                candidate(at).and_then(|candidate| candidate.content.as_ref()).is_some_and(|content| {
+            let is_tentative = |index: &usize| {
+                candidate(index).and_then(|candidate| candidate.content.as_ref()).is_some_and(|content| {
                     content.manifest.as_ref().map_or(content.source_file.is_some(), |text| text.trim().is_empty())
                 })
             };
@@ -58,17 +61,17 @@ impl Swap {
             if losers.is_empty() {
                 // Both have run before, so the one that is running now stays. Each round drops a plugin, so the loop
                 // ends.
-                losers.push([j, i].into_iter().find(|at| candidate(at).is_some()).unwrap_or(j));
+                losers.push([j, i].into_iter().find(|index| candidate(index).is_some()).unwrap_or(j));
             }
-            for at in losers {
-                let name = plugins[at].version.name.to_string();
-                let old = now.find(&name).filter(|old| !Arc::ptr_eq(old, &plugins[at])).cloned();
+            for index in losers {
+                let name = plugins[index].version.name.to_string();
+                let old = current.find(&name).filter(|old| !Arc::ptr_eq(old, &plugins[index])).cloned();
                 if candidates.remove(&name).is_some() {
                     conflicts.insert(name, error.clone());
                 }
                 match old {
-                    Some(old) => plugins[at] = old,
-                    None => drop(plugins.remove(at)),
+                    Some(old) => plugins[index] = old,
+                    None => drop(plugins.remove(index)),
                 }
             }
         }
@@ -77,10 +80,10 @@ impl Swap {
 }
 
 /// Finds two plugins whose topics overlap. The error names both and says how to fix it.
-fn conflict(plugins: &[Arc<Plugin>]) -> Option<(usize, usize, String)> {
+fn find_conflict(plugins: &[Arc<Plugin>]) -> Option<(usize, usize, String)> {
     for (i, a) in plugins.iter().enumerate() {
         for (j, b) in plugins.iter().enumerate().skip(i + 1) {
-            if let Some(error) = owned_subscription(a, b).or_else(|| owned_subscription(b, a)) {
+            if let Some(error) = subscription_conflict(a, b).or_else(|| subscription_conflict(b, a)) {
                 return Some((i, j, error));
             }
             for topic in a.topics() {
@@ -101,7 +104,7 @@ fn conflict(plugins: &[Arc<Plugin>]) -> Option<(usize, usize, String)> {
 }
 
 /// Returns an error if `subscriber` subscribes to a topic of `owner`.
-fn owned_subscription(subscriber: &Plugin, owner: &Plugin) -> Option<String> {
+fn subscription_conflict(subscriber: &Plugin, owner: &Plugin) -> Option<String> {
     subscriber.subscriptions().find_map(|subscription| {
         let topic = owner.topics().find(|topic| subscription.overlaps(topic))?;
         let (subscriber, owner) = (subscriber.file.display(), owner.file.display());

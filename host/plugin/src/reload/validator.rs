@@ -12,7 +12,7 @@ use tokio::time::timeout;
 use wasmtime::component::Component;
 
 use super::manifests::ManifestRules;
-use super::state::Files;
+use super::state::VersionFiles;
 use super::{built_in, overrides};
 use crate::cache::Cache;
 use crate::compile::{Content, check_kind};
@@ -24,12 +24,13 @@ use crate::runtime::engine::is_nearly_full;
 use crate::runtime::threads::while_loading;
 use crate::runtime::{GuestCode, Reuse, Sandbox, script};
 use crate::serving::{Proof, Version};
-use crate::test_cases::read_goldens;
+use crate::test_cases::read_test_cases;
 
 /// Returns the `grant` statement that the relay's role needs to insert messages, or `None` if it has the privilege.
 pub type MissingInsert = Arc<dyn Fn() -> BoxFuture<'static, Option<String>> + Send + Sync>;
 
-/// The most source files, and the most components, whose checks run at once. They need instances of the sandbox's pool.
+/// The most checks that run at once, counted separately for source files and components. Each check
+/// needs an instance from the sandbox's pool.
 const CHECKS_MAX: usize = 4;
 /// A check that takes longer no longer counts toward [`CHECKS_MAX`], since it may hang.
 const SLOW_CHECK: Duration = Duration::from_secs(1);
@@ -47,10 +48,12 @@ pub(crate) struct Validator {
 
 /// Where a version's content comes from.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Origin {
-    /// Its top level and its test cases run at every start, since the cache stores no test results.
+pub(super) enum VersionSource {
+    /// The plugin folder. The version's top-level code and test cases run at every start, since the
+    /// cache stores no test results.
     Folder,
-    /// It has passed those checks, and the test cases in the folder may belong to the rejected file.
+    /// The cache. The version has passed those checks before, and the test cases in the folder may
+    /// belong to the rejected file that replaced it.
     LastGood,
 }
 
@@ -78,25 +81,25 @@ impl Validator {
     }
 
     /// Returns a version that is ready to be called.
-    pub(super) async fn validate(&self, files: &Files, origin: Origin) -> Result<Arc<Version>, Rejection> {
-        let Files { name, content, manifest, .. } = files;
+    pub(super) async fn validate(&self, files: &VersionFiles, source: VersionSource) -> Result<Arc<Version>, Rejection> {
+        let VersionFiles { name, content, manifest, .. } = files;
         let mut test_cases = vec![];
-        if origin == Origin::Folder {
-            let beside = files.path.clone();
-            test_cases = tokio::task::spawn_blocking(move || read_goldens(&beside))
+        if source == VersionSource::Folder {
+            let plugin_path = files.path.clone();
+            test_cases = tokio::task::spawn_blocking(move || read_test_cases(&plugin_path))
                 .await
                 .map_err(|error| error.to_string())??;
         }
-        self.admit(files).await?;
+        self.check_privileges_and_trust(files).await?;
         let component = compile(&self.sandbox, &self.cache, content).await?;
 
-        let permit =
-            if content.source_file.is_some() { &self.source_checks } else { &self.component_checks }.acquire().await;
+        let checks = if content.source_file.is_some() { &self.source_checks } else { &self.component_checks };
+        let permit = checks.acquire().await;
         let started = Instant::now();
         let mut check = pin!(while_loading(async {
             let version = instantiate(&self.sandbox, component, name, content, manifest.clone()).await?;
-            if origin == Origin::Folder {
-                try_out(&self.sandbox, &version, content).await?;
+            if source == VersionSource::Folder {
+                smoke_test(&self.sandbox, &version, content).await?;
             }
             for (file, test_case) in test_cases {
                 let verified = test_case.verify(&self.sandbox, &version).await;
@@ -104,7 +107,7 @@ impl Validator {
             }
             Ok(version)
         }));
-        // Only the permit times out. The check runs to its end.
+        // A slow check gives up its permit, but still runs to completion.
         let checked = match timeout(SLOW_CHECK, &mut check).await {
             Ok(checked) => checked,
             Err(_elapsed) => {
@@ -114,7 +117,7 @@ impl Validator {
         };
         let may_be_overload =
             started.elapsed() >= manifest.limits.deadline || is_nearly_full(&self.sandbox.engine, self.sandbox.slots);
-        checked.map_err(if may_be_overload { Rejection::Transient } else { Rejection::Lasting })
+        checked.map_err(if may_be_overload { Rejection::Transient } else { Rejection::Permanent })
     }
 
     /// Returns warnings about the manifest, and about grants that name a secret or a credential that the plugin cannot use.
@@ -137,16 +140,16 @@ impl Validator {
     }
 
     /// Checks the relay's privileges and its trust policy.
-    async fn admit(&self, Files { name, content, manifest, .. }: &Files) -> Result<(), Rejection> {
+    async fn check_privileges_and_trust(&self, VersionFiles { name, content, manifest, .. }: &VersionFiles) -> Result<(), Rejection> {
         let text = content.manifest.as_deref().unwrap_or_default();
-        if let (Some(key), Some(ask)) = (inserting_key(manifest, text), &self.missing_insert)
-            && let Some(grant) = ask().await
+        if let (Some(key), Some(missing_insert)) = (inserting_key(manifest, text), &self.missing_insert)
+            && let Some(grant) = missing_insert().await
         {
             let error = format!("{name}.toml: {key} needs a privilege that the relay's role lacks; run \"{grant}\"");
             return Err(Rejection::Transient(error));
         }
-        let (trust, owned, unchecked) = (self.trust.clone(), name.to_string(), content.clone());
-        let admitted = tokio::task::spawn_blocking(move || trust.admit(&owned, &unchecked));
+        let (trust, plugin_name, unchecked) = (self.trust.clone(), name.to_string(), content.clone());
+        let admitted = tokio::task::spawn_blocking(move || trust.admit(&plugin_name, &unchecked));
         Ok(admitted.await.map_err(|error| error.to_string())??)
     }
 }
@@ -161,7 +164,7 @@ pub(crate) async fn prepare(
 ) -> Result<Arc<Version>, String> {
     let component = compile(sandbox, &cache, content).await?;
     let version = while_loading(instantiate(sandbox, component, name, content, manifest)).await?;
-    while_loading(try_out(sandbox, &version, content)).await?;
+    while_loading(smoke_test(sandbox, &version, content)).await?;
     Ok(version)
 }
 
@@ -171,13 +174,14 @@ async fn compile(sandbox: &Sandbox, cache: &Arc<Cache>, content: &Content) -> Re
     cache.component(&sandbox.engine, &content.executable).await
 }
 
-/// Runs what can show a mistake without a real message.
-async fn try_out(sandbox: &Arc<Sandbox>, version: &Version, content: &Content) -> Result<(), String> {
+/// Runs the checks that need no real message: the top-level code of a script, the type of the batch
+/// handler, and the settings of a built-in plugin.
+async fn smoke_test(sandbox: &Arc<Sandbox>, version: &Version, content: &Content) -> Result<(), String> {
     script::check(sandbox, &version.code, content.source_file.as_deref().unwrap_or(&version.name)).await?;
     version.code.check_batch_handler(sandbox).await?;
     // `builtin:print` has no settings, and would log the message.
-    let prints = || Some(&content.component) == builtin::component_of("component = 'builtin:print'").as_ref();
-    if content.is_built_in && !prints() { built_in::check(sandbox, version).await } else { Ok(()) }
+    let is_print_plugin = || Some(&content.component) == builtin::component_of("component = 'builtin:print'").as_ref();
+    if content.is_built_in && !is_print_plugin() { built_in::check(sandbox, version).await } else { Ok(()) }
 }
 
 /// Links and instantiates one component or source file.
@@ -193,7 +197,8 @@ async fn instantiate(
         script = script::compile(sandbox, component.clone(), file, content.component.clone(), None, &content.code)
             .await?
             .into();
-        // The profile restricts a component's imports, and those of the engine are not the plugin's choice.
+        // The profile restricts what a component may import. A source file runs in the JavaScript
+        // engine, whose imports the plugin's author can't choose.
         manifest.profile = Profile::Std;
     }
     let text = content.manifest.as_deref().unwrap_or_default();
@@ -231,6 +236,6 @@ async fn instantiate(
     let overrides = sandbox.secrets.overrides().get(name);
     let proof = Proof::of(name, &content.digest, overrides.map_or("", String::as_str));
     let mut version = Version::new(name, manifest, extras, code, proof);
-    version.as_written = overrides.and_then(|_| overrides::as_written(&format!("{name}.toml"), name, text).ok());
+    version.manifest_without_overrides = overrides.and_then(|_| overrides::parse_without_overrides(&format!("{name}.toml"), name, text).ok());
     Ok(Arc::new(version))
 }

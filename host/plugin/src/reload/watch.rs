@@ -13,21 +13,21 @@ use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
-use super::loader::{Loader, NextScan, Read};
+use super::loader::{Loader, NextScan, ScanScope};
 
 /// A scan starts once there has been no event for this long.
 const DEBOUNCE: Duration = Duration::from_millis(300);
 /// The longest that a burst of events can delay a scan.
 const DEBOUNCE_MAX: Duration = Duration::from_secs(2);
 /// The delay before the next scan if a file was changing.
-const SOON: Duration = Duration::from_millis(500);
+const RESCAN_DELAY: Duration = Duration::from_millis(500);
 /// The polling interval. Events can be lost, so regular scans are what guarantees that a change is found.
 const PERIOD: Duration = Duration::from_secs(30);
 /// The polling interval if events are unavailable, incomplete or disabled.
 const PERIOD_WITHOUT_EVENTS: Duration = Duration::from_secs(2);
 
-/// A requested scan is repeated for at most this long.
-const REQUEST_MAX: Duration = Duration::from_secs(10);
+/// [`Loader::scan_and_wait`] repeats its scan for at most this long while files keep changing.
+const REPEAT_MAX: Duration = Duration::from_secs(10);
 
 /// How changes in the folder are detected.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -43,14 +43,14 @@ pub enum Watch {
 }
 
 impl Loader {
-    /// Scans now, and waits until every plugin is live or rejected. If no other scan follows, it also waits for the grace
-    /// period of a removed file.
-    pub(crate) async fn scan_and_wait(self: &Arc<Self>, read: Read, mode: Watch) {
-        let end = Instant::now() + REQUEST_MAX;
-        let mut next = self.scan(read).await;
+    /// Scans now, and waits until every plugin is live or rejected. If watching is off, no other
+    /// scan follows, so it also waits for the grace period of a removed file.
+    pub(crate) async fn scan_and_wait(self: &Arc<Self>, scope: ScanScope, mode: Watch) {
+        let end = Instant::now() + REPEAT_MAX;
+        let mut next = self.scan(scope).await;
         while (next == NextScan::Repeat || (next == NextScan::Soon && mode == Watch::Off)) && Instant::now() < end {
-            sleep_until(Instant::now() + SOON).await;
-            next = self.scan(Read::Changed).await;
+            sleep_until(Instant::now() + RESCAN_DELAY).await;
+            next = self.scan(ScanScope::Changed).await;
         }
         self.progress.subscribe().wait_for(|progress| !progress.is_busy).await.ok();
         let cache = self.validator.cache.clone();
@@ -62,51 +62,51 @@ impl Loader {
         if mode == Watch::Off {
             return;
         }
-        let (hint, mut hints) = mpsc::channel(1);
-        let mut watched = Watched::default();
+        let (event_sender, mut events) = mpsc::channel(1);
+        let mut folder_watch = FolderWatch::default();
         let mut next = NextScan::Soon;
         loop {
             // Start watching before the scan, so that no later change is missed.
-            if mode == Watch::Auto && watched.renew(&self.dir, &hint) {
-                next = self.scan(Read::Changed).await;
+            if mode == Watch::Auto && folder_watch.renew(&self.dir, &event_sender) {
+                next = self.scan(ScanScope::Changed).await;
             }
             let wait = match next {
-                NextScan::Repeat | NextScan::Soon => SOON,
-                NextScan::Regular if watched.sees_all_changes() => PERIOD,
+                NextScan::Repeat | NextScan::Soon => RESCAN_DELAY,
+                NextScan::Regular if folder_watch.sees_all_changes() => PERIOD,
                 NextScan::Regular | NextScan::Poll => PERIOD_WITHOUT_EVENTS,
             };
             tokio::select! {
                 () = shutdown.cancelled() => return,
                 () = sleep_until(Instant::now() + wait) => {}
-                _ = hints.recv() => debounce(&mut hints).await,
+                _ = events.recv() => debounce(&mut events).await,
             }
-            next = self.scan(Read::Changed).await;
+            next = self.scan(ScanScope::Changed).await;
         }
     }
 }
 
 /// The watch on the folder. It follows the inode, so it must be renewed if the path leads to another folder.
 #[derive(Default)]
-struct Watched {
+struct FolderWatch {
     watcher: Option<RecommendedWatcher>,
     /// Device, inode and creation time. A folder that is deleted and created again often gets the same inode.
     folder: Option<(u64, u64, Option<SystemTime>)>,
     /// On a network share, changes made by other machines produce no events.
-    is_shared: bool,
+    is_on_network_share: bool,
     has_warned: bool,
 }
 
-impl Watched {
+impl FolderWatch {
     fn sees_all_changes(&self) -> bool {
-        self.watcher.is_some() && !self.is_shared
+        self.watcher.is_some() && !self.is_on_network_share
     }
 
     /// Watches the folder that is at `dir` now. Returns true if the watch is new or the folder was replaced, since
     /// changes may have been missed.
-    fn renew(&mut self, dir: &Path, hint: &mpsc::Sender<()>) -> bool {
+    fn renew(&mut self, dir: &Path, event_sender: &mpsc::Sender<()>) -> bool {
         let folder = std::fs::metadata(dir).ok().map(|meta| (meta.dev(), meta.ino(), meta.created().ok()));
-        let is_other = folder != self.folder;
-        if !is_other && self.watcher.is_some() {
+        let is_other_folder = folder != self.folder;
+        if !is_other_folder && self.watcher.is_some() {
             return false;
         }
         self.folder = folder;
@@ -115,14 +115,14 @@ impl Watched {
             return false;
         }
         let period = PERIOD_WITHOUT_EVENTS.as_secs();
-        if is_other {
-            self.is_shared = is_shared(dir);
-            if self.is_shared {
+        if is_other_folder {
+            self.is_on_network_share = is_on_network_share(dir);
+            if self.is_on_network_share {
                 info!("the plugin folder {dir:?} is on a network share; polling it every {period} s");
             }
         }
         // Retry on each scan, since the cause may be temporary, such as the inotify limit.
-        match watcher(dir, hint.clone()) {
+        match watcher(dir, event_sender.clone()) {
             Ok(watcher) => {
                 self.watcher = Some(watcher);
                 self.has_warned = false;
@@ -133,13 +133,13 @@ impl Watched {
                     warn!("the plugin folder {dir:?} cannot be watched: {error}; polling it every {period} s");
                     self.has_warned = true;
                 }
-                is_other
+                is_other_folder
             }
         }
     }
 }
 
-fn is_shared(dir: &Path) -> bool {
+fn is_on_network_share(dir: &Path) -> bool {
     dir.canonicalize().is_ok_and(|dir| network_share(&platform::mounts(), &dir).is_some())
 }
 
@@ -149,13 +149,13 @@ pub fn try_watching(dir: &Path) -> Result<(), String> {
 }
 
 /// Waits until the events stop, or for at most [`DEBOUNCE_MAX`].
-async fn debounce(hints: &mut mpsc::Receiver<()>) {
+async fn debounce(events: &mut mpsc::Receiver<()>) {
     let end = Instant::now() + DEBOUNCE_MAX;
     loop {
         let pause = sleep_until(end.min(Instant::now() + DEBOUNCE));
         tokio::select! {
             () = pause => return,
-            _ = hints.recv() => if Instant::now() >= end { return },
+            _ = events.recv() => if Instant::now() >= end { return },
         }
     }
 }
@@ -172,11 +172,11 @@ fn may_have_changed(event: notify::Result<notify::Event>) -> bool {
 
 /// Watches the folder rather than its files, because a rename replaces a file's inode. If the folder is a symbolic
 /// link, its parent is watched too, to notice when the link is repointed.
-fn watcher(dir: &Path, hint: mpsc::Sender<()>) -> notify::Result<RecommendedWatcher> {
+fn watcher(dir: &Path, event_sender: mpsc::Sender<()>) -> notify::Result<RecommendedWatcher> {
     let on_event = move |event| {
         if may_have_changed(event) {
             // A full channel means that a scan is already pending.
-            hint.try_send(()).ok();
+            event_sender.try_send(()).ok();
         }
     };
     let mut watcher = notify::recommended_watcher(on_event)?;
@@ -202,12 +202,12 @@ mod tests {
         // Unlike one in memory, a file system on disk reuses inodes.
         let parent = tempfile::tempdir_in(std::env::current_exe().unwrap().parent().unwrap()).unwrap();
         let dir = parent.path().join("plugins");
-        let (hint, _hints) = mpsc::channel(1);
-        let mut watched = Watched::default();
+        let (event_sender, _events) = mpsc::channel(1);
+        let mut folder_watch = FolderWatch::default();
 
         for _ in 0..2 {
             std::fs::create_dir(&dir).unwrap();
-            assert!(watched.renew(&dir, &hint) && !watched.renew(&dir, &hint));
+            assert!(folder_watch.renew(&dir, &event_sender) && !folder_watch.renew(&dir, &event_sender));
             // File times are as coarse as the kernel's tick.
             std::thread::sleep(Duration::from_millis(20));
             std::fs::remove_dir(&dir).unwrap();

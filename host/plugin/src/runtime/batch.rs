@@ -1,4 +1,5 @@
-//! Runs one call with many messages, and judges each of them.
+//! Calls a plugin's batch handler with many messages, and decides the outcome of each.
+//! `serving/batch_delivery.rs` decides what to do if the batch fails.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -12,32 +13,34 @@ use wasmtime::component::ComponentExportIndex;
 
 use super::batch_handler::{BatchHandler, NO_BATCH_HANDLER};
 use super::bindings::outboxd::plugin::messages::{Failure, Message};
-use super::call::{Report, headers_of, host_failed, message_of, observe, report, run};
+use super::call::{Report, build_report, headers_of, host_failed, message_of, observe, run_guest};
 use super::call_state::{CallBounds, CallInput};
 use super::cpu::CpuMeter;
 use super::guest_code::GuestCode;
 use super::instance::Instance;
-use super::shared::Sandbox;
-use super::verdict::{Ended, Verdict, judge};
+use super::sandbox::Sandbox;
+use super::verdict::{CallEnd, Verdict, judge};
 
-type Answers = (Vec<Result<(), Failure>>,);
+/// What the batch handler returns: one result for each message.
+type BatchResults = (Vec<Result<(), Failure>>,);
 
 /// The result of a call with one or more messages.
 pub(crate) struct BatchReport {
-    /// The facts that all messages share. Its verdict only says whether the call returned.
+    /// The report on the call as a whole. Its verdict only says whether the handler returned.
     pub(crate) call: Report,
-    /// One for each message, in their order.
-    pub(crate) each: Vec<Judged>,
+    /// One report for each message, in the order of the batch.
+    pub(crate) per_message: Vec<MessageReport>,
     /// Whether one message, or the size of the batch, may have caused the failures of the others: the call did not
     /// return, the host refused it something, or a request timed out.
     pub(crate) needs_split: bool,
-    /// Whether the failed messages were not sent, or the target or the handler rejected them as invalid.
+    /// Whether the failed messages can be sent again without causing duplicates: they were not
+    /// sent, or the target or the handler rejected them as invalid.
     pub(crate) is_repeatable: bool,
 }
 
 /// The verdict on one message of a batch.
 #[derive(Clone)]
-pub(crate) struct Judged {
+pub(crate) struct MessageReport {
     pub(crate) verdict: Verdict,
     /// The outcome before redaction. Test cases compare with it; it must never be shown.
     pub(crate) unredacted: Outcome,
@@ -47,26 +50,27 @@ pub(crate) struct Judged {
 impl BatchReport {
     /// Presents an ordinary call as a batch of one.
     pub(crate) fn of_single(call: Report) -> BatchReport {
-        BatchReport { each: vec![Judged::like(&call)], call, needs_split: false, is_repeatable: false }
+        BatchReport { per_message: vec![MessageReport::from_call(&call)], call, needs_split: false, is_repeatable: false }
     }
 
     /// Turns the report on a batch of one into that of an ordinary call.
     pub(super) fn into_single(mut self) -> Report {
-        match self.each.pop() {
-            Some(Judged { verdict, unredacted, clues }) => Report { verdict, unredacted, clues, ..self.call },
+        match self.per_message.pop() {
+            Some(MessageReport { verdict, unredacted, clues }) => Report { verdict, unredacted, clues, ..self.call },
             None => self.call,
         }
     }
 }
 
-impl Judged {
-    fn like(call: &Report) -> Judged {
-        Judged { verdict: call.verdict.clone(), unredacted: call.unredacted.clone(), clues: call.clues.clone() }
+impl MessageReport {
+    /// Gives a message the verdict of the call as a whole.
+    fn from_call(call: &Report) -> MessageReport {
+        MessageReport { verdict: call.verdict.clone(), unredacted: call.unredacted.clone(), clues: call.clues.clone() }
     }
 }
 
 impl GuestCode {
-    /// Passes messages to the batch handler in one call. Otherwise like [`GuestCode::call`].
+    /// Like [`GuestCode::call`], but passes several messages to the batch handler in one call.
     pub(crate) async fn call_batch(
         self: &Arc<Self>,
         sandbox: &Arc<Sandbox>,
@@ -84,17 +88,18 @@ impl GuestCode {
                 limits.count
             ));
         }
-        let (code, shared) = (self.clone(), sandbox.clone());
-        let work = |cpu| async move { call(&shared, &code, handle, claims, control, cpu, gateway).await };
+        let (code, shared_sandbox) = (self.clone(), sandbox.clone());
+        let work = |cpu| async move { call(&shared_sandbox, &code, handle, claims, control, cpu, gateway).await };
         sandbox.threads.run(self.meter(), work).await.map_err(|error| host_failed(&error))
     }
 
-    /// Checks the batch handler's type, and that an interpreter's code has one.
+    /// Checks that the batch handler has the right type. An interpreter always exports one, so this
+    /// also asks it whether its script handles batches.
     pub(crate) async fn check_batch_handler(self: &Arc<Self>, sandbox: &Arc<Sandbox>) -> Result<(), String> {
         let Some(BatchHandler { accepts, handle, .. }) = self.batch else { return Ok(()) };
         let accepts = self.with_instance(sandbox, move |store, instance| {
             async move {
-                instance.get_typed_func::<(&[Message<'_>],), Answers>(&mut *store, handle)?;
+                instance.get_typed_func::<(&[Message<'_>],), BatchResults>(&mut *store, handle)?;
                 let accepts = instance.get_typed_func::<(), (bool,)>(&mut *store, accepts)?;
                 Ok(accepts.call_async(&mut *store, ()).await?.0)
             }
@@ -108,6 +113,7 @@ impl GuestCode {
     }
 }
 
+/// Runs the batch handler in a fresh or reused instance.
 async fn call(
     sandbox: &Sandbox,
     code: &GuestCode,
@@ -117,30 +123,30 @@ async fn call(
     cpu: Arc<CpuMeter>,
     gateway: Option<Arc<Gateway>>,
 ) -> BatchReport {
-    let (setup, allowed) = (&code.setup, code.setup.limits.deadline);
+    let (setup, time_limit) = (&code.setup, code.setup.limits.deadline);
     let bounds = CallBounds {
-        deadline: CallDeadline::after(allowed, cpu.clone()),
+        deadline: CallDeadline::after(time_limit, cpu.clone()),
         cpu,
         stop: control.stop.clone(),
         pacing: control.pacing.clone(),
     };
     let input = CallInput::of_batch(claims.clone(), bounds.clone(), control);
-    let texts: Vec<_> = claims.iter().map(|claim| (claim.message.shown_id().to_string(), headers_of(claim))).collect();
+    let ids_and_headers: Vec<_> = claims.iter().map(|claim| (claim.message.shown_id().to_string(), headers_of(claim))).collect();
     let messages: Vec<Message<'_>> =
-        claims.iter().zip(&texts).map(|(claim, (id, headers))| message_of(setup, claim, id, headers)).collect();
+        claims.iter().zip(&ids_and_headers).map(|(claim, (id, headers))| message_of(setup, claim, id, headers)).collect();
     let is_dry_run = gateway.is_some();
     let mut instance = match gateway {
         Some(gateway) => Instance::new(sandbox, setup, gateway, input),
         None => code.idle.take(sandbox, setup, input),
     };
     instance.store.data().output.mute_stderr(code.is_noisy.load(Ordering::Relaxed));
-    let mut answers = None;
+    let mut results = None;
     let mut is_rejected = false;
     let ended = {
         let host_call = instance.store.data().host_call.clone();
         let work = pin!(async {
-            let (store, started) = instance.start_untyped(&code.code).await?;
-            let function = started.get_typed_func::<(&[Message<'_>],), Answers>(&mut *store, handle)?;
+            let (store, started) = instance.start_untyped(&code.linked).await?;
+            let function = started.get_typed_func::<(&[Message<'_>],), BatchResults>(&mut *store, handle)?;
             let (returned,) = function.call_async(store, (messages.as_slice(),)).await?;
             if returned.is_empty() && messages.len() > 1 {
                 is_rejected = true;
@@ -152,39 +158,40 @@ async fn call(
             if returned.len() != messages.len() {
                 wasmtime::bail!("returned {} outcomes for a batch of {}", returned.len(), messages.len());
             }
-            answers = Some(returned);
+            results = Some(returned);
             Ok(Ok(()))
         });
-        run(sandbox, work, host_call, &bounds).await
+        run_guest(sandbox, work, host_call, &bounds).await
     };
-    let call = report(&mut instance.store, ended, &bounds, code, allowed);
+    let call = build_report(&mut instance.store, ended, &bounds, code, time_limit);
     let state = instance.store.data();
     let egress = &state.call.egress;
-    let (has_answered, was_refused) = (answers.is_some(), egress.has_refused());
-    let delivered = answers.iter().flatten().filter(|answer| answer.is_ok()).count();
-    // A handler with a request per message may have run out of its budget before it sent the others.
+    let (has_returned, was_refused) = (results.is_some(), egress.has_refused());
+    let delivered = results.iter().flatten().filter(|result| result.is_ok()).count();
+    // A handler that sends one request per message may have used up its budget before it sent the
+    // others. Those can be repeated if there were only as many writes as delivered messages.
     let is_repeatable =
         is_rejected || egress.writes().is_some_and(|writes| writes == 0 || (was_refused && writes == delivered));
-    let (each, needs_split) = match answers {
-        Some(answers) => {
-            let seen = observe(state, false, allowed);
-            let judged = answers.into_iter().map(|answer| {
-                let mut verdict = judge(Ended::Answered(answer), &seen, &setup.limits);
+    let (per_message, needs_split) = match results {
+        Some(results) => {
+            let observed = observe(state, false, time_limit);
+            let reports = results.into_iter().map(|result| {
+                let mut verdict = judge(CallEnd::Returned(result), &observed, &setup.limits);
                 let unredacted = verdict.outcome.clone();
                 egress.redact(&mut verdict.outcome);
-                Judged { clues: egress.clues(&verdict.outcome), verdict, unredacted }
+                MessageReport { clues: egress.clues(&verdict.outcome), verdict, unredacted }
             });
-            (judged.collect(), (was_refused || egress.has_timed_out()) && seen.unavailable.is_none())
+            (reports.collect(), (was_refused || egress.has_timed_out()) && observed.unavailable.is_none())
         }
         None => {
-            let is_suspect = matches!(call.verdict.outcome, Outcome::Fault { blame: Blame::Message, .. });
-            (claims.iter().map(|_| Judged::like(&call)).collect(), is_suspect)
+            let may_be_one_message = matches!(call.verdict.outcome, Outcome::Fault { blame: Blame::Message, .. });
+            (claims.iter().map(|_| MessageReport::from_call(&call)).collect(), may_be_one_message)
         }
     };
-    if has_answered && !is_dry_run && !was_refused && !call.paced.is_held_back() {
+    if has_returned && !is_dry_run && !was_refused && !call.paced.is_held_back() {
         code.idle.put_back(sandbox, setup.reuse, instance);
     } else {
         instance.dispose();
     }
-    BatchReport { call, each, needs_split, is_repeatable }
+    BatchReport { call, per_message, needs_split, is_repeatable }
 }

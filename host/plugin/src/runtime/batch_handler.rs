@@ -3,10 +3,10 @@
 use outboxd_core::BatchLimits;
 use wasmtime::component::{Component, ComponentExportIndex};
 
-use super::shared::Sandbox;
+use super::sandbox::Sandbox;
 use crate::manifest::Manifest;
 
-/// It also matches later versions of the contract.
+/// wasmtime also matches this name to later compatible versions of the interface.
 const INTERFACE: &str = "outboxd:plugin/batch-handler@1.2.0";
 pub(super) const NO_BATCH_HANDLER: &str =
     "its manifest has [batch], but it has no batch handler; add one (see docs/guides/batches.md), or remove [batch]";

@@ -1,4 +1,8 @@
 //! Runs one call of a guest, and reports how it ended.
+//!
+//! [`GuestCode::call`] moves the work to the guests' threads. There, a call gets an instance, runs
+//! the handler until it returns or exceeds a limit, and builds a [`Report`] from the result and
+//! from what the host observed.
 
 use std::panic::AssertUnwindSafe;
 use std::pin::{Pin, pin};
@@ -15,7 +19,7 @@ use outboxd_core::{Claim, Draft, Outcome, Target};
 use outboxd_egress::{CallDeadline, Gateway, SentKeys, Transcripts};
 use tokio_util::sync::CancellationToken;
 use wasmtime::Store;
-use wasmtime::component::Instance as Started;
+use wasmtime::component::Instance as WasmInstance;
 
 use super::bindings::HostSide;
 use super::bindings::outboxd::plugin::messages::{Failure, Message};
@@ -24,26 +28,30 @@ use super::cpu::CpuMeter;
 use super::guest_code::GuestCode;
 use super::host_call::HostCall;
 use super::instance::Instance;
-use super::shared::Sandbox;
+use super::sandbox::Sandbox;
 use super::threads::panic_text;
-use super::verdict::{Ended, Evidence, Observations, Verdict, is_exception, judge};
+use super::verdict::{CallEnd, Evidence, Observations, Verdict, is_exception, judge};
 use crate::compile::error_chain;
 
-/// The verdict on one call, and the facts that its message's history and the metrics keep.
+/// The verdict on one call, and the details for the message's history and the metrics.
 pub(crate) struct Report {
     pub(crate) verdict: Verdict,
     /// The outcome before redaction. Test cases compare with it; it must never be shown.
     pub(crate) unredacted: Outcome,
     pub(crate) http_status: Option<u16>,
     pub(crate) response_excerpt: Option<String>,
+    /// Details of a failure for the message's history.
     pub(crate) clues: Option<Box<outboxd_core::Clues>>,
     pub(crate) transcripts: Transcripts,
-    /// The last lines that a call has logged, or `success_log` if it succeeded.
+    /// The last lines that the call logged. After a success, this equals `success_log`.
     pub(crate) log: Option<String>,
-    /// What a success keeps: the last lines in a full record, and a likely mistake such as an ignored error response.
+    /// The log that is stored with a success. It has the SDK's warnings, such as about an ignored
+    /// error response, and the last lines if the plugin's attempts are recorded in full.
     pub(crate) success_log: Option<String>,
     pub(crate) pause_key: Option<Duration>,
+    /// What the call shows about the health of its target.
     pub(crate) target: Target,
+    /// The dependencies that the call used.
     pub(crate) contacts: Contacts,
     pub(crate) paced: Paced,
     /// The call may have changed something outside the relay.
@@ -55,6 +63,7 @@ pub(crate) struct Report {
     pub(crate) published: Vec<Draft>,
     /// The last checkpoint that the call has read or saved.
     pub(crate) saved: Option<Vec<u8>>,
+    /// The idempotency keys that the call sent.
     pub(crate) keys: SentKeys,
     pub(crate) cpu: Duration,
     /// The most memory that the call held. Bytes.
@@ -62,8 +71,11 @@ pub(crate) struct Report {
 }
 
 impl GuestCode {
-    /// Hands one message over, on the guests' threads. A `gateway` replaces the plugin's own: its instance is never
-    /// used again. The error is a failure of the host.
+    /// Calls the handler with one message, on the guests' threads. An error means that the host
+    /// itself failed.
+    ///
+    /// Test cases and dry runs pass a `gateway`, which replaces the plugin's own network access.
+    /// Such a call gets a fresh instance that is never reused.
     pub(crate) async fn call(
         self: &Arc<Self>,
         sandbox: &Arc<Sandbox>,
@@ -75,19 +87,19 @@ impl GuestCode {
             // Boxed, so that other plugins' calls stay small.
             return Ok(Box::pin(self.call_batch(sandbox, [claim].into(), control, gateway)).await?.into_single());
         }
-        let (code, shared) = (self.clone(), sandbox.clone());
-        let work = |cpu| async move { call(&shared, &code, &claim, control, cpu, gateway).await };
+        let (code, shared_sandbox) = (self.clone(), sandbox.clone());
+        let work = |cpu| async move { call(&shared_sandbox, &code, &claim, control, cpu, gateway).await };
         sandbox.threads.run(self.meter(), work).await.map_err(|error| host_failed(&error))
     }
 
-    /// Starts an instance and throws it away: a component that cannot start is found before the first message. Answers
-    /// the time that the start took.
+    /// Starts an instance and drops it, to find a component that cannot start before it gets a
+    /// message. Returns how long the start took.
     pub(crate) async fn test_start(self: &Arc<Self>, sandbox: &Arc<Sandbox>) -> Result<Duration, String> {
-        let (code, shared) = (self.clone(), sandbox.clone());
+        let (code, shared_sandbox) = (self.clone(), sandbox.clone());
         let work = |cpu| async move {
             let started = Instant::now();
-            // Linking finds the handler only by name. This compares its type.
-            let ran = run_once(&shared, &code, cpu, |store, instance| {
+            // Linking finds the handler only by its name. This also checks its type.
+            let ran = run_without_message(&shared_sandbox, &code, cpu, |store, instance| {
                 async move { HostSide::new(store, &instance).map(drop) }.boxed()
             })
             .await;
@@ -100,10 +112,10 @@ impl GuestCode {
     pub(crate) async fn with_instance<T: Send + 'static>(
         self: &Arc<Self>,
         sandbox: &Arc<Sandbox>,
-        work: impl for<'a> FnOnce(&'a mut Store<CallState>, Started) -> BoxFuture<'a, wasmtime::Result<T>> + Send + 'static,
+        work: impl for<'a> FnOnce(&'a mut Store<CallState>, WasmInstance) -> BoxFuture<'a, wasmtime::Result<T>> + Send + 'static,
     ) -> Result<T, String> {
-        let (code, shared) = (self.clone(), sandbox.clone());
-        let work = |cpu| async move { run_once(&shared, &code, cpu, work).await };
+        let (code, shared_sandbox) = (self.clone(), sandbox.clone());
+        let work = |cpu| async move { run_without_message(&shared_sandbox, &code, cpu, work).await };
         sandbox.threads.run(self.meter(), work).await.map_err(|error| host_failed(&error))?
     }
 
@@ -116,7 +128,7 @@ pub(super) fn host_failed(error: &str) -> String {
     format!("outboxd itself failed, please report it: {error}")
 }
 
-/// Hands one message to an instance: to a fresh one, or to an idle one if the manifest asks for reuse.
+/// Runs the handler in a fresh instance, or in an idle one if the plugin reuses instances.
 async fn call(
     sandbox: &Sandbox,
     code: &GuestCode,
@@ -147,15 +159,16 @@ async fn call(
     let ended = {
         let host_call = instance.store.data().host_call.clone();
         let work = pin!(async {
-            let (store, plugin) = instance.start(&code.code).await?;
+            let (store, plugin) = instance.start(&code.linked).await?;
             plugin.outboxd_plugin_handler().call_handle(store, message).await
         });
-        run(sandbox, work, host_call, &bounds).await
+        run_guest(sandbox, work, host_call, &bounds).await
     };
-    let has_answered = matches!(ended, Ended::Answered(_));
-    let report = report(&mut instance.store, ended, &bounds, code, setup.limits.deadline);
-    // An instance that was refused something gets no other message.
-    if has_answered
+    let has_returned = matches!(ended, CallEnd::Returned(_));
+    let report = build_report(&mut instance.store, ended, &bounds, code, setup.limits.deadline);
+    // Reuse the instance only if the handler returned, and the host neither held the call back nor
+    // refused it anything.
+    if has_returned
         && !is_dry_run
         && !report.paced.is_held_back()
         && instance.store.data().call.egress.refusal().is_none()
@@ -189,11 +202,12 @@ pub(super) fn message_of<'a>(
     }
 }
 
-async fn run_once<T>(
+/// Starts an instance without a message, passes it to `work`, and drops it.
+async fn run_without_message<T>(
     sandbox: &Sandbox,
     code: &GuestCode,
     cpu: Arc<CpuMeter>,
-    work: impl for<'a> FnOnce(&'a mut Store<CallState>, Started) -> BoxFuture<'a, wasmtime::Result<T>>,
+    work: impl for<'a> FnOnce(&'a mut Store<CallState>, WasmInstance) -> BoxFuture<'a, wasmtime::Result<T>>,
 ) -> Result<T, String> {
     let setup = &code.setup;
     let deadline = CallDeadline::after(setup.limits.deadline, cpu.clone());
@@ -211,48 +225,50 @@ async fn run_once<T>(
     let mut output = None;
     let ended = {
         let work = pin!(async {
-            let started = code.code.instance_pre().instantiate_async(&mut instance.store).await?;
+            let started = code.linked.instance_pre().instantiate_async(&mut instance.store).await?;
             output = Some(work(&mut instance.store, started).await?);
             Ok(Ok(()))
         });
-        run(sandbox, work, host_call, &bounds).await
+        run_guest(sandbox, work, host_call, &bounds).await
     };
-    let report = report(&mut instance.store, ended, &bounds, code, setup.limits.deadline);
+    let report = build_report(&mut instance.store, ended, &bounds, code, setup.limits.deadline);
     instance.dispose();
     output.ok_or_else(|| report.verdict.outcome.parts().1.unwrap_or_default().to_owned())
 }
 
-/// Runs guest code until it ends, its time is up or it is stopped. Its future may be dropped half-way: the store is
-/// dropped after it, and is never used again.
-pub(super) async fn run(
+/// Runs guest code until it ends, its deadline passes or it is stopped. The guest's future may be
+/// dropped halfway. That is safe, because its store is then dropped and never used again.
+pub(super) async fn run_guest(
     sandbox: &Sandbox,
     work: Pin<&mut impl Future<Output = wasmtime::Result<Result<(), Failure>>>>,
     host_call: HostCall,
     bounds: &CallBounds,
-) -> Ended {
+) -> CallEnd {
     let _ticking = sandbox.ticker.ticking();
-    let work = pin!(host_call.beside(bounds.cpu.measure(work)));
+    let work = pin!(host_call.drive(bounds.cpu.measure(work)));
     let work = AssertUnwindSafe(bounds.cpu.count_preemption(work)).catch_unwind();
     tokio::select! {
-        // The guest goes first: while it computes, its own interrupt tells more than a drop.
+        // Poll the guest first. If it is computing, its own interrupt gives a more precise error
+        // than dropping its future would.
         biased;
         done = work => match done {
-            Ok(Ok(answer)) => Ended::Answered(answer),
-            Ok(Err(error)) => Ended::Failed(error),
-            Err(panic) => Ended::Panicked(panic_text(panic.as_ref())),
+            Ok(Ok(result)) => CallEnd::Returned(result),
+            Ok(Err(error)) => CallEnd::Failed(error),
+            Err(panic) => CallEnd::Panicked(panic_text(panic.as_ref())),
         },
-        () = bounds.deadline.passed() => Ended::TimedOut,
-        () = bounds.stop.cancelled() => Ended::Stopped,
-        Some(()) = OptionFuture::from(bounds.pacing.as_ref().map(|pacing| pacing.held_back())) => Ended::Stopped,
+        () = bounds.deadline.passed() => CallEnd::TimedOut,
+        () = bounds.stop.cancelled() => CallEnd::Stopped,
+        Some(()) = OptionFuture::from(bounds.pacing.as_ref().map(|pacing| pacing.held_back())) => CallEnd::Stopped,
     }
 }
 
-pub(super) fn report(
+/// Decides the outcome of a call that has ended, redacts it, and collects the call's details.
+pub(super) fn build_report(
     store: &mut Store<CallState>,
-    ended: Ended,
+    ended: CallEnd,
     bounds: &CallBounds,
     code: &GuestCode,
-    allowed: Duration,
+    time_limit: Duration,
 ) -> Report {
     // Take these out, so that an idle instance does not keep them.
     let drafts = std::mem::take(&mut store.data_mut().call.follow_ups.drafts);
@@ -261,15 +277,15 @@ pub(super) fn report(
     let call = &state.call;
     state.output.finish();
     let keys = call.egress.sent_keys();
-    let seen = observe(state, checkpoint.has_saved(), allowed);
-    if let Ended::Failed(error) = &ended
-        && !is_exception(error, &seen)
+    let observed = observe(state, checkpoint.has_saved(), time_limit);
+    if let CallEnd::Failed(error) = &ended
+        && !is_exception(error, &observed)
     {
         code.log_backtrace_once(error);
         tracing::debug!("a call failed: {}", call.egress.redactor().redact(&error_chain(error)));
     }
     let (http_status, response_excerpt) = call.egress.last_response();
-    let mut verdict = judge(ended, &seen, &code.setup.limits);
+    let mut verdict = judge(ended, &observed, &code.setup.limits);
     // A customer chooses its endpoint's response, and must not be able to park the plugin for all tenants.
     if verdict.evidence == Evidence::Fault && call.egress.has_contacted_endpoint() {
         verdict.evidence = Evidence::None;
@@ -283,7 +299,7 @@ pub(super) fn report(
     let warning = warning.map(|text| format!("warning: {text}"));
     let lines = if call.egress.records_in_full() { state.output.last_lines() } else { None };
     let success_log = warning.into_iter().chain(lines).reduce(|warning, lines| format!("{warning}\n{lines}"));
-    // A batch call has the outcome of each message too.
+    // A batch call that has returned counts as a success, even if some of its messages failed.
     let may_have_failed = verdict.outcome != Outcome::Success || call.batch.is_some();
     Report {
         published: if verdict.outcome == Outcome::Success { drafts } else { Vec::new() },
@@ -300,7 +316,7 @@ pub(super) fn report(
         target: call.egress.target(),
         contacts: call.egress.take_contacts(),
         paced: call.egress.finish_pacing(),
-        had_effects: seen.had_effects,
+        had_effects: observed.had_effects,
         doubt: call.egress.close_writes(),
         retry_after: call.egress.retry_after(),
         keys,
@@ -309,20 +325,21 @@ pub(super) fn report(
     }
 }
 
-pub(super) fn observe(state: &CallState, has_saved: bool, allowed: Duration) -> Observations {
+/// Collects what the host observed during the call.
+pub(super) fn observe(state: &CallState, has_saved: bool, time_limit: Duration) -> Observations {
     let call = &state.call;
     Observations {
         interrupted: call.interrupted,
-        shortage: state.limiter.shortage,
+        exceeded_limit: state.limiter.exceeded_limit,
         refusal: call.egress.refusal(),
         unavailable: call.egress.unavailable(),
         had_effects: call.egress.had_effects(),
         message_is_to_blame: call.egress.message_is_to_blame(),
-        has_asked: call.egress.has_asked() || call.context.pause_key.is_some() || has_saved,
+        has_acted: call.egress.has_asked() || call.context.pause_key.is_some() || has_saved,
         failure: call.egress.failure(),
-        place: call.diagnostics.place.clone(),
-        tail: state.output.tail(),
-        allowed,
+        location: call.diagnostics.location.clone(),
+        stderr_tail: state.output.tail(),
+        time_limit,
     }
 }
 
@@ -338,7 +355,7 @@ mod tests {
     use crate::manifest::{Ceiling, Manifest};
     use crate::runtime::{Pooling, SandboxOptions};
 
-    /// Most guests end within this many waits. It bounds those that yield for ever.
+    /// Most guests finish within this many polls. It limits the test for those that yield forever.
     const POLLS_MAX: usize = 24;
 
     fn claim() -> Claim {
@@ -362,7 +379,7 @@ mod tests {
         }
     }
 
-    /// Polls `future` at most `polls` times, then drops it. Answers whether it came to its end.
+    /// Polls `future` at most `polls` times, then drops it. Returns whether it finished.
     async fn poll_then_drop(future: impl Future<Output = Report>, polls: usize) -> bool {
         let mut future = pin!(future);
         let mut left = polls;

@@ -1,4 +1,10 @@
-//! The host's side of an instance and of its current call.
+//! The host's state for an instance and for its current call.
+//!
+//! The types differ in how long they live:
+//!
+//! - [`CallSetup`] lives as long as a plugin version.
+//! - [`CallState`] is the data of a wasmtime store, and lives as long as an instance.
+//! - [`Call`] lasts for one call, and is built from the setup and a [`CallInput`].
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,7 +29,7 @@ use super::buffers::{BUFFERED_BYTES_MAX, buffered_bytes};
 use super::cpu::CpuMeter;
 use super::host_call::HostCall;
 use super::limiter::{MemoryBudget, StoreLimiter};
-use super::output::{CallFacts, GuestOutput};
+use super::output::{LogFields, GuestOutput};
 use super::reuse::Reuse;
 use crate::imports::checkpoint::CallCheckpoint;
 use crate::imports::clocks::{CoarseMonotonicClock, CoarseWallClock};
@@ -38,12 +44,12 @@ use crate::imports::wasi_http::EgressHooks;
 use crate::limits::Limits;
 use crate::order_check::OrderCheck;
 
-/// The resources that a guest may hold at once, on either side.
+/// The most resource handles that a guest may hold at once, in its own table and in the host's.
 pub(crate) const HANDLES_MAX: usize = 4096;
 const RANDOM_BYTES_MAX: u64 = 64 << 10;
 const FIELD_BYTES_MAX: usize = 64 << 10;
 
-/// The values of a plugin version that each of its calls begins with.
+/// The settings, grants and limits that all calls of a plugin version share.
 pub(crate) struct CallSetup {
     pub(crate) plugin: Arc<str>,
     /// The code that an interpreter runs. Empty for other components.
@@ -53,7 +59,7 @@ pub(crate) struct CallSetup {
     pub(crate) limits: Limits,
     pub(crate) max_attempts: u32,
     pub(crate) reuse: Reuse,
-    /// The size of a full batch, or zero without batches.
+    /// The size of a full batch in bytes, or zero without batches.
     pub(crate) batch_bytes: u64,
     pub(crate) settings: Arc<BTreeMap<String, String>>,
     pub(crate) setting_types: Arc<SettingTypes>,
@@ -69,8 +75,9 @@ pub(crate) struct CallSetup {
 }
 
 impl CallSetup {
-    /// Returns the topic that the handler sees. For a copy that is the original's, so that an owner's code serves a
-    /// subscriber unchanged. A plugin may also take over copies, by naming their topic in `topics`.
+    /// Returns the topic that the handler sees. For a copy that is the original's topic, so that
+    /// the same code works as an owner and as a subscriber. This also holds if the plugin has taken
+    /// over another subscriber's copies, by naming their topic in `topics`.
     pub(crate) fn shown_topic<'a>(&self, message: &'a Message) -> &'a str {
         let topic = &*message.topic;
         let own = self.subscriptions.iter().find_map(|subscription| subscription.original(&self.plugin, topic));
@@ -103,7 +110,7 @@ pub(crate) struct CallState {
     /// Lets sockets that outlive a call find the current one. None if no TCP is granted.
     pub(crate) current_call: Option<CurrentCall>,
     /// The number of open TCP sockets.
-    pub(crate) sockets: u32,
+    pub(crate) open_sockets: u32,
 }
 
 /// The state of one call. It is replaced whole for each message, so that a reused instance cannot carry any of it over.
@@ -147,20 +154,22 @@ impl CallInput {
         }
     }
 
-    fn facts(&self, setup: &CallSetup) -> CallFacts {
+    fn log_fields(&self, setup: &CallSetup) -> LogFields {
         let has_many_messages = self.batch.as_ref().is_some_and(|batch| batch.len() > 1);
-        CallFacts { plugin: setup.plugin.clone(), claim: self.claim.clone(), has_many_messages }
+        LogFields { plugin: setup.plugin.clone(), claim: self.claim.clone(), has_many_messages }
     }
 }
 
 impl Call {
-    /// Marks what the call sends from now on with the number of its checkpoint.
-    pub(crate) fn note_step(&self) {
+    /// Labels the requests that the call sends from now on with the number of its current
+    /// checkpoint.
+    pub(crate) fn record_checkpoint_step(&self) {
         self.egress.set_step(self.context.checkpoint.step());
     }
 
     fn new(setup: &CallSetup, gateway: Arc<Gateway>, redactor: Redactor, input: CallInput) -> Call {
-        // Test cases and dry runs bring their own gateway.
+        // Skip the order check in test cases and dry runs, which are the calls with another
+        // gateway.
         let order_check = setup.order_check.clone().filter(|_| Arc::ptr_eq(&gateway, &setup.gateway));
         let CallInput { claim, batch, bounds, checkpoints, outbox, recipient } = input;
         let egress = CallEgress::new(gateway, &setup.limits, redactor, claim.clone(), recipient);
@@ -189,7 +198,7 @@ impl Call {
     }
 }
 
-/// The bounds of a call: each ends it from outside.
+/// The things that can end a call before the guest returns.
 #[derive(Clone)]
 pub(crate) struct CallBounds {
     pub(crate) cpu: Arc<CpuMeter>,
@@ -211,11 +220,11 @@ pub(crate) enum Interrupt {
 }
 
 impl CallBounds {
-    /// Runs at each tick while the guest computes.
+    /// Returns why the guest has to stop, if it has to. It runs at each epoch tick.
     fn must_stop(&self, diagnostics: &Diagnostics) -> Option<Interrupt> {
         if self.stop.is_cancelled() {
             Some(Interrupt::Stop)
-        } else if self.cpu.is_spent() && !diagnostics.awaits_place(&self.cpu) {
+        } else if self.cpu.is_spent() && !diagnostics.awaits_location(&self.cpu) {
             Some(Interrupt::Cpu)
         } else if self.deadline.time_left().is_zero() {
             Some(Interrupt::Deadline)
@@ -226,14 +235,14 @@ impl CallBounds {
 }
 
 impl CallState {
-    /// `gateway` is the setup's own, except in a test case or a dry run.
+    /// `gateway` is the one in `setup`, except in a test case or a dry run.
     pub(crate) fn new(setup: &CallSetup, gateway: Arc<Gateway>, memory: Arc<MemoryBudget>, input: CallInput) -> Self {
         let redactor = Redactor::default();
-        let facts = input.facts(setup);
-        let output = GuestOutput::new(facts, &setup.limits, redactor.clone());
+        let log_fields = input.log_fields(setup);
+        let output = GuestOutput::new(log_fields, &setup.limits, redactor.clone());
         let wall_clock = match (gateway.replay(), setup.clock_start) {
             (Some(replay), _) => CoarseWallClock::Replayed { ms: replay.time_ms, step_ms: replay.step_ms },
-            (None, Some(start)) => CoarseWallClock::Set(start, Instant::now()),
+            (None, Some(start)) => CoarseWallClock::StartedAt(start, Instant::now()),
             (None, None) => CoarseWallClock::Real,
         };
         let call = Call::new(setup, gateway, redactor, input);
@@ -254,7 +263,7 @@ impl CallState {
             output,
             host_call: HostCall::default(),
             current_call: call.egress.grants_tcp().then(|| CurrentCall::new(call.egress.clone())),
-            sockets: 0,
+            open_sockets: 0,
             call,
         }
     }
@@ -263,13 +272,13 @@ impl CallState {
     pub(crate) fn renew(&mut self, setup: &CallSetup, input: CallInput) {
         // A guest with state may print a secret that it saw in an earlier call.
         let redactor = if setup.reuse == Reuse::Stateless { Redactor::default() } else { self.call.egress.redactor() };
-        let facts = input.facts(setup);
-        self.output.renew(facts, &setup.limits, redactor.clone());
+        let log_fields = input.log_fields(setup);
+        self.output.renew(log_fields, &setup.limits, redactor.clone());
         self.call = Call::new(setup, setup.gateway.clone(), redactor, input);
         if let Some(current) = &self.current_call {
             current.set(self.call.egress.clone());
         }
-        self.limiter.shortage = None;
+        self.limiter.exceeded_limit = None;
     }
 
     /// Stops the tasks that the call left running.
@@ -283,8 +292,10 @@ impl CallState {
         buffered_bytes(&mut self.table) > BUFFERED_BYTES_MAX
     }
 
-    /// Returns whether this call of a replaced version only runs on its extension, and can be repeated safely. A version
-    /// that loops would otherwise keep its slots from the fixed one until each call has used up its CPU limit.
+    /// Returns whether to stop this call to make room for a newer version. That is the case if its
+    /// version was replaced, it has had no effects, and it is only still running because waiting
+    /// for a core has extended its deadline. A version with an endless loop would otherwise keep
+    /// the slots from its fix until each call has used up its CPU limit.
     fn delays_next_version(&self) -> bool {
         self.is_replaced.load(Relaxed) && self.call.bounds.deadline.needs_extension() && !self.call.egress.had_effects()
     }
@@ -312,7 +323,7 @@ impl CallState {
 impl WasiView for CallState {
     fn ctx(&mut self) -> WasiCtxView<'_> {
         let ctx =
-            self.wasi.get_or_insert_with(|| wasi(&self.output, &self.wall_clock, self.current_call.clone()).into());
+            self.wasi.get_or_insert_with(|| build_wasi(&self.output, &self.wall_clock, self.current_call.clone()).into());
         WasiCtxView { ctx, table: &mut self.table }
     }
 }
@@ -323,8 +334,9 @@ impl WasiHttpView for CallState {
     }
 }
 
-/// An empty WASI: no preopened folder, no variable, no argument, no name look-up, and no socket unless TCP is granted.
-fn wasi(output: &GuestOutput, clock: &CoarseWallClock, granted_tcp: Option<CurrentCall>) -> WasiCtx {
+/// Builds a WASI context without any access: no folders, environment variables, arguments or name
+/// lookups, and no sockets unless TCP is granted.
+fn build_wasi(output: &GuestOutput, clock: &CoarseWallClock, granted_tcp: Option<CurrentCall>) -> WasiCtx {
     let mut wasi = WasiCtx::builder();
     wasi.stdout(output.stdout())
         .stderr(output.stderr())
@@ -338,7 +350,8 @@ fn wasi(output: &GuestOutput, clock: &CoarseWallClock, granted_tcp: Option<Curre
         wasi.allow_tcp(true);
         wasi.socket_addr_check(move |address, usage| Box::pin(std::future::ready(call.admits(address, usage))));
     }
-    // Both versions of a comparison draw the same random numbers. Neither sends anything.
+    // When two versions are compared in a replay, both get the same random numbers. That is safe,
+    // because neither sends anything.
     if let CoarseWallClock::Replayed { ms: seed, .. } = *clock {
         let mut bytes = vec![0; RANDOM_BYTES_MAX as usize + 1];
         fastrand::Rng::with_seed(seed).fill(&mut bytes);

@@ -1,4 +1,9 @@
-//! Measures the CPU time of a call, to enforce `limits.cpu`, and the time that it waits for a core.
+//! Measures the CPU time of a call, to enforce `limits.cpu`. It also measures how long the call
+//! waits for a core, which extends its deadline.
+//!
+//! A call is a future that may move between threads, so its time is measured in *slices*. A slice
+//! is one poll, or the part of a poll between two epoch ticks. The call is charged for the CPU time
+//! that the thread used during the slice. The rest of the slice counts as waiting for a core.
 
 use std::cell::Cell;
 use std::future::poll_fn;
@@ -11,7 +16,7 @@ use parking_lot::Mutex;
 use rustix::time::{ClockId, clock_gettime};
 
 /// A call that has used more CPU time moves to the background threads.
-const LONG: Duration = Duration::from_millis(2);
+const LONG_CALL: Duration = Duration::from_millis(2);
 /// Reading a thread's CPU clock is a system call, so shorter slices are charged by the wall clock. A preempted slice is
 /// overcharged by at most this much.
 const PRECISION: Duration = Duration::from_micros(250);
@@ -31,17 +36,19 @@ pub(crate) struct CpuMeter {
 
 #[derive(Debug, Default)]
 struct Slices {
-    ended: Duration,
+    /// The CPU time of the slices that have ended.
+    charged: Duration,
     running: Option<Slice>,
-    /// Since when the call waits for a core, and how long it has before.
+    /// When the call started to wait for a core, if it is waiting now.
     waiting_since: Option<Instant>,
+    /// The total time of its earlier waits.
     waited: Duration,
 }
 
 /// One poll of a call, or its part up to an epoch tick.
 #[derive(Clone, Copy, Debug)]
 struct Slice {
-    began: Instant,
+    started_at: Instant,
     /// The thread's clock, at most [`PRECISION`] before the slice began.
     thread_time: Duration,
 }
@@ -54,7 +61,7 @@ impl CpuMeter {
     /// Returns the CPU time so far. During a poll, only the call itself may use this.
     pub(crate) fn spent(&self) -> Duration {
         let slices = self.slices.lock();
-        slices.ended + slices.running.map_or(Duration::ZERO, Slice::spent)
+        slices.charged + slices.running.map_or(Duration::ZERO, Slice::spent)
     }
 
     pub(crate) fn is_spent(&self) -> bool {
@@ -63,7 +70,7 @@ impl CpuMeter {
 
     /// Returns whether the call should move to the background threads.
     pub(crate) fn is_long(&self) -> bool {
-        self.spent() >= LONG
+        self.spent() >= LONG_CALL
     }
 
     /// Notes that the call could continue if it had a core.
@@ -89,16 +96,17 @@ impl CpuMeter {
         })
     }
 
-    /// Counts the time for which the polls of `future` were preempted, without charging them. This covers the host's work
-    /// for a call, such as TLS.
+    /// Counts the time for which the polls of `future` were preempted as waiting, without charging
+    /// their CPU time. This covers the host's work for a call, such as TLS.
     pub(crate) fn count_preemption<F: Future + Unpin>(&self, mut future: F) -> impl Future<Output = F::Output> + Unpin {
         poll_fn(move |cx| {
             self.stop_waiting();
             let before = self.waited();
             let slice = Slice::begin();
             let polled = future.poll_unpin(cx);
-            let preempted = slice.began.elapsed().saturating_sub(slice.spent());
-            // The guest's slices within this poll have added their part.
+            let preempted = slice.started_at.elapsed().saturating_sub(slice.spent());
+            // The guest's slices within this poll have already added their part, so don't count
+            // that twice.
             let mut slices = self.slices.lock();
             slices.waited = slices.waited.max(before + preempted);
             polled
@@ -114,15 +122,16 @@ impl CpuMeter {
 }
 
 impl Slices {
-    /// A poll doesn't wait for a target, so the time in which it didn't compute counts as waiting for a core.
+    /// Ends the running slice. A poll never blocks on I/O, so any time in which it didn't compute
+    /// was spent waiting for a core.
     fn end_slice(&mut self) {
         let Some(slice) = self.running.take() else { return };
-        let lasted = slice.began.elapsed();
+        let lasted = slice.started_at.elapsed();
         let spent = slice.spent();
-        self.ended += spent;
+        self.charged += spent;
         self.waited += lasted.saturating_sub(spent);
         // A call that was woken during its poll waits from now on.
-        self.waiting_since = self.waiting_since.map(|_| slice.began + lasted);
+        self.waiting_since = self.waiting_since.map(|_| slice.started_at + lasted);
     }
 }
 
@@ -134,16 +143,17 @@ impl CpuWait for CpuMeter {
 
 impl Slice {
     fn begin() -> Slice {
-        let began = Instant::now();
-        let recent = READING.get().filter(|(at, _)| began - *at < PRECISION);
-        let reading = recent.unwrap_or_else(|| (began, thread_time()));
+        let started_at = Instant::now();
+        let recent = READING.get().filter(|(at, _)| started_at - *at < PRECISION);
+        let reading = recent.unwrap_or_else(|| (started_at, thread_time()));
         READING.set(Some(reading));
-        Slice { began, thread_time: reading.1 }
+        Slice { started_at, thread_time: reading.1 }
     }
 
-    /// Both clocks can only overestimate, so the smaller value is used.
+    /// Returns the slice's CPU time so far. Both the wall clock and the thread's clock can only
+    /// overestimate it, so the smaller value is used.
     fn spent(self) -> Duration {
-        match self.began.elapsed() {
+        match self.started_at.elapsed() {
             short if short < PRECISION => short,
             long => long.min(thread_time().saturating_sub(self.thread_time)),
         }
@@ -178,7 +188,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_call_without_a_core_pays_neither_for_that_time_nor_for_the_call_before_it() {
+    async fn a_call_is_not_charged_for_waiting_for_a_core_or_for_the_previous_call() {
         let (other, meter) = (CpuMeter::new(Duration::MAX), CpuMeter::new(Duration::from_millis(20)));
 
         other.measure(pin!(async { compute(Duration::from_millis(25)) })).await;

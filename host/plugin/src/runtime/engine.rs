@@ -1,4 +1,7 @@
 //! Builds the wasmtime engine and its pooling allocator.
+//!
+//! The pool reserves address space for a fixed number of instances at startup. Each instance uses
+//! one *pool slot*. An unused slot is *warm* if it still has the memory pages of its last instance.
 
 use tracing::{info, warn};
 use wasmtime::{Enabled, Engine, InstanceAllocationStrategy, PoolingAllocationConfig};
@@ -23,7 +26,8 @@ const SPARE_INSTANCES: usize = 16;
 
 /// The most memory that all unused slots together may keep, so that their next instances need no page faults.
 const RESIDENT_BYTES_MAX: usize = 2 << 30;
-/// Beyond this many unused slots, a plugin takes over another's instead of a new one.
+/// Once this many unused slots are warm, a plugin takes over another plugin's warm slot instead of
+/// a cold one.
 const WARM_SLOTS_MAX: u32 = 256;
 
 /// Whether to reserve guest memory at startup, which makes instantiation several times faster.
@@ -65,24 +69,27 @@ pub(crate) fn guest_engine(pooling: Pooling, slots: usize, compiler: &Compiler) 
     Ok(engine)
 }
 
-/// Returns the pool's size: room for the calls, half as many partial batches, and both kinds of idle instances.
-fn instances(calls: usize) -> u32 {
+/// Returns the number of pool slots. There is one for each call, one for each idle instance of a
+/// plugin that asks for reuse, half as many for partial batches, and some for idle built-in
+/// plugins.
+fn pool_size(calls: usize) -> u32 {
     let calls = calls.clamp(1, INSTANCES_MAX);
     (2 * calls + calls / 2 + calls.min(IDLE_BUILT_INS_MAX) + SPARE_INSTANCES).min(INSTANCES_MAX) as u32
 }
 
 pub(super) fn warm_slots_max(calls: usize) -> u32 {
-    instances(calls).min(WARM_SLOTS_MAX)
+    pool_size(calls).min(WARM_SLOTS_MAX)
 }
 
-/// Returns whether idle instances have to make room. Only the largest pools can't hold them beside all calls.
+/// Returns whether the pool is so full that idle instances have to be dropped. That only happens in
+/// the largest pools, which can't hold them in addition to all calls.
 pub(crate) fn is_nearly_full(engine: &Engine, calls: usize) -> bool {
-    let room = u64::from(instances(calls)) - SPARE_INSTANCES as u64;
+    let room = u64::from(pool_size(calls)) - SPARE_INSTANCES as u64;
     engine.pooling_allocator_metrics().is_some_and(|pool| pool.component_instances() >= room)
 }
 
 fn pool(calls: usize) -> PoolingAllocationConfig {
-    let (mut pool, slots) = (PoolingAllocationConfig::default(), instances(calls));
+    let (mut pool, slots) = (PoolingAllocationConfig::default(), pool_size(calls));
     let resident_bytes = resident_bytes(slots, PoolingAllocationConfig::is_pagemap_scan_available());
     pool.total_component_instances(slots)
         .total_core_instances(slots.saturating_mul(CORE_INSTANCES_MAX))
@@ -106,8 +113,9 @@ fn pool(calls: usize) -> PoolingAllocationConfig {
     pool
 }
 
-/// Returns how much of its last instance's memory a slot keeps, reset. If the kernel can't tell which pages were written,
-/// resetting copies this much for every instance.
+/// Returns how many bytes of memory a slot keeps resident between instances. If the kernel can't
+/// tell which pages were written, all of them have to be reset for every instance, so it keeps
+/// fewer.
 fn resident_bytes(slots: u32, knows_dirty_pages: bool) -> usize {
     const MIN: usize = 512 << 10;
     if knows_dirty_pages { (RESIDENT_BYTES_MAX / slots as usize).clamp(MIN, 4 << 20) } else { MIN }
@@ -124,7 +132,7 @@ mod tests {
 
     #[test]
     fn unused_slots_keep_a_bounded_amount_of_memory() {
-        for slots in (1..=10_000).map(instances) {
+        for slots in (1..=10_000).map(pool_size) {
             assert!(slots as usize * resident_bytes(slots, true) <= RESIDENT_BYTES_MAX, "{slots}");
         }
     }

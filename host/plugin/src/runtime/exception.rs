@@ -20,7 +20,7 @@ pub(crate) fn starts_with_exception(text: &str) -> bool {
     text.lines().next().is_some_and(|line| is_exception(line) || is_panic(line))
 }
 
-/// Finds lines such as `TypeError: …` or `shop.NoCustomerError`.
+/// Recognizes lines such as `TypeError: …` or `shop.NoCustomerError`.
 fn is_exception(line: &str) -> bool {
     let name = line.split(':').next().unwrap_or_default();
     let is_name = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'.' || byte == b'_');
@@ -40,7 +40,7 @@ mod tests {
     }
 
     #[test]
-    fn the_exception_and_its_places_stand_before_earlier_lines() {
+    fn the_exception_and_its_stack_frames_come_before_earlier_lines() {
         assert_eq!(
             ordered("asks the shop\nTypeError: no total\n    at handle (plugin.js:7)"),
             "TypeError: no total\n    at handle (plugin.js:7)\nasks the shop"
@@ -56,7 +56,7 @@ mod tests {
     }
 
     #[test]
-    fn a_runtimes_own_panic_stands_behind_the_exception_that_it_met() {
+    fn a_runtimes_own_panic_comes_after_the_exception_that_caused_it() {
         let stderr = "  File \"/0/app.py\", line 7, in handle\n    total(order)\nKeyError: 'total'\n\
                     thread '<unnamed>' panicked at runtime/src/lib.rs:420:21:\nPython function threw an unexpected exception";
 

@@ -17,7 +17,7 @@ use super::bindings::HostSidePre;
 use super::call_state::{CallSetup, CallState};
 use super::idle::IdleInstances;
 use super::reuse::Reuse;
-use super::shared::Sandbox;
+use super::sandbox::Sandbox;
 use crate::compile::{check_world, error_chain, memory_at_start};
 use crate::imports::outbox::PublishGrant;
 use crate::imports::secrets::GrantedSecrets;
@@ -29,34 +29,39 @@ pub(crate) struct GuestCode {
     /// SHA-256 over component and manifest, in hexadecimal.
     pub(crate) digest: Arc<str>,
     pub(crate) setup: CallSetup,
-    pub(crate) code: HostSidePre<CallState>,
-    /// The cache shares it with other versions for as long as this reference exists.
+    /// The component with its imports resolved, from which instances are created.
+    pub(crate) linked: HostSidePre<CallState>,
+    /// The compiled component. The cache shares it with other versions while this reference exists.
     pub(crate) component: Arc<Component>,
     pub(crate) idle: IdleInstances,
-    /// Gets all messages if the manifest has `[batch]`.
+    /// Set if the manifest has `[batch]`. All messages then go to the batch handler.
     pub(crate) batch: Option<BatchHandler>,
-    /// Set while it fails on every message. Its stderr then only goes into the messages' errors, not into the log.
+    /// Set while the version fails on every message. Its stderr then only goes into the messages'
+    /// errors, not into the log.
     pub(crate) is_noisy: AtomicBool,
     /// The kinds of failure whose backtrace was logged.
-    logged: Mutex<BTreeSet<String>>,
+    logged_backtraces: Mutex<BTreeSet<String>>,
     /// The warnings of its SDK that were logged.
-    warned: Mutex<BTreeSet<String>>,
+    logged_warnings: Mutex<BTreeSet<String>>,
+    /// The idempotency keys of failed attempts, to compare with those of their retries.
     key_history: Mutex<KeyHistory>,
 }
 
-/// The backtraces of this many kinds of failure are logged. Error texts may hold anything, and their kinds would never
-/// end.
-const KINDS_MAX: usize = 20;
+/// The most different backtraces, and the most different warnings, that are logged for a version.
+/// An error's text may contain anything, so there could be endlessly many.
+const LOGGED_KINDS_MAX: usize = 20;
 
 /// The allowance for what a handler adds to each message of a batch, such as an ID and a destination.
 const BATCH_ENTRY_BYTES: usize = 1 << 10;
 
 /// The export that marks the JavaScript engine.
-pub(super) const ENGINE: &str = "outboxd:script/engine@1.0.0";
+pub(super) const ENGINE_EXPORT: &str = "outboxd:script/engine@1.0.0";
 const ENGINE_MEMORY_BYTES_MIN: u64 = 3 << 20;
 
 impl GuestCode {
-    /// Links a compiled component, which gets `script` as its code. Every mistake in it is found here, before it gets a message.
+    /// Links a compiled component. If it is an interpreter, `script` is the code that it runs. This
+    /// checks its interfaces and its initial size, so that those mistakes show before the first
+    /// message.
     pub(crate) fn link(
         sandbox: &Sandbox,
         component: Arc<Component>,
@@ -68,7 +73,7 @@ impl GuestCode {
         check_world(&component)?;
         let limits = limits_for(&component, script, &manifest.limits);
         check_resources(&component, &limits)?;
-        let code = sandbox.linker(manifest.profile).instantiate_pre(&component).and_then(HostSidePre::new).map_err(
+        let linked = sandbox.linker(manifest.profile).instantiate_pre(&component).and_then(HostSidePre::new).map_err(
             |error| format!("it imports something that this relay does not provide: {}", error_chain(&error)),
         )?;
         let batch = BatchHandler::find(sandbox, &component, manifest)?;
@@ -79,7 +84,7 @@ impl GuestCode {
             is_replaced: Arc::default(),
             limits,
             max_attempts: manifest.retry.max_attempts,
-            reuse: Reuse::AsAsked(manifest.reuse),
+            reuse: Reuse::Configured(manifest.reuse),
             batch_bytes: manifest.batch.map_or(0, |batch| (batch.bytes + batch.count * BATCH_ENTRY_BYTES) as u64),
             settings: Arc::new(manifest.settings.clone()),
             setting_types: Arc::default(),
@@ -95,17 +100,17 @@ impl GuestCode {
             subscriptions: manifest.subscriptions.clone(),
             topics: manifest.topics.clone(),
         };
-        let (idle, is_noisy, logged, warned, key_history) = Default::default();
+        let (idle, is_noisy, logged_backtraces, logged_warnings, key_history) = Default::default();
         Ok(GuestCode {
             digest: digest.into(),
             setup,
-            code,
+            linked,
             component,
             idle,
             batch,
             is_noisy,
-            logged,
-            warned,
+            logged_backtraces,
+            logged_warnings,
             key_history,
         })
     }
@@ -120,7 +125,8 @@ impl GuestCode {
         Ok(code)
     }
 
-    /// Warns if a delivery attempt reuses an idempotency key, or differs in one from the message's last attempt on this relay.
+    /// Warns if an attempt uses one idempotency key twice, or if its keys differ from those of the
+    /// message's previous attempt on this relay.
     pub(crate) fn compare_keys(&self, claim: &Claim, keys: &SentKeys, outcome: &Outcome) {
         let is_retried = matches!(outcome, Outcome::Retry { .. } | Outcome::Fault { .. });
         if keys.is_empty() || (claim.attempt.0 <= 1 && !is_retried && !keys.reuses_a_key()) {
@@ -135,27 +141,28 @@ impl GuestCode {
 
     /// Logs each line of a call's warnings about its handler, unless this version already has.
     pub(crate) fn warn_once(&self, claim: &Claim, warnings: &str) {
-        let mut warned = self.warned.lock();
+        let mut logged_warnings = self.logged_warnings.lock();
         for warning in warnings.lines() {
-            if warned.len() < KINDS_MAX && warned.insert(warning.into()) {
+            if logged_warnings.len() < LOGGED_KINDS_MAX && logged_warnings.insert(warning.into()) {
                 let plugin = &self.setup.plugin;
                 tracing::warn!(%plugin, message.id = %claim.message.id, "plugin {plugin}: {warning}");
             }
         }
     }
 
-    /// Doesn't log again what another link of the same code has logged.
+    /// Marks the warnings that `other` has logged as logged here too. Both are links of the same
+    /// code.
     pub(crate) fn skip_warnings_of(&self, other: &GuestCode) {
-        let warned = other.warned.lock().clone();
-        *self.warned.lock() = warned;
+        let logged_warnings = other.logged_warnings.lock().clone();
+        *self.logged_warnings.lock() = logged_warnings;
     }
 
     /// Logs the backtrace of a failure, once for each kind.
     pub(crate) fn log_backtrace_once(&self, error: &wasmtime::Error) {
         let Some(backtrace) = error.downcast_ref::<WasmBacktrace>() else { return };
         let kind = safe_text(&error.root_cause().to_string(), 200);
-        let mut logged = self.logged.lock();
-        if logged.len() < KINDS_MAX && logged.insert(kind.clone()) {
+        let mut logged_backtraces = self.logged_backtraces.lock();
+        if logged_backtraces.len() < LOGGED_KINDS_MAX && logged_backtraces.insert(kind.clone()) {
             let backtrace = safe_text(&backtrace.to_string(), 4 << 10);
             let plugin = &self.setup.plugin;
             tracing::warn!(%plugin, digest = %self.digest, "plugin {plugin} failed: {kind}\n{backtrace}");
@@ -163,10 +170,11 @@ impl GuestCode {
     }
 }
 
-/// Returns the limits for a component that runs `script`. Earlier engines fit into 2 MiB, and a source file with that
-/// limit must keep running after an upgrade.
+/// Returns the limits for a component that runs `script`. The JavaScript engine gets a minimum of
+/// memory: earlier engines fit into 2 MiB, and a source file with that limit must keep running
+/// after an upgrade.
 fn limits_for(component: &Component, script: &[u8], limits: &Limits) -> Limits {
-    let runs_in_engine = !script.is_empty() && component.get_export_index(None, ENGINE).is_some();
+    let runs_in_engine = !script.is_empty() && component.get_export_index(None, ENGINE_EXPORT).is_some();
     let memory = if runs_in_engine { limits.memory.max(ENGINE_MEMORY_BYTES_MIN) } else { limits.memory };
     Limits { memory, ..limits.clone() }
 }

@@ -1,7 +1,11 @@
-//! Runs host work that a guest waits for.
+//! Runs host work that a guest waits for, such as an HTTP request.
 //!
-//! The work runs in the call's task, but off the guest's fiber. A TLS handshake needs more stack than the fiber has
-//! left, and a target must not be able to use up the guest's CPU budget.
+//! wasmtime runs a guest, and the host functions that it calls, on a separate stack called a
+//! *fiber*. This work runs in the call's task, but off that fiber. A TLS handshake needs more stack
+//! than the fiber has left, and a target must not be able to use up the guest's CPU budget.
+//!
+//! A host function submits the work with [`HostCall::run`] and suspends the guest.
+//! [`HostCall::drive`] then runs the work to completion, and polls the guest again.
 
 use std::future::poll_fn;
 use std::sync::Arc;
@@ -18,7 +22,7 @@ use super::threads::pin_in_place;
 pub(crate) struct HostCall(Arc<Mutex<Option<BoxFuture<'static, ()>>>>);
 
 impl HostCall {
-    /// Submits `work`. Only a guest that runs inside [`HostCall::beside`] may await the result.
+    /// Submits `work`. Only a guest that runs inside [`HostCall::drive`] may await the result.
     ///
     /// It takes a function, which saves a copy of a request's large future.
     pub(crate) fn run<W, F>(&self, work: W) -> impl Future<Output = F::Output> + use<W, F>
@@ -36,7 +40,7 @@ impl HostCall {
     }
 
     /// Alternates between polling the guest and its host work. Dropping the future cancels both.
-    pub(crate) fn beside<F: Future + Unpin>(self, mut guest: F) -> impl Future<Output = F::Output> {
+    pub(crate) fn drive<F: Future + Unpin>(self, mut guest: F) -> impl Future<Output = F::Output> {
         let mut running: Option<BoxFuture<'static, ()>> = None;
         poll_fn(move |cx| {
             loop {
@@ -70,13 +74,13 @@ mod tests {
             yield_now().await;
             1
         };
-        let mut asks = pin!(async { host_call.run(slow).await + host_call.run(|| async { 2 }).await });
+        let mut sum_of_calls = pin!(async { host_call.run(slow).await + host_call.run(|| async { 2 }).await });
         let guest = poll_fn(|cx| {
             polls += 1;
-            asks.poll_unpin(cx)
+            sum_of_calls.poll_unpin(cx)
         });
 
-        let sum = host_call.clone().beside(guest).await;
+        let sum = host_call.clone().drive(guest).await;
 
         assert_eq!((sum, polls), (3, 3));
     }

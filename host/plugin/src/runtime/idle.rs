@@ -1,4 +1,5 @@
-//! Instances that wait for their next message: of manifests that enable reuse, and of built-in plugins.
+//! Keeps instances between calls so that they can be reused. That happens if a manifest enables
+//! reuse, and by default for built-in plugins.
 
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
@@ -9,36 +10,37 @@ use tokio::sync::{Notify, OwnedSemaphorePermit};
 use super::call_state::{CallInput, CallSetup};
 use super::instance::Instance;
 use super::reuse::Reuse;
-use super::shared::Sandbox;
+use super::sandbox::Sandbox;
 
 /// An instance that was idle for longer is dropped.
 const IDLE_MAX: Duration = Duration::from_secs(60);
 const EXPIRY_INTERVAL: Duration = Duration::from_secs(5);
-/// An older instance serves no more either.
+/// An instance that is older than this is not reused.
 const AGE_MAX: Duration = Duration::from_secs(600);
 /// A built-in plugin's instance that a large message has grown beyond this is not kept.
 const BUILT_IN_BYTES_MAX: usize = 2 << 20;
 
-/// Instances of one version between two messages.
+/// The idle instances of one version.
 #[derive(Default)]
 pub(crate) struct IdleInstances(Arc<Mutex<State>>);
 
 #[derive(Default)]
 struct State {
-    /// The one that was used last comes last.
+    /// Ordered from the least to the most recently used.
     instances: Vec<IdleInstance>,
+    /// Whether a task is running [`expire`].
     has_timer: bool,
 }
 
 struct IdleInstance {
     instance: Instance,
     since: Instant,
-    /// A permit of the whole process for an idle instance.
+    /// Counts toward the limit on idle instances across all plugins.
     _permit: OwnedSemaphorePermit,
 }
 
 impl IdleInstances {
-    /// An instance for the next call, with fresh limits: an idle one if there is any.
+    /// Returns an instance for the next call, with fresh limits. It is an idle one if there is any.
     pub(crate) fn take(&self, sandbox: &Sandbox, setup: &CallSetup, input: CallInput) -> Instance {
         let idle = if setup.reuse.messages() > 1 { self.0.lock().instances.pop() } else { None };
         let Some(IdleInstance { mut instance, .. }) = idle else {
@@ -48,12 +50,12 @@ impl IdleInstances {
         instance
     }
 
-    /// Keeps an instance that has returned for the next message, or disposes of it.
+    /// Keeps an instance for the next message after its call has returned, or disposes of it.
     pub(crate) fn put_back(&self, sandbox: &Sandbox, reuse: Reuse, mut instance: Instance) {
-        instance.served += 1;
+        instance.calls_served += 1;
         let is_too_large =
             reuse == Reuse::Stateless && instance.store.data().limiter.memory_high_water() > BUILT_IN_BYTES_MAX;
-        let may_serve = instance.served < instance.serves_max && instance.born.elapsed() <= AGE_MAX && !is_too_large;
+        let may_serve = instance.calls_served < instance.calls_max && instance.created_at.elapsed() <= AGE_MAX && !is_too_large;
         if !may_serve || instance.store.data_mut().buffers_too_much() {
             return instance.dispose();
         }
@@ -69,7 +71,8 @@ impl IdleInstances {
     }
 }
 
-/// Drops the instances that have been idle for too long, or all if calls need their room, until none is left.
+/// Drops the instances that have been idle for too long, or all of them if the pool is nearly full.
+/// The task ends when no idle instance is left.
 async fn expire(state: Weak<Mutex<State>>, pool_pressure: Arc<Notify>) {
     loop {
         let needs_room = tokio::time::timeout(EXPIRY_INTERVAL, pool_pressure.notified()).await.is_ok();

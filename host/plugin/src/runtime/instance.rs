@@ -6,29 +6,29 @@ use std::time::Instant;
 
 use outboxd_egress::Gateway;
 use wasmtime::Store;
-use wasmtime::component::Instance as Started;
+use wasmtime::component::Instance as WasmInstance;
 
 use super::bindings::{HostSide, HostSidePre};
 use super::call_state::{CallInput, CallSetup, CallState, HANDLES_MAX};
 use super::engine::is_nearly_full;
-use super::shared::Sandbox;
+use super::sandbox::Sandbox;
 
 /// A store and, once it is started, the instance in it.
 pub(crate) struct Instance {
-    /// Must be dropped before the store.
+    /// The typed bindings of the started instance. They must be dropped before the store.
     plugin: Option<HostSide>,
     /// Takes the place of `plugin` if the batch handler is called.
-    untyped: Option<Started>,
+    untyped: Option<WasmInstance>,
     pub(crate) store: Store<CallState>,
-    pub(crate) served: u32,
-    /// The number of messages that it serves. It lies a little below the manifest's number, or all instances would end
-    /// together.
-    pub(crate) serves_max: u32,
-    pub(crate) born: Instant,
+    pub(crate) calls_served: u32,
+    /// The most calls that this instance serves. It is randomly a little below the manifest's
+    /// number, so that the instances are not all replaced at the same time.
+    pub(crate) calls_max: u32,
+    pub(crate) created_at: Instant,
 }
 
 impl Instance {
-    /// A fresh store for one call. No code of the guest runs before [`Instance::start`].
+    /// Creates a store for a call. No guest code runs before [`Instance::start`].
     pub(crate) fn new(sandbox: &Sandbox, setup: &CallSetup, gateway: Arc<Gateway>, input: CallInput) -> Self {
         if is_nearly_full(&sandbox.engine, sandbox.slots) {
             sandbox.pool_pressure.notify_waiters();
@@ -36,7 +36,7 @@ impl Instance {
         let state = CallState::new(setup, gateway, sandbox.memory.clone(), input);
         let mut store = Store::new(&sandbox.engine, state);
         store.limiter(|state| &mut state.limiter);
-        // Set before the start: start functions and `cabi_realloc` are guest code.
+        // Set this before instantiation, because start functions and `cabi_realloc` are guest code.
         store.set_epoch_deadline(1);
         store.epoch_deadline_callback(CallState::on_tick);
         // The bytes that one host call may copy out of the guest.
@@ -44,11 +44,11 @@ impl Instance {
         let fuel = fuel.max(setup.limits.upload).saturating_add(1 << 20);
         store.set_hostcall_fuel(usize::try_from(fuel).unwrap_or(usize::MAX));
         store.set_max_component_handles(HANDLES_MAX);
-        let serves_max = setup.reuse.messages() - fastrand::u32(0..=setup.reuse.messages() / 8);
-        Instance { plugin: None, untyped: None, store, served: 0, serves_max, born: Instant::now() }
+        let calls_max = setup.reuse.messages() - fastrand::u32(0..=setup.reuse.messages() / 8);
+        Instance { plugin: None, untyped: None, store, calls_served: 0, calls_max, created_at: Instant::now() }
     }
 
-    /// The instance, started if it is not yet.
+    /// Returns the instance, and instantiates it on first use.
     pub(crate) async fn start(
         &mut self,
         code: &HostSidePre<CallState>,
@@ -67,7 +67,7 @@ impl Instance {
     pub(crate) async fn start_untyped(
         &mut self,
         code: &HostSidePre<CallState>,
-    ) -> wasmtime::Result<(&mut Store<CallState>, Started)> {
+    ) -> wasmtime::Result<(&mut Store<CallState>, WasmInstance)> {
         let started = match self.untyped {
             Some(started) => started,
             None => code.instance_pre().instantiate_async(&mut self.store).await?,
@@ -77,8 +77,8 @@ impl Instance {
         Ok((&mut self.store, started))
     }
 
-    /// Drops the instance. The host's own code runs on the guest's remains, and a panic there must cost no more than a
-    /// log line.
+    /// Drops the instance. That runs host code on the resources that the guest has left behind, so
+    /// a panic is caught and only logged.
     pub(crate) fn dispose(self) {
         if catch_unwind(AssertUnwindSafe(|| drop(self))).is_err() {
             tracing::error!("outboxd panicked while it cleaned up after a call, please report it");

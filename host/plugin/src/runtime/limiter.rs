@@ -14,7 +14,7 @@ const TABLE_ELEMENTS_SUM_MAX: usize = 4 * TABLE_ELEMENTS_MAX;
 
 /// The limit that a call ran into.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Shortage {
+pub(crate) enum ExceededLimit {
     Memory,
     Table,
     /// The memory budget of all plugins is exhausted, which is not this guest's fault.
@@ -27,13 +27,13 @@ pub(crate) struct StoreLimiter {
     memory_used: usize,
     table_elements_used: usize,
     budget: Arc<MemoryBudget>,
-    pub(crate) shortage: Option<Shortage>,
+    pub(crate) exceeded_limit: Option<ExceededLimit>,
 }
 
 impl StoreLimiter {
     pub(crate) fn new(memory_max: u64, budget: Arc<MemoryBudget>) -> Self {
         let memory_max = usize::try_from(memory_max).unwrap_or(usize::MAX);
-        StoreLimiter { memory_max, memory_used: 0, table_elements_used: 0, budget, shortage: None }
+        StoreLimiter { memory_max, memory_used: 0, table_elements_used: 0, budget, exceeded_limit: None }
     }
 
     /// Returns the peak memory, which equals the current size because memories never shrink. Bytes.
@@ -52,11 +52,11 @@ impl ResourceLimiter for StoreLimiter {
     fn memory_growing(&mut self, current: usize, desired: usize, _maximum: Option<usize>) -> wasmtime::Result<bool> {
         let grown = desired.saturating_sub(current);
         if self.memory_used.saturating_add(grown) > self.memory_max {
-            self.shortage = Some(Shortage::Memory);
+            self.exceeded_limit = Some(ExceededLimit::Memory);
             return Ok(false);
         }
         if !self.budget.take(grown) {
-            self.shortage = Some(Shortage::HostMemory);
+            self.exceeded_limit = Some(ExceededLimit::HostMemory);
             return Ok(false);
         }
         self.memory_used += grown;
@@ -66,7 +66,7 @@ impl ResourceLimiter for StoreLimiter {
     fn table_growing(&mut self, current: usize, desired: usize, _maximum: Option<usize>) -> wasmtime::Result<bool> {
         let grown = desired.saturating_sub(current);
         if desired > TABLE_ELEMENTS_MAX || self.table_elements_used.saturating_add(grown) > TABLE_ELEMENTS_SUM_MAX {
-            self.shortage = Some(Shortage::Table);
+            self.exceeded_limit = Some(ExceededLimit::Table);
             return Ok(false);
         }
         self.table_elements_used += grown;
@@ -117,23 +117,23 @@ mod tests {
     use super::*;
 
     #[test]
-    fn memories_are_bounded_in_sum() {
+    fn the_limit_applies_to_the_sum_of_all_memories() {
         let mut limiter = StoreLimiter::new(100, MemoryBudget::new(1000));
 
         assert!(limiter.memory_growing(0, 60, None).unwrap());
         assert!(limiter.memory_growing(0, 40, None).unwrap());
         assert!(!limiter.memory_growing(40, 41, None).unwrap());
-        assert_eq!(limiter.shortage, Some(Shortage::Memory));
+        assert_eq!(limiter.exceeded_limit, Some(ExceededLimit::Memory));
     }
 
     #[test]
-    fn a_call_gives_its_memory_back_when_it_ends() {
+    fn a_call_releases_its_memory_when_it_ends() {
         let budget = MemoryBudget::new(100);
         let mut first = StoreLimiter::new(100, budget.clone());
         let mut second = StoreLimiter::new(100, budget);
         assert!(first.memory_growing(0, 80, None).unwrap());
         assert!(!second.memory_growing(0, 80, None).unwrap());
-        assert_eq!(second.shortage, Some(Shortage::HostMemory));
+        assert_eq!(second.exceeded_limit, Some(ExceededLimit::HostMemory));
 
         drop(first);
 

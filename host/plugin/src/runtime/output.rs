@@ -1,4 +1,8 @@
 //! Forwards a guest's stdout, stderr and `wasi:logging` calls to the relay's log.
+//!
+//! Each call has a budget of lines and bytes, and output beyond it is dropped. Two excerpts are
+//! kept: the *tail* of stderr, which goes into the error if the guest crashes, and the last logged
+//! lines, which go into the message's history.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -26,16 +30,16 @@ const TAIL_LINE_BYTES_MAX: usize = 1 << 10;
 const LAST_LINES_MAX: usize = 10;
 const LAST_LINE_BYTES_MAX: usize = 200;
 
-/// The attempt that the output belongs to.
+/// The fields of each log line, which say what attempt the output belongs to.
 #[derive(Clone)]
-pub(crate) struct CallFacts {
+pub(crate) struct LogFields {
     pub(crate) plugin: Arc<str>,
     /// `None` if the instance is only being validated. In a batch, the first message.
     pub(crate) claim: Option<Arc<Claim>>,
     pub(crate) has_many_messages: bool,
 }
 
-impl CallFacts {
+impl LogFields {
     fn topic(&self) -> &str {
         self.claim.as_ref().map_or("", |claim| &claim.message.topic)
     }
@@ -74,14 +78,16 @@ pub(crate) enum Level {
 pub(crate) struct GuestOutput(Arc<Mutex<State>>);
 
 struct State {
-    facts: CallFacts,
+    log_fields: LogFields,
     redactor: Redactor,
     bytes_left: u64,
     lines_left: u32,
     /// The log budget is exhausted, so nothing more is logged.
-    is_spent: bool,
+    is_over_budget: bool,
     is_stderr_muted: bool,
+    /// The bytes that were not logged.
     dropped: u64,
+    /// The unfinished last line of each stream.
     stdout: Vec<u8>,
     stderr: Vec<u8>,
     tail: VecDeque<String>,
@@ -89,13 +95,13 @@ struct State {
 }
 
 impl GuestOutput {
-    pub(crate) fn new(facts: CallFacts, limits: &Limits, redactor: Redactor) -> Self {
-        GuestOutput(Arc::new(Mutex::new(State::new(facts, limits, redactor))))
+    pub(crate) fn new(log_fields: LogFields, limits: &Limits, redactor: Redactor) -> Self {
+        GuestOutput(Arc::new(Mutex::new(State::new(log_fields, limits, redactor))))
     }
 
     /// Resets the state for another message. Streams that the guest has kept write to the new state.
-    pub(crate) fn renew(&self, facts: CallFacts, limits: &Limits, redactor: Redactor) {
-        *self.0.lock() = State::new(facts, limits, redactor);
+    pub(crate) fn renew(&self, log_fields: LogFields, limits: &Limits, redactor: Redactor) {
+        *self.0.lock() = State::new(log_fields, limits, redactor);
     }
 
     /// Keeps this call's stderr out of the log.
@@ -116,14 +122,15 @@ impl GuestOutput {
         let mut state = self.0.lock();
         let mut text = String::new();
         if !context.is_empty() {
-            text = format!("{}: ", cut(context, 128));
+            text = format!("{}: ", truncate(context, 128));
         }
-        text.push_str(cut(message, WRITE_BYTES_MAX));
-        state.dropped +=
-            (context.len() - cut(context, 128).len() + message.len() - cut(message, WRITE_BYTES_MAX).len()) as u64;
+        text.push_str(truncate(message, WRITE_BYTES_MAX));
+        let context_dropped = context.len() - truncate(context, 128).len();
+        let message_dropped = message.len() - truncate(message, WRITE_BYTES_MAX).len();
+        state.dropped += (context_dropped + message_dropped) as u64;
         for line in text.lines() {
             for piece in line.as_bytes().chunks(LINE_BYTES_MAX) {
-                state.line(Origin::Log(level), piece);
+                state.add_line(Origin::Log(level), piece);
             }
         }
     }
@@ -132,18 +139,18 @@ impl GuestOutput {
     pub(crate) fn finish(&self) {
         let mut state = self.0.lock();
         for origin in [Origin::Stdout, Origin::Stderr] {
-            let rest = std::mem::take(state.buffer(origin));
-            if !rest.is_empty() {
-                state.line(origin, &rest);
+            let unfinished = std::mem::take(state.buffer(origin));
+            if !unfinished.is_empty() {
+                state.add_line(origin, &unfinished);
             }
         }
         if state.dropped > 0 {
-            let State { facts, dropped, .. } = &*state;
+            let State { log_fields, dropped, .. } = &*state;
             warn!(
-                target: "guest", topic = facts.topic(), plugin = %facts.plugin, message.id = facts.message_id(),
-                attempt = facts.attempt(), dropped, "{dropped} bytes of output dropped"
+                target: "guest", topic = log_fields.topic(), plugin = %log_fields.plugin, message.id = log_fields.message_id(),
+                attempt = log_fields.attempt(), dropped, "{dropped} bytes of output dropped"
             );
-            metrics::counter!("outboxd_guest_output_dropped_bytes_total", "plugin" => facts.plugin.to_string())
+            metrics::counter!("outboxd_guest_output_dropped_bytes_total", "plugin" => log_fields.plugin.to_string())
                 .increment(*dropped);
         }
         state.dropped = 0;
@@ -157,15 +164,15 @@ impl GuestOutput {
     /// Returns the last lines that were logged. They are redacted again, since a later request may have revealed a
     /// credential in them.
     pub(crate) fn last_lines(&self) -> Option<String> {
-        let State { last_lines, redactor, is_spent, .. } = &*self.0.lock();
+        let State { last_lines, redactor, is_over_budget, .. } = &*self.0.lock();
         let lines = last_lines.iter().map(|line| safe_text(&redactor.redact(line), LAST_LINE_BYTES_MAX));
-        let note = is_spent.then(|| "(later lines exceeded limits.log_lines or limits.log_bytes)".to_owned());
+        let note = is_over_budget.then(|| "(later lines exceeded limits.log_lines or limits.log_bytes)".to_owned());
         Some(lines.chain(note).collect::<Vec<_>>().join("\n")).filter(|text| !text.is_empty())
     }
 
     fn write(&self, origin: Origin, mut bytes: &[u8]) {
         let mut state = self.0.lock();
-        if state.is_spent {
+        if state.is_over_budget {
             // Over budget, only the end of stderr is scanned, since it may contain a panic message.
             let end = if origin == Origin::Stderr { bytes.len().saturating_sub(LINE_BYTES_MAX) } else { bytes.len() };
             state.dropped += end as u64;
@@ -175,7 +182,7 @@ impl GuestOutput {
             let buffer = state.buffer(origin);
             if byte == b'\n' || buffer.len() >= LINE_BYTES_MAX {
                 let line = std::mem::take(buffer);
-                state.line(origin, &line);
+                state.add_line(origin, &line);
             }
             if byte != b'\n' {
                 state.buffer(origin).push(byte);
@@ -185,13 +192,13 @@ impl GuestOutput {
 }
 
 impl State {
-    fn new(facts: CallFacts, limits: &Limits, redactor: Redactor) -> Self {
+    fn new(log_fields: LogFields, limits: &Limits, redactor: Redactor) -> Self {
         State {
-            facts,
+            log_fields,
             redactor,
             bytes_left: limits.log_bytes,
             lines_left: limits.log_lines,
-            is_spent: false,
+            is_over_budget: false,
             is_stderr_muted: false,
             dropped: 0,
             stdout: vec![],
@@ -205,10 +212,11 @@ impl State {
         if origin == Origin::Stderr { &mut self.stderr } else { &mut self.stdout }
     }
 
-    fn line(&mut self, origin: Origin, bytes: &[u8]) {
-        let is_logged = !self.is_spent && self.lines_left > 0 && self.bytes_left >= bytes.len() as u64;
+    /// Logs one line if the budget allows, and adds it to the excerpts.
+    fn add_line(&mut self, origin: Origin, bytes: &[u8]) {
+        let is_logged = !self.is_over_budget && self.lines_left > 0 && self.bytes_left >= bytes.len() as u64;
         if !is_logged {
-            self.is_spent = true;
+            self.is_over_budget = true;
             self.dropped += bytes.len() as u64;
             // Keep updating the tail, so that a panic message still reaches the error after a flood of output.
             if origin != Origin::Stderr {
@@ -223,12 +231,12 @@ impl State {
             if self.tail.len() == TAIL_LINES_MAX {
                 self.tail.pop_front();
             }
-            self.tail.push_back(cut(&text, TAIL_LINE_BYTES_MAX).to_string());
+            self.tail.push_back(truncate(&text, TAIL_LINE_BYTES_MAX).to_string());
         }
         if is_logged && !(origin == Origin::Stderr && self.is_stderr_muted) {
             self.lines_left -= 1;
             self.bytes_left -= bytes.len() as u64;
-            emit(&self.facts, origin, &text);
+            emit(&self.log_fields, origin, &text);
             if self.last_lines.len() == LAST_LINES_MAX {
                 self.last_lines.pop_front();
             }
@@ -237,27 +245,27 @@ impl State {
     }
 }
 
-fn emit(facts: &CallFacts, origin: Origin, text: &str) {
-    macro_rules! say {
+fn emit(log_fields: &LogFields, origin: Origin, text: &str) {
+    macro_rules! log_at {
         ($level:ident, $stream:literal) => {
             $level!(
-                target: "guest", topic = facts.topic(), plugin = %facts.plugin, message.id = facts.message_id(),
-                attempt = facts.attempt(), stream = $stream, "{text}"
+                target: "guest", topic = log_fields.topic(), plugin = %log_fields.plugin, message.id = log_fields.message_id(),
+                attempt = log_fields.attempt(), stream = $stream, "{text}"
             )
         };
     }
     match origin {
-        Origin::Stdout => say!(info, "stdout"),
-        Origin::Stderr => say!(info, "stderr"),
-        Origin::Log(Level::Trace) => say!(trace, "log"),
-        Origin::Log(Level::Debug) => say!(debug, "log"),
-        Origin::Log(Level::Info) => say!(info, "log"),
-        Origin::Log(Level::Warn) => say!(warn, "log"),
-        Origin::Log(Level::Error) => say!(error, "log"),
+        Origin::Stdout => log_at!(info, "stdout"),
+        Origin::Stderr => log_at!(info, "stderr"),
+        Origin::Log(Level::Trace) => log_at!(trace, "log"),
+        Origin::Log(Level::Debug) => log_at!(debug, "log"),
+        Origin::Log(Level::Info) => log_at!(info, "log"),
+        Origin::Log(Level::Warn) => log_at!(warn, "log"),
+        Origin::Log(Level::Error) => log_at!(error, "log"),
     }
 }
 
-fn cut(text: &str, bytes_max: usize) -> &str {
+fn truncate(text: &str, bytes_max: usize) -> &str {
     &text[..text.floor_char_boundary(bytes_max)]
 }
 
@@ -310,7 +318,7 @@ mod tests {
 
     fn output(limits: Limits) -> GuestOutput {
         GuestOutput::new(
-            CallFacts { plugin: "p".into(), claim: None, has_many_messages: false },
+            LogFields { plugin: "p".into(), claim: None, has_many_messages: false },
             &limits,
             Redactor::default(),
         )

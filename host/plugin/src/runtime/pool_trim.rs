@@ -1,8 +1,9 @@
 //! Returns the memory of unused pool slots to the system.
 //!
-//! A slot keeps its last instance's pages, so that the next one needs no page faults. wasmtime never frees them, and has no
-//! function for it. So a thread goes through the unused slots about once a minute, least recently used first. A call puts its
-//! slot at the end of that list, so steady traffic keeps its pages.
+//! A slot keeps its last instance's pages, so that the next instance needs no page faults. wasmtime
+//! never frees those pages, and has no function for it. So a thread resets the unused slots about
+//! once a minute, least recently used first, with the workaround in [`free_oldest_slot`]. A call
+//! moves its slot to the end of that list, so steady traffic keeps its pages.
 
 use std::time::Duration;
 use std::{io, thread};
@@ -37,8 +38,8 @@ pub(super) fn start(engine: &Engine, calls: usize) -> io::Result<()> {
 
 struct Trimmer {
     calls: usize,
-    /// An idle relay stops trimming, but not as soon as the pool reports no memory. It doesn't count the heap of a plugin that
-    /// was unloaded.
+    /// The steps until an idle relay stops trimming. It continues for a few passes after the pool
+    /// reports no resident memory, because that figure omits the heap of an unloaded plugin.
     steps_left: u32,
 }
 
@@ -47,6 +48,7 @@ impl Trimmer {
         Trimmer { calls, steps_left: 0 }
     }
 
+    /// Frees a share of the unused slots, so that [`STEPS`] steps free them all.
     fn step(&mut self, engine: &Engine) -> wasmtime::Result<()> {
         let Some(pool) = engine.pooling_allocator_metrics() else { return Ok(()) };
         let has_memory = pool.unused_memory_bytes_resident() > 0;
@@ -59,7 +61,10 @@ impl Trimmer {
     }
 }
 
-/// Relies on three details of the pool. If wasmtime changes one, the memory stays and the test fails.
+/// Frees one slot's pages, by making a throwaway module take the slot and fail to start.
+///
+/// This relies on three details of the pool. If wasmtime changes one of them, the memory is not
+/// freed, and the tests below fail.
 ///
 /// 1. A new module gets the least recently used slot. If the list of unused slots isn't full yet, it adds an empty one.
 /// 2. A slot whose instance failed to start is mapped anew when the module is dropped.

@@ -2,16 +2,17 @@
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Reuse {
-    /// `instances.reuse`. The guest may remember earlier messages.
-    AsAsked(u32),
+    /// The manifest's `instances.reuse`. The guest may remember earlier messages.
+    Configured(u32),
     /// The default of a built-in plugin that keeps nothing between calls.
     Stateless,
 }
 
 impl Reuse {
+    /// Returns the most messages that one instance serves.
     pub(crate) fn messages(self) -> u32 {
         match self {
-            Reuse::AsAsked(messages) => messages,
+            Reuse::Configured(messages) => messages,
             Reuse::Stateless => 1000,
         }
     }

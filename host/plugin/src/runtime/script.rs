@@ -17,8 +17,8 @@ use wasmtime::component::{Component, Instance, Val};
 use self::bindings::Script;
 use self::bindings::exports::outboxd::script::engine::{Problem, Rejection};
 use super::call_state::CallState;
-use super::guest_code::{ENGINE, GuestCode};
-use super::shared::Sandbox;
+use super::guest_code::{ENGINE_EXPORT, GuestCode};
+use super::sandbox::Sandbox;
 use crate::limits::{Limits, MEMORY_BYTES_MAX};
 use crate::manifest::{Ceiling, Manifest};
 
@@ -29,7 +29,8 @@ mod bindings {
 /// The error for a source that is not a plugin.
 pub(crate) const NO_HANDLER: &str = "it does not export a handler; write \"export function handle(message) { … }\"";
 
-/// The functions that Wizer adds to a component to expose its memories and globals.
+/// The functions that expose a component's memories and globals. Wizer, the tool that takes
+/// snapshots of initialized components, adds them.
 const ACCESSORS: &str = "wasmtime:wizer/access";
 /// The limit for compiling a source, and for the top level of a bundle.
 const CPU_MAX: Duration = Duration::from_secs(30);
@@ -46,7 +47,7 @@ pub(crate) async fn compile(
     source_map: Option<String>,
     imports: &[u8],
 ) -> Result<Vec<u8>, String> {
-    let (code, name) = (without_grants(sandbox, engine, file, imports)?, file.to_owned());
+    let (code, name) = (link_without_grants(sandbox, engine, file, imports)?, file.to_owned());
     let compiled = code.with_instance(sandbox, move |store, instance| {
         async move {
             store.set_hostcall_fuel(MEMORY_BYTES_MAX as usize);
@@ -55,13 +56,14 @@ pub(crate) async fn compile(
         }
         .boxed()
     });
-    let compiled = compiled.await.map_err(|error| format!("it cannot be compiled: {}", without_keys(&error)))?;
+    let compiled = compiled.await.map_err(|error| format!("it cannot be compiled: {}", without_limit_hints(&error)))?;
     compiled.map_err(|rejection| describe(file, rejection))
 }
 
-/// Runs the top level as each delivery will, with the plugin's settings and limits. Other components have none to check.
+/// Runs a script's top-level code as each delivery will, with the plugin's settings and limits. It
+/// does nothing for a component that is not the JavaScript engine.
 pub(crate) async fn check(sandbox: &Arc<Sandbox>, code: &Arc<GuestCode>, file: &str) -> Result<(), String> {
-    if code.setup.script.is_empty() || code.component.get_export_index(None, ENGINE).is_none() {
+    if code.setup.script.is_empty() || code.component.get_export_index(None, ENGINE_EXPORT).is_none() {
         return Ok(());
     }
     let checked = code.with_instance(sandbox, |store, instance| {
@@ -90,7 +92,7 @@ pub(crate) async fn preload(
     file: &str,
     bytecode: &[u8],
 ) -> Result<EngineState, String> {
-    let code = without_grants(sandbox, engine.clone(), file, bytecode)?;
+    let code = link_without_grants(sandbox, engine.clone(), file, bytecode)?;
     let loaded = code.with_instance(sandbox, move |store, instance| {
         async move {
             let script = Script::new(&mut *store, &instance)?;
@@ -101,10 +103,11 @@ pub(crate) async fn preload(
         }
         .boxed()
     });
-    let loaded = loaded.await.map_err(|error| format!("its top-level code failed: {}", without_keys(&error)))?;
+    let loaded = loaded.await.map_err(|error| format!("its top-level code failed: {}", without_limit_hints(&error)))?;
     loaded.map_err(|rejection| describe(file, rejection))
 }
 
+/// Reads the engine's memories and globals through Wizer's accessors.
 async fn read_state(
     store: &mut Store<CallState>,
     engine: &Component,
@@ -138,7 +141,7 @@ async fn read_state(
 }
 
 /// Links the engine for work that precedes a manifest: no grants, no settings, and generous limits.
-fn without_grants(
+fn link_without_grants(
     sandbox: &Sandbox,
     engine: Arc<Component>,
     file: &str,
@@ -151,8 +154,8 @@ fn without_grants(
     GuestCode::link(sandbox, engine, bytecode, file, "", &manifest).map(Arc::new)
 }
 
-/// Removes the manifest's keys from an error about limits that no manifest can change.
-fn without_keys(error: &str) -> String {
+/// Removes hints such as "(limits.cpu)" from an error about limits that no manifest can change.
+fn without_limit_hints(error: &str) -> String {
     ["cpu", "memory", "deadline"].iter().fold(error.into(), |error, key| error.replace(&format!(" (limits.{key})"), ""))
 }
 
@@ -160,10 +163,10 @@ fn without_keys(error: &str) -> String {
 fn describe(file: &str, rejection: Rejection) -> String {
     let Rejection::Invalid(Problem { line, column, message }) = rejection else { return NO_HANDLER.into() };
     let message = redact::text_with_urls(&message).lines().map(str::trim).collect::<Vec<_>>().join(" ");
-    let place = match (line, column) {
+    let location = match (line, column) {
         (0, _) => String::new(),
         (_, 0) => format!("{file}:{line}: "),
         _ => format!("{file}:{line}:{column}: "),
     };
-    safe_text(&format!("{place}{message}"), 2 << 10)
+    safe_text(&format!("{location}{message}"), 2 << 10)
 }

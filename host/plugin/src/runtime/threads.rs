@@ -23,8 +23,8 @@ tokio::task_local! {
     static LOADING: ();
 }
 
-/// Makes the long calls of `load` run at normal priority. On a busy host they would otherwise starve, while messages wait
-/// for their plugin.
+/// Runs `load`, the loading of a plugin, so that its long calls keep their normal priority. On a
+/// busy host they would otherwise starve, while messages wait for the plugin.
 pub(crate) async fn while_loading<F: Future>(load: F) -> F::Output {
     LOADING.scope((), load).await
 }
@@ -77,7 +77,7 @@ impl GuestThreads {
     }
 
     /// Returns the runtime on which calls start. A call that is made from it does not switch threads.
-    pub(crate) fn begin_on(&self) -> Handle {
+    pub(crate) fn foreground_handle(&self) -> Handle {
         self.runtimes().foreground.handle().clone()
     }
 
@@ -93,7 +93,9 @@ impl GuestThreads {
     {
         let Runtimes { foreground, background, loading } = self.runtimes();
         let mut work = Some(pin_in_place(|| work(cpu.clone())));
-        let begun = poll_fn(move |cx| {
+        // Runs the call on the foreground threads. It returns `Ok` with the output, or `Err` with
+        // the unfinished call once that has used enough CPU time to move to the background.
+        let foreground_part = poll_fn(move |cx| {
             let Some(running) = &mut work else { return Poll::Pending };
             match running.as_mut().poll(cx) {
                 Poll::Ready(output) => Poll::Ready(Ok(output)),
@@ -101,21 +103,22 @@ impl GuestThreads {
                 Poll::Pending => Poll::Pending,
             }
         });
-        let begun = AssertUnwindSafe(begun).catch_unwind();
-        let is_here = Handle::try_current().is_ok_and(|here| here.id() == foreground.handle().id());
-        let begun = match is_here {
-            true => begun.await,
-            false => AbortOnDropHandle::new(foreground.spawn(begun)).await.map_err(|error| error.to_string())?,
+        let foreground_part = AssertUnwindSafe(foreground_part).catch_unwind();
+        let is_on_foreground = Handle::try_current().is_ok_and(|current| current.id() == foreground.handle().id());
+        let foreground_result = if is_on_foreground {
+            foreground_part.await
+        } else {
+            AbortOnDropHandle::new(foreground.spawn(foreground_part)).await.map_err(|error| error.to_string())?
         };
-        let (work, cpu) = match begun.map_err(|panic| panic_text(panic.as_ref()))? {
+        let (work, cpu) = match foreground_result.map_err(|panic| panic_text(panic.as_ref()))? {
             Ok(output) => return Ok(output),
-            Err(rest) => rest,
+            Err(unfinished) => unfinished,
         };
         cpu.start_waiting();
         let waker = Arc::new(MeteredWaker { cpu, task: AtomicWaker::new() });
-        let rest = LongWork { work, waker, foreground: foreground.handle().clone() };
+        let background_part = BackgroundCall { work, waker, foreground: foreground.handle().clone() };
         let threads = if LOADING.try_get().is_ok() { loading } else { background };
-        AbortOnDropHandle::new(threads.spawn(rest)).await.map_err(|error| error.to_string())
+        AbortOnDropHandle::new(threads.spawn(background_part)).await.map_err(|error| error.to_string())
     }
 
     fn runtimes(&self) -> &Runtimes {
@@ -123,21 +126,23 @@ impl GuestThreads {
     }
 }
 
-/// Builds a future on the heap. `Box::pin` would build it on the stack and copy it, and those of a call have kilobytes.
+/// Builds a future directly on the heap. `Box::pin` would build it on the stack and copy it, and a
+/// call's future is several kilobytes large.
 pub(super) fn pin_in_place<F>(build: impl FnOnce() -> F) -> Pin<Box<F>> {
     Box::into_pin(Box::write(Box::new_uninit(), build()))
 }
 
 /// The remainder of a call on the background threads. It enters the foreground runtime when it is polled or dropped, so
 /// that its timers and tasks are registered there.
-struct LongWork<F> {
+struct BackgroundCall<F> {
     /// `None` only during drop.
     work: Option<Pin<Box<F>>>,
     waker: Arc<MeteredWaker>,
     foreground: Handle,
 }
 
-/// Notes when a call is woken. From then on, it waits for the other long calls rather than for its target.
+/// Records when a call is woken. From then on it no longer waits for its target, but for a core
+/// that other long calls are using.
 struct MeteredWaker {
     cpu: Arc<CpuMeter>,
     task: AtomicWaker,
@@ -150,11 +155,11 @@ impl Wake for MeteredWaker {
     }
 }
 
-impl<F: Future> Future for LongWork<F> {
+impl<F: Future> Future for BackgroundCall<F> {
     type Output = F::Output;
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<F::Output> {
-        let LongWork { work, waker, foreground } = &mut *self;
+        let BackgroundCall { work, waker, foreground } = &mut *self;
         waker.task.register(cx.waker());
         waker.cpu.stop_waiting();
         let _foreground = foreground.enter();
@@ -165,7 +170,7 @@ impl<F: Future> Future for LongWork<F> {
     }
 }
 
-impl<F> Drop for LongWork<F> {
+impl<F> Drop for BackgroundCall<F> {
     fn drop(&mut self) {
         let _foreground = self.foreground.enter();
         self.work = None;
@@ -215,7 +220,7 @@ mod tests {
     async fn a_call_requested_on_the_guests_threads_stays_there_and_may_be_the_last_to_hold_them() {
         let threads = GuestThreads::start(1).unwrap();
 
-        let caller = threads.begin_on().spawn(async move {
+        let caller = threads.foreground_handle().spawn(async move {
             let asked_on = thread::current().id();
             let ran_on = threads.run(meter(), |_| async { thread::current().id() }).await;
             drop(threads);
@@ -233,7 +238,7 @@ mod tests {
 
         let from_elsewhere = threads.run(meter(), panics).await;
         let there = threads.clone();
-        let from_there = threads.begin_on().spawn(async move { there.run(meter(), panics).await }).await.unwrap();
+        let from_there = threads.foreground_handle().spawn(async move { there.run(meter(), panics).await }).await.unwrap();
 
         assert_eq!(from_elsewhere, Err::<(), _>("the host is wrong".into()));
         assert_eq!(from_there, Err("the host is wrong".into()));
@@ -279,23 +284,23 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_long_call_that_is_dropped_is_dropped_among_the_quick_threads() {
+    async fn an_aborted_long_call_is_dropped_in_the_foreground_runtime() {
         let threads = GuestThreads::start(1).unwrap();
         let (reports, reported) = mpsc::channel();
-        let is_patient = Arc::new(Notify::new());
-        let tell_patient = is_patient.clone();
+        let is_in_background = Arc::new(Notify::new());
+        let notify_in_background = is_in_background.clone();
         let call = threads.run(meter(), |cpu| async move {
             let _reports = ReportsDrop(reports);
             let meter = cpu.clone();
             cpu.measure(std::pin::pin!(async move { while !meter.is_long() {} })).await;
             tokio::task::yield_now().await;
-            tell_patient.notify_one();
+            notify_in_background.notify_one();
             std::future::pending::<()>().await
         });
 
         tokio::select! {
             ended = call => panic!("it ended: {ended:?}"),
-            () = is_patient.notified() => {}
+            () = is_in_background.notified() => {}
         }
 
         let dropped_in = reported.recv_timeout(Duration::from_secs(10)).unwrap();

@@ -1,5 +1,6 @@
-//! Interrupts CPU-bound guests by advancing the engine's epoch. It uses a dedicated thread, because a task would starve
-//! exactly when it is needed.
+//! Interrupts CPU-bound guests by advancing the engine's *epoch*, a counter that compiled guest
+//! code checks regularly. It uses a dedicated thread, because a task would starve exactly when it
+//! is needed.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};

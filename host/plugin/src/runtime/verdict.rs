@@ -1,4 +1,8 @@
 //! Decides a call's outcome from how it ended and from what the host observed.
+//!
+//! A [`Verdict`] has two parts. The outcome decides what happens to the message. The [`Evidence`]
+//! says what the call shows about the plugin version, so that a bad deploy can be told from a bad
+//! message.
 
 use std::time::Duration;
 
@@ -10,13 +14,15 @@ use super::bindings::outboxd::plugin::messages::Failure;
 use super::buffers::BUFFERED_BYTES_MAX;
 use super::call_state::Interrupt;
 use super::exception::starts_with_exception;
-use super::limiter::Shortage;
+use super::limiter::ExceededLimit;
 use crate::imports::halt::Halt;
 use crate::limits::Limits;
 
 /// How a call ended.
-pub(crate) enum Ended {
-    Answered(Result<(), Failure>),
+pub(crate) enum CallEnd {
+    /// The handler returned a success, a retry or a cancellation.
+    Returned(Result<(), Failure>),
+    /// The guest trapped or exited, or the host ended the call with an error.
     Failed(wasmtime::Error),
     /// The deadline passed while the guest was waiting for the host.
     TimedOut,
@@ -30,13 +36,13 @@ pub(crate) enum Ended {
 #[derive(Default)]
 pub(crate) struct Observations {
     pub(crate) interrupted: Option<Interrupt>,
-    pub(crate) shortage: Option<Shortage>,
+    pub(crate) exceeded_limit: Option<ExceededLimit>,
     /// The last thing that the host refused.
     pub(crate) refusal: Option<String>,
     /// What the relay lacked for a request, such as a token.
     pub(crate) unavailable: Option<String>,
     /// The guest made a request, saved a checkpoint, or asked to pause its key.
-    pub(crate) has_asked: bool,
+    pub(crate) has_acted: bool,
     /// The call may have changed something outside the relay.
     pub(crate) had_effects: bool,
     /// Every refusal was caused by this message, so another message would have succeeded.
@@ -44,11 +50,11 @@ pub(crate) struct Observations {
     /// The last network error.
     pub(crate) failure: Option<String>,
     /// The file and line at which an interpreter last reported itself.
-    pub(crate) place: Option<String>,
+    pub(crate) location: Option<String>,
     /// The last lines of stderr.
-    pub(crate) tail: String,
+    pub(crate) stderr_tail: String,
     /// The time that the call was allowed to take.
-    pub(crate) allowed: Duration,
+    pub(crate) time_limit: Duration,
 }
 
 /// What a call shows about the health of its plugin version.
@@ -57,9 +63,10 @@ pub(crate) enum Evidence {
     Success,
     /// The plugin itself failed.
     Fault,
-    /// It asked for a retry without any external cause, which suggests a wrong setting, a missing secret or a missing
-    /// grant. On a version that has never succeeded, this may count as a fault with this reason.
-    Unaided(Reason),
+    /// The plugin asked for a retry although no target had failed. That suggests a wrong setting, a
+    /// missing secret or a missing grant. On a version that has never succeeded, this may count as
+    /// a fault with this reason.
+    UnexplainedRetry(Reason),
     /// The target, the host or the relay may be at fault.
     None,
 }
@@ -72,11 +79,11 @@ pub(crate) struct Verdict {
 }
 
 /// Decides the outcome. The reason comes from the host's observations, so a guest cannot forge it.
-pub(crate) fn judge(ended: Ended, seen: &Observations, limits: &Limits) -> Verdict {
-    let mut verdict = classify(ended, seen, limits);
+pub(crate) fn judge(ended: CallEnd, observed: &Observations, limits: &Limits) -> Verdict {
+    let mut verdict = classify(ended, observed, limits);
     // A call that had effects uses an attempt, whoever is at fault. Otherwise it could be repeated without end.
     if let Outcome::Fault { reason, blame, .. } = &mut verdict.outcome
-        && seen.had_effects
+        && observed.had_effects
         && *reason != Reason::Interrupted
     {
         *blame = Blame::Message;
@@ -84,61 +91,63 @@ pub(crate) fn judge(ended: Ended, seen: &Observations, limits: &Limits) -> Verdi
     verdict
 }
 
-fn classify(ended: Ended, seen: &Observations, limits: &Limits) -> Verdict {
-    // However the guest reports it, even by cancelling, the message is not at fault.
-    if let Some(why) = &seen.unavailable
-        && matches!(ended, Ended::Answered(Err(_)) | Ended::Failed(_) | Ended::TimedOut)
+fn classify(ended: CallEnd, observed: &Observations, limits: &Limits) -> Verdict {
+    // The relay lacked something for a request, such as a token. That is not the message's fault,
+    // however the guest reports it, even by cancelling.
+    if let Some(why) = &observed.unavailable
+        && matches!(ended, CallEnd::Returned(Err(_)) | CallEnd::Failed(_) | CallEnd::TimedOut)
     {
         return host_fault(Reason::Denied, why.clone());
     }
     match ended {
-        Ended::Answered(Ok(())) => Verdict { outcome: Outcome::Success, evidence: Evidence::Success },
-        Ended::Answered(Err(Failure::Retry(retry))) => {
+        CallEnd::Returned(Ok(())) => Verdict { outcome: Outcome::Success, evidence: Evidence::Success },
+        CallEnd::Returned(Err(Failure::Retry(retry))) => {
             let after = retry.after_ms.map(Duration::from_millis);
             let evidence = match after {
-                _ if seen.message_is_to_blame => Evidence::None,
-                None if seen.refusal.is_some() => Evidence::Unaided(Reason::Denied),
-                None if !seen.has_asked => Evidence::Unaided(Reason::Retry),
+                _ if observed.message_is_to_blame => Evidence::None,
+                None if observed.refusal.is_some() => Evidence::UnexplainedRetry(Reason::Denied),
+                None if !observed.has_acted => Evidence::UnexplainedRetry(Reason::Retry),
                 _ => Evidence::None,
             };
-            Verdict { outcome: Outcome::Retry { error: seen.explain(&retry.reason), after }, evidence }
+            Verdict { outcome: Outcome::Retry { error: observed.explain(&retry.reason), after }, evidence }
         }
-        Ended::Answered(Err(Failure::Cancel(reason))) => {
-            without_evidence(Outcome::Cancel { error: seen.explain(&reason) })
+        CallEnd::Returned(Err(Failure::Cancel(reason))) => {
+            without_evidence(Outcome::Cancel { error: observed.explain(&reason) })
         }
-        Ended::TimedOut => deadline(seen),
-        Ended::Stopped => interrupted(),
-        Ended::Panicked(what) => {
-            host_fault(Reason::Panic, format!("outboxd itself panicked during the call, please report it: {what}"))
+        CallEnd::TimedOut => deadline_exceeded(observed),
+        CallEnd::Stopped => interrupted(),
+        CallEnd::Panicked(description) => {
+            host_fault(Reason::Panic, format!("outboxd itself panicked during the call, please report it: {description}"))
         }
-        Ended::Failed(error) => failed(&error, seen, limits),
+        CallEnd::Failed(error) => classify_error(&error, observed, limits),
     }
 }
 
-fn failed(error: &wasmtime::Error, seen: &Observations, limits: &Limits) -> Verdict {
-    if seen.shortage == Some(Shortage::HostMemory) {
+/// Decides the verdict on a call that ended with an error instead of returning.
+fn classify_error(error: &wasmtime::Error, observed: &Observations, limits: &Limits) -> Verdict {
+    if observed.exceeded_limit == Some(ExceededLimit::HostMemory) {
         return host_fault(Reason::Overload, "the memory limit for all plugins together is reached".into());
     }
     let trap = error.downcast_ref::<Trap>();
     if trap == Some(&Trap::Interrupt) {
-        return match seen.interrupted {
+        return match observed.interrupted {
             Some(Interrupt::Stop) => interrupted(),
-            Some(Interrupt::Deadline) => deadline(seen),
+            Some(Interrupt::Deadline) => deadline_exceeded(observed),
             Some(Interrupt::Replaced) => {
                 host_fault(Reason::Overload, "its plugin was replaced while the call waited for a CPU core".into())
             }
             Some(Interrupt::Buffers) => {
                 let limit = BUFFERED_BYTES_MAX >> 20;
-                let what = format!("holds more than {limit} MiB of headers and requests that it does not send");
-                plugin_fault(Reason::Memory, seen, format!("{what}{}", failed_function(error)))
+                let description = format!("holds more than {limit} MiB of headers and requests that it does not send");
+                plugin_fault(Reason::Memory, observed, format!("{description}{}", failed_function(error)))
             }
             Some(Interrupt::Cpu) | None => {
-                let advice = |place| format!(", last seen at {place}; end the loop, or raise the limit");
-                let place = seen.place.as_ref().map_or_else(|| failed_function(error), advice);
+                let advice = |location| format!(", last seen at {location}; end the loop, or raise the limit");
+                let location = observed.location.as_ref().map_or_else(|| failed_function(error), advice);
                 plugin_fault(
                     Reason::Cpu,
-                    seen,
-                    format!("spent its CPU budget of {} (limits.cpu){place}", human(limits.cpu)),
+                    observed,
+                    format!("spent its CPU budget of {} (limits.cpu){location}", format_duration_ms(limits.cpu)),
                 )
             }
         };
@@ -146,8 +155,8 @@ fn failed(error: &wasmtime::Error, seen: &Observations, limits: &Limits) -> Verd
     if let Some(halt) = error.downcast_ref::<Halt>() {
         let error = halt.to_string();
         return match halt {
-            Halt::Denied(_) => plugin_fault(Reason::Denied, seen, error),
-            Halt::OverLimit(_) => without_evidence(plugin_fault(Reason::Denied, seen, error).outcome),
+            Halt::Denied(_) => plugin_fault(Reason::Denied, observed, error),
+            Halt::OverLimit(_) => without_evidence(plugin_fault(Reason::Denied, observed, error).outcome),
             Halt::TooManyHops(_) => without_evidence(Outcome::Refused { reason: Reason::Denied, error }),
             Halt::Unavailable(_) => host_fault(Reason::Overload, error),
             Halt::LeaseLost => interrupted(),
@@ -159,8 +168,8 @@ fn failed(error: &wasmtime::Error, seen: &Observations, limits: &Limits) -> Verd
     if let Some(bug) = error.downcast_ref::<WasmtimeBug>() {
         return host_fault(Reason::Panic, format!("the sandbox has a bug, please report it: {bug}"));
     }
-    let what = match (trap, error.downcast_ref::<I32Exit>()) {
-        _ if is_exception(error, seen) => String::new(),
+    let description = match (trap, error.downcast_ref::<I32Exit>()) {
+        _ if is_exception(error, observed) => String::new(),
         (_, Some(I32Exit(code))) => format!("called exit({code}) before returning"),
         _ if error.root_cause().to_string().contains("fuel allocated for hostcalls") => {
             format!("passed more than {} MiB to the relay at once (limits.upload)", limits.upload.div_ceil(1 << 20))
@@ -168,40 +177,41 @@ fn failed(error: &wasmtime::Error, seen: &Observations, limits: &Limits) -> Verd
         (Some(trap), _) => format!("{trap}{}", failed_function(error)),
         _ => format!("{}{}", error.root_cause(), failed_function(error)),
     };
-    let and_what = if what.is_empty() { String::new() } else { format!("; {what}") };
-    match seen.shortage {
-        Some(Shortage::Memory) => {
+    let suffix = if description.is_empty() { String::new() } else { format!("; {description}") };
+    match observed.exceeded_limit {
+        Some(ExceededLimit::Memory) => {
             let limit = limits.memory >> 20;
             plugin_fault(
                 Reason::Memory,
-                seen,
-                format!("asked for more than its {limit} MiB of memory (limits.memory){and_what}"),
+                observed,
+                format!("asked for more than its {limit} MiB of memory (limits.memory){suffix}"),
             )
         }
-        Some(Shortage::Table) => {
-            plugin_fault(Reason::Memory, seen, format!("asked for larger tables than any plugin may have{and_what}"))
+        Some(ExceededLimit::Table) => {
+            plugin_fault(Reason::Memory, observed, format!("asked for larger tables than any plugin may have{suffix}"))
         }
-        Some(Shortage::HostMemory) => host_fault(Reason::Overload, what),
-        None if seen.refusal.is_some() => plugin_fault(Reason::Denied, seen, what),
-        None => plugin_fault(Reason::Trap, seen, what),
+        Some(ExceededLimit::HostMemory) => host_fault(Reason::Overload, description),
+        None if observed.refusal.is_some() => plugin_fault(Reason::Denied, observed, description),
+        None => plugin_fault(Reason::Trap, observed, description),
     }
 }
 
-/// Returns whether the guest's language ended the call, after it had printed an exception or a panic. How it did so says
-/// nothing to the plugin's author.
-pub(crate) fn is_exception(error: &wasmtime::Error, seen: &Observations) -> bool {
+/// Returns whether the guest's language runtime ended the call after it had printed an exception or
+/// a panic. The exit code or trap is then left out of the error, since it wouldn't help the
+/// plugin's author.
+pub(crate) fn is_exception(error: &wasmtime::Error, observed: &Observations) -> bool {
     match error.downcast_ref::<I32Exit>() {
-        Some(I32Exit(code)) => *code != 0 && !seen.tail.is_empty(),
+        Some(I32Exit(code)) => *code != 0 && !observed.stderr_tail.is_empty(),
         None => {
-            error.downcast_ref::<Trap>() == Some(&Trap::UnreachableCodeReached) && starts_with_exception(&seen.tail)
+            error.downcast_ref::<Trap>() == Some(&Trap::UnreachableCodeReached) && starts_with_exception(&observed.stderr_tail)
         }
     }
 }
 
 impl Observations {
     /// Appends the host's refusal and network error to the guest's message.
-    fn explain(&self, words: &str) -> String {
-        let mut text = words.to_string();
+    fn explain(&self, message: &str) -> String {
+        let mut text = message.to_string();
         for fact in [&self.refusal, &self.failure].into_iter().flatten() {
             // The guest may already have quoted the host's error.
             let known = fact.strip_prefix("denied: ").unwrap_or(fact);
@@ -218,19 +228,20 @@ fn without_evidence(outcome: Outcome) -> Verdict {
 }
 
 /// Builds a plugin fault. The end of stderr comes first, since it contains the panic message.
-fn plugin_fault(reason: Reason, seen: &Observations, what: String) -> Verdict {
+fn plugin_fault(reason: Reason, observed: &Observations, description: String) -> Verdict {
     let text =
-        if seen.tail.is_empty() || what.is_empty() { what + &seen.tail } else { format!("{}\n{what}", seen.tail) };
-    let outcome = Outcome::Fault { reason, error: seen.explain(&text), blame: Blame::Message };
-    let is_known = seen.message_is_to_blame && matches!(reason, Reason::Denied | Reason::Trap);
-    Verdict { outcome, evidence: if is_known { Evidence::None } else { Evidence::Fault } }
+        if observed.stderr_tail.is_empty() || description.is_empty() { description + &observed.stderr_tail } else { format!("{}\n{description}", observed.stderr_tail) };
+    let outcome = Outcome::Fault { reason, error: observed.explain(&text), blame: Blame::Message };
+    let is_caused_by_message = observed.message_is_to_blame && matches!(reason, Reason::Denied | Reason::Trap);
+    Verdict { outcome, evidence: if is_caused_by_message { Evidence::None } else { Evidence::Fault } }
 }
 
-fn deadline(seen: &Observations) -> Verdict {
-    let error = seen.explain(&format!("did not respond within {} (limits.deadline)", human(seen.allowed)));
+fn deadline_exceeded(observed: &Observations) -> Verdict {
+    let error = observed.explain(&format!("did not respond within {} (limits.deadline)", format_duration_ms(observed.time_limit)));
     without_evidence(Outcome::Fault { reason: Reason::Deadline, error, blame: Blame::Message })
 }
 
+/// The verdict on a call that the relay has stopped.
 pub(crate) fn interrupted() -> Verdict {
     host_fault(
         Reason::Interrupted,
@@ -244,7 +255,7 @@ fn host_fault(reason: Reason, error: String) -> Verdict {
 
 /// Names the function that failed: the first frame that is not part of the language's panic handling.
 fn failed_function(error: &wasmtime::Error) -> String {
-    const MACHINERY: [&str; 9] = [
+    const PANIC_HANDLING: [&str; 9] = [
         "panic",
         "abort",
         "rust_begin_unwind",
@@ -261,14 +272,14 @@ fn failed_function(error: &wasmtime::Error) -> String {
         shown.lines().filter_map(|line| line.split_once(" - ").map(|(_, name)| name.trim())).collect();
     let mut named = names.iter().filter(|name| !name.contains("<unknown>") && !name.contains("<wasm function"));
     let first = named.clone().next();
-    let telling = named.find(|name| !MACHINERY.iter().any(|word| name.contains(word)));
-    match telling.or(first) {
+    let informative = named.find(|name| !PANIC_HANDLING.iter().any(|word| name.contains(word)));
+    match informative.or(first) {
         Some(name) => format!(" in {}", safe_text(name.rsplit_once('!').map_or(name, |(_, function)| function), 200)),
         None => String::new(),
     }
 }
 
-fn human(duration: Duration) -> String {
+fn format_duration_ms(duration: Duration) -> String {
     // Truncate to milliseconds, since the remaining time of a deadline has nanosecond noise.
     humantime::format_duration(Duration::from_millis(u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)))
         .to_string()
@@ -279,16 +290,16 @@ mod tests {
     use super::*;
     use crate::runtime::bindings::outboxd::plugin::messages::Retry;
 
-    fn judged(ended: Ended, seen: &Observations) -> (Reason, String, Evidence) {
-        let verdict = judge(ended, seen, &Limits::default());
+    fn fault_of(ended: CallEnd, observed: &Observations) -> (Reason, String, Evidence) {
+        let verdict = judge(ended, observed, &Limits::default());
         match verdict.outcome {
             Outcome::Fault { reason, error, .. } => (reason, error, verdict.evidence),
             other => panic!("{other:?}"),
         }
     }
 
-    fn trapped(trap: Trap) -> Ended {
-        Ended::Failed(trap.into())
+    fn trapped(trap: Trap) -> CallEnd {
+        CallEnd::Failed(trap.into())
     }
 
     #[test]
@@ -300,51 +311,51 @@ mod tests {
             (Interrupt::Stop, Reason::Interrupted, Evidence::None),
             (Interrupt::Buffers, Reason::Memory, Evidence::Fault),
         ] {
-            let seen = Observations { interrupted: Some(interrupt), ..Observations::default() };
-            let (seen_reason, _, seen_evidence) = judged(trapped(Trap::Interrupt), &seen);
-            assert_eq!((seen_reason, seen_evidence), (reason, evidence));
+            let observed = Observations { interrupted: Some(interrupt), ..Observations::default() };
+            let (actual_reason, _, actual_evidence) = fault_of(trapped(Trap::Interrupt), &observed);
+            assert_eq!((actual_reason, actual_evidence), (reason, evidence));
         }
     }
 
     #[test]
-    fn a_trap_after_a_refused_growth_is_memory_and_after_a_refused_request_denied() {
-        let grown = Observations { shortage: Some(Shortage::Memory), ..Observations::default() };
+    fn the_reason_for_a_trap_is_the_memory_or_request_that_was_refused_before() {
+        let grown = Observations { exceeded_limit: Some(ExceededLimit::Memory), ..Observations::default() };
         let refused = Observations { refusal: Some("denied: no".into()), ..Observations::default() };
 
-        assert_eq!(judged(trapped(Trap::UnreachableCodeReached), &grown).0, Reason::Memory);
-        assert_eq!(judged(trapped(Trap::UnreachableCodeReached), &refused).0, Reason::Denied);
-        assert_eq!(judged(trapped(Trap::UnreachableCodeReached), &Observations::default()).0, Reason::Trap);
+        assert_eq!(fault_of(trapped(Trap::UnreachableCodeReached), &grown).0, Reason::Memory);
+        assert_eq!(fault_of(trapped(Trap::UnreachableCodeReached), &refused).0, Reason::Denied);
+        assert_eq!(fault_of(trapped(Trap::UnreachableCodeReached), &Observations::default()).0, Reason::Trap);
     }
 
     #[test]
-    fn a_retry_without_any_target_counts_against_the_version_unless_it_names_its_time() {
-        let evidence = |after_ms, has_asked, refusal: Option<&str>| {
-            let seen = Observations { has_asked, refusal: refusal.map(str::to_owned), ..Observations::default() };
+    fn a_retry_without_a_request_counts_against_the_version_unless_it_has_a_delay() {
+        let evidence = |after_ms, has_acted, refusal: Option<&str>| {
+            let observed = Observations { has_acted, refusal: refusal.map(str::to_owned), ..Observations::default() };
             let retry = Failure::Retry(Retry { reason: "later".into(), after_ms });
-            judge(Ended::Answered(Err(retry)), &seen, &Limits::default()).evidence
+            judge(CallEnd::Returned(Err(retry)), &observed, &Limits::default()).evidence
         };
 
         assert_eq!(evidence(None, true, None), Evidence::None);
-        assert_eq!(evidence(None, false, None), Evidence::Unaided(Reason::Retry));
-        assert_eq!(evidence(None, true, Some("denied: no")), Evidence::Unaided(Reason::Denied));
+        assert_eq!(evidence(None, false, None), Evidence::UnexplainedRetry(Reason::Retry));
+        assert_eq!(evidence(None, true, Some("denied: no")), Evidence::UnexplainedRetry(Reason::Denied));
         assert_eq!(evidence(Some(5), false, None), Evidence::None);
     }
 
     #[test]
     fn no_failure_after_a_missing_token_uses_an_attempt() {
-        let seen = Observations { unavailable: Some("no token".into()), ..Observations::default() };
-        let outcome = |ended| judge(ended, &seen, &Limits::default()).outcome;
+        let observed = Observations { unavailable: Some("no token".into()), ..Observations::default() };
+        let outcome = |ended| judge(ended, &observed, &Limits::default()).outcome;
         let released = Outcome::Fault { reason: Reason::Denied, error: "no token".into(), blame: Blame::Host };
 
-        assert_eq!(outcome(Ended::Answered(Err(Failure::Cancel("denied".into())))), released);
+        assert_eq!(outcome(CallEnd::Returned(Err(Failure::Cancel("denied".into())))), released);
         assert_eq!(outcome(trapped(Trap::UnreachableCodeReached)), released);
-        assert_eq!(outcome(Ended::TimedOut), released);
-        assert_eq!(outcome(Ended::Answered(Ok(()))), Outcome::Success);
+        assert_eq!(outcome(CallEnd::TimedOut), released);
+        assert_eq!(outcome(CallEnd::Returned(Ok(()))), Outcome::Success);
     }
 
     #[test]
     fn exit_is_never_a_success() {
-        let (reason, error, _) = judged(Ended::Failed(I32Exit(0).into()), &Observations::default());
+        let (reason, error, _) = fault_of(CallEnd::Failed(I32Exit(0).into()), &Observations::default());
 
         assert_eq!(reason, Reason::Trap);
         assert_eq!(error, "called exit(0) before returning");
@@ -352,35 +363,35 @@ mod tests {
 
     #[test]
     fn an_exception_or_a_panic_is_the_whole_error() {
-        for (tail, ended) in [
+        for (stderr_tail, ended) in [
             ("thread 'x' panicked at src/lib.rs:3:5:\nboom", trapped(Trap::UnreachableCodeReached)),
-            ("TypeError: no total\n    at handle (crm.ts:4)", Ended::Failed(I32Exit(1).into())),
+            ("TypeError: no total\n    at handle (crm.ts:4)", CallEnd::Failed(I32Exit(1).into())),
         ] {
-            let (reason, error, _) = judged(ended, &Observations { tail: tail.into(), ..Observations::default() });
+            let (reason, error, _) = fault_of(ended, &Observations { stderr_tail: stderr_tail.into(), ..Observations::default() });
 
-            assert_eq!((reason, &*error), (Reason::Trap, tail));
+            assert_eq!((reason, &*error), (Reason::Trap, stderr_tail));
         }
     }
 
     #[test]
     fn a_call_with_effects_uses_an_attempt_unless_the_relay_stopped_it() {
-        let seen = Observations { had_effects: true, unavailable: Some("no token".into()), ..Observations::default() };
-        let blame = |ended| match judge(ended, &seen, &Limits::default()).outcome {
+        let observed = Observations { had_effects: true, unavailable: Some("no token".into()), ..Observations::default() };
+        let blame = |ended| match judge(ended, &observed, &Limits::default()).outcome {
             Outcome::Fault { blame, .. } => blame,
             other => panic!("{other:?}"),
         };
 
-        let blamed = [Ended::TimedOut, Ended::Panicked("bug".into()), Ended::Stopped].map(blame);
+        let blamed = [CallEnd::TimedOut, CallEnd::Panicked("bug".into()), CallEnd::Stopped].map(blame);
 
         assert_eq!(blamed, [Blame::Message, Blame::Message, Blame::Host]);
     }
 
     #[test]
-    fn a_refusal_is_added_to_the_guests_words_once() {
-        let seen = Observations { refusal: Some("denied: https://a is not granted".into()), ..Observations::default() };
+    fn a_refusal_is_added_to_the_guests_error_once() {
+        let observed = Observations { refusal: Some("denied: https://a is not granted".into()), ..Observations::default() };
         let retry =
-            |reason: &str| Ended::Answered(Err(Failure::Retry(Retry { reason: reason.into(), after_ms: None })));
-        let error = |ended| match judge(ended, &seen, &Limits::default()).outcome {
+            |reason: &str| CallEnd::Returned(Err(Failure::Retry(Retry { reason: reason.into(), after_ms: None })));
+        let error = |ended| match judge(ended, &observed, &Limits::default()).outcome {
             Outcome::Retry { error, .. } => error,
             other => panic!("{other:?}"),
         };

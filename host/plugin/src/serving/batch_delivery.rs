@@ -1,5 +1,13 @@
-//! Delivers one batch. If its call fails as a whole and had no effect, the halves are called again until the bad message is
-//! alone. If it may have had an effect, its messages use an attempt, and get smaller batches for the next one.
+//! Delivers one batch, and keeps a single bad message from failing the others.
+//!
+//! If the call fails as a whole, what happens depends on whether it can be repeated safely:
+//!
+//! - If it had no effect, the batch is split in halves, and each half is called again within the
+//!   same attempt. This *search* continues until the bad message is alone. It gives up once three
+//!   messages in a row have failed alone, since the plugin or its target is then the likelier
+//!   cause.
+//! - If it may have had an effect, its messages use an attempt, and get smaller batches for the
+//!   next one.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -16,30 +24,34 @@ use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::task_tracker::TaskTrackerToken;
 
-use super::called::Called;
+use super::attempt_result::AttemptResult;
 use super::version::Version;
-use crate::runtime::batch::{BatchReport, Judged};
+use crate::runtime::batch::{BatchReport, MessageReport};
 use crate::runtime::call::Report;
 use crate::runtime::verdict::interrupted;
 use crate::runtime::{Evidence, Sandbox};
 
-/// A call that starts later than this after its batch was opened leaves out the messages that were cancelled meanwhile.
+/// If a call starts later than this after its batch was opened, the database is first asked which
+/// of its messages were cancelled in the meantime.
 const UNCHECKED_WAIT_MAX: Duration = Duration::from_millis(200);
 
-/// A message in a batch, whose attempt waits for the response.
+/// A message in a batch. Its attempt waits until a result is sent to `respond`.
 pub(super) struct Member {
     pub(super) claim: Arc<Claim>,
     pub(super) past: Past,
     pub(super) control: CallControl,
-    pub(super) respond: oneshot::Sender<Called>,
+    pub(super) respond: oneshot::Sender<AttemptResult>,
+    /// Lets the relay count the results of this batch that it has not yet received.
     pub(super) returning: TaskTrackerToken,
-    /// The retry of a whole batch that would have used its last attempt. It stands if the search gives up.
-    pub(super) last_retry: Option<Box<(Judged, Arc<Report>)>>,
+    /// Set if the whole batch got a retry in this message's final attempt. The message is called
+    /// again in a smaller batch, and this result is used only if the search gives up.
+    pub(super) last_retry: Option<Box<(MessageReport, Arc<Report>)>>,
 }
 
-/// Responds to every member.
+/// Delivers a batch, and sends each member its result.
 pub(super) async fn deliver(sandbox: &Arc<Sandbox>, version: &Version, mut members: Vec<Member>, opened: Instant) {
-    // The same messages then always make the same call, with the same idempotency key.
+    // Sorting means that the same messages always make the same call, with the same idempotency
+    // key.
     members.sort_by_cached_key(|member| member.claim.message.shown_id());
     let bisection = Bisection::new(members);
     let mut delivery =
@@ -53,118 +65,132 @@ pub(super) async fn deliver(sandbox: &Arc<Sandbox>, version: &Version, mut membe
     delivery.finish();
 }
 
-/// The members all belong to one outbox.
+/// Removes and releases the members that a producer has cancelled. All members belong to one
+/// outbox.
 async fn release_cancelled(members: &mut Vec<Member>) {
     let Some(outbox) = members.first().and_then(|member| member.control.checkpoints.clone()) else { return };
     let cancelled = outbox.cancelled(members.iter().map(|member| member.claim.message.id).collect()).await;
     for member in members.extract_if(.., |member| cancelled.contains(&member.claim.message.id)) {
         let error = "it was cancelled while its batch waited".into();
-        member.respond(Called::without_call(Outcome::Fault { reason: Reason::Interrupted, error, blame: Blame::Host }));
+        member.respond(AttemptResult::without_call(Outcome::Fault { reason: Reason::Interrupted, error, blame: Blame::Host }));
     }
 }
 
+/// The state of one batch's delivery, which may take several calls.
 struct Delivery<'a> {
     sandbox: &'a Arc<Sandbox>,
     version: &'a Version,
     bisection: Bisection<Member>,
     /// The messages that failed alone. They are recorded last, when it is known whether the plugin delivers others.
-    isolated: Vec<(Member, Judged, Arc<Report>)>,
+    isolated: Vec<(Member, MessageReport, Arc<Report>)>,
     has_succeeded: bool,
     has_split: bool,
 }
 
 impl Delivery<'_> {
+    /// Calls the plugin with the batch or a part of it. Each member then either gets its result, or
+    /// is kept for a further call or for [`Self::finish`].
     async fn call(&mut self, mut part: Vec<Member>) {
         for stopped in part.extract_if(.., |member| member.control.stop.is_cancelled()) {
-            stopped.respond(Called::without_call(interrupted().outcome));
+            stopped.respond(AttemptResult::without_call(interrupted().outcome));
         }
         let gate = part.first().and_then(|member| member.control.batch_gate.clone());
         let _permit = match OptionFuture::from(gate.as_ref().map(|gate| gate.enter(part.len()))).await {
-            Some(Err(outcome)) => return self.postpone(part, || Called::without_call(outcome.clone())),
+            Some(Err(outcome)) => return self.postpone(part, || AttemptResult::without_call(outcome.clone())),
             permit => permit,
         };
-        let Some(called) = call_until_stopped(self.sandbox, self.version, &part).await else { return };
-        let BatchReport { mut call, each, needs_split, is_repeatable } = match called {
+        let Some(batch_result) = call_until_stopped(self.sandbox, self.version, &part).await else { return };
+        let BatchReport { mut call, per_message, needs_split, is_repeatable } = match batch_result {
             Ok(report) if report.call.paced.is_held_back() => {
-                return self.postpone(part, || Called::held_back(report.call.paced));
+                return self.postpone(part, || AttemptResult::held_back(report.call.paced));
             }
             Ok(report) => report,
             Err(error) => {
                 tracing::error!("a batch of {} messages: {error}", part.len());
                 let outcome = Outcome::Fault { reason: Reason::Panic, error, blame: Blame::Host };
-                return part.into_iter().for_each(|member| member.respond(Called::without_call(outcome.clone())));
+                return part.into_iter().for_each(|member| member.respond(AttemptResult::without_call(outcome.clone())));
             }
         };
         // The handler has returned an outcome for each message, so those that failed were not stored.
-        if call.paced == Paced::PartlyThrottled && each.iter().any(|judged| judged.verdict.outcome == Outcome::Success)
+        if call.paced == Paced::PartlyThrottled && per_message.iter().any(|message_report| message_report.verdict.outcome == Outcome::Success)
         {
             call.paced = Paced::Throttled;
         }
         let (version, call, count) = (self.version, Arc::new(call), part.len());
-        version.usage.note(&part[0].claim.message.topic, call.cpu, call.memory);
+        version.usage.record(&part[0].claim.message.topic, call.cpu, call.memory);
         counter!("outboxd_batch_calls_total", "plugin" => version.name.to_string()).increment(1);
         counter!("outboxd_batch_messages_total", "plugin" => version.name.to_string()).increment(count as u64);
         let (delivered, failed): (Vec<_>, Vec<_>) =
-            part.into_iter().zip(each).partition(|(_, judged)| judged.verdict.outcome == Outcome::Success);
+            part.into_iter().zip(per_message).partition(|(_, message_report)| message_report.verdict.outcome == Outcome::Success);
         if !delivered.is_empty() {
             self.has_succeeded = true;
             self.bisection.succeeded();
         }
         // Successes come first, so that the plugin's health counts them before it judges the failures.
-        delivered.into_iter().for_each(|(member, judged)| member.record(version, judged, &call, count));
+        delivered.into_iter().for_each(|(member, message_report)| member.record(version, message_report, &call, count));
         // If the handler reports a refusal that its only message caused, the plugin and the target are working.
         let has_returned = call.verdict.outcome == Outcome::Success && call.target != Target::Failed;
-        let is_explained = |judged: &Judged| has_returned && judged.verdict.evidence == Evidence::None;
+        let is_explained = |message_report: &MessageReport| has_returned && message_report.verdict.evidence == Evidence::None;
         if count > 1 && (call.paced != Paced::No || !is_repeatable) && needs_split {
+            // One message may have caused the failure, but the call can't be repeated now.
             retry_smaller(version, failed, &call, count);
         } else if !needs_split
             && is_repeatable
             && call.paced == Paced::No
             && is_retried_as_a_whole(&failed, &call, count)
         {
-            self.isolate_last_attempts(failed, call);
-        } else if !needs_split || (count == 1 && failed.iter().all(|(_, judged)| is_explained(judged))) {
-            failed.into_iter().for_each(|(member, judged)| member.record(version, judged, &call, count));
+            // The handler asked to retry all messages, and the call is safe to repeat.
+            self.isolate_final_attempts(failed, call);
+        } else if !needs_split || (count == 1 && failed.iter().all(|(_, message_report)| is_explained(message_report))) {
+            // Splitting the batch wouldn't change these results.
+            failed.into_iter().for_each(|(member, message_report)| member.record(version, message_report, &call, count));
         } else if count > 1 {
+            // One message may have caused the failure, and the call is safe to repeat.
             self.split(failed, count);
-        } else if let Some((member, judged)) = failed.into_iter().next() {
-            // An exception before any request is cheap, so the search continues past any number of them.
-            if call.had_effects || !matches!(judged.verdict.outcome, Outcome::Fault { reason: Reason::Trap, .. }) {
+        } else if let Some((member, message_report)) = failed.into_iter().next() {
+            // The search has found a message that fails alone. An exception before any request is
+            // cheap, so it doesn't count toward giving up.
+            if call.had_effects || !matches!(message_report.verdict.outcome, Outcome::Fault { reason: Reason::Trap, .. }) {
                 self.bisection.failed_alone();
             }
-            self.isolated.push((member, judged, call));
+            self.isolated.push((member, message_report, call));
         }
     }
 
-    /// Releases messages that have to wait for a limit. The parts of a split batch keep their size, or they would be collected
-    /// into the same batch again, and the search would never end.
-    fn postpone(&self, part: Vec<Member>, released: impl Fn() -> Called) {
+    /// Releases messages that have to wait for a limit. If the batch was already split, their next
+    /// batch is limited to the size of this part. Otherwise they would be collected into the same
+    /// batch again, and the search would never end.
+    fn postpone(&self, part: Vec<Member>, released: impl Fn() -> AttemptResult) {
         let batch_max = self.has_split.then(|| part.len().next_power_of_two());
         for member in part {
-            let mut called = released();
-            called.result.batch_max = batch_max;
-            member.respond(called);
+            let mut attempt_result = released();
+            attempt_result.result.batch_max = batch_max;
+            member.respond(attempt_result);
         }
     }
 
-    /// The target may be rejecting each request because of one message, which must not dead-letter the others.
-    fn isolate_last_attempts(&mut self, failed: Vec<(Member, Judged)>, call: Arc<Report>) {
-        let (count, mut last_attempts) = (failed.len(), vec![]);
-        for (mut member, judged) in failed {
+    /// Handles a batch whose messages all got the same retry. The target may be rejecting the whole
+    /// request because of one message, which must not dead-letter the others. So the messages in
+    /// their final attempt are searched, while the others simply get their retry.
+    fn isolate_final_attempts(&mut self, failed: Vec<(Member, MessageReport)>, call: Arc<Report>) {
+        let (count, mut final_attempts) = (failed.len(), vec![]);
+        for (mut member, message_report) in failed {
             if count == 1 && member.last_retry.is_some() {
                 self.bisection.failed_alone();
-                self.isolated.push((member, judged, call.clone()));
+                self.isolated.push((member, message_report, call.clone()));
             } else if count > 1 && self.version.manifest.retry.is_final(member.claim.attempt) {
-                member.last_retry = Some(Box::new((judged.clone(), call.clone())));
-                last_attempts.push((member, judged));
+                member.last_retry = Some(Box::new((message_report.clone(), call.clone())));
+                final_attempts.push((member, message_report));
             } else {
-                member.record(self.version, judged, &call, count);
+                member.record(self.version, message_report, &call, count);
             }
         }
-        self.split(last_attempts, count);
+        self.split(final_attempts, count);
     }
 
-    fn split(&mut self, failed: Vec<(Member, Judged)>, count: usize) {
+    /// Schedules a call for each half of the failed messages. `count` is the size of the failed
+    /// call.
+    fn split(&mut self, failed: Vec<(Member, MessageReport)>, count: usize) {
         let Some((_, first)) = failed.first() else { return };
         let plugin = &self.version.name;
         counter!("outboxd_batch_splits_total", "plugin" => plugin.to_string()).increment(1);
@@ -175,53 +201,60 @@ impl Delivery<'_> {
         self.bisection.split(failed.into_iter().map(|(member, _)| member).collect());
     }
 
+    /// Sends the results of the messages that failed alone, and of those that the search gave up
+    /// on.
     fn finish(self) {
         let Delivery { version, bisection, isolated, has_succeeded, .. } = self;
-        let last = isolated.last().map(|(_, judged, call)| (judged.verdict.clone(), call.clone()));
-        for (member, judged, call) in isolated {
+        let last = isolated.last().map(|(_, message_report, call)| (message_report.verdict.clone(), call.clone()));
+        for (member, message_report, call) in isolated {
             if has_succeeded {
-                // Bad messages that were collected together are not a run of faults.
+                // The plugin has delivered other messages of this batch. Recording a success
+                // between the failures keeps them from counting as faults in a row, which would
+                // park it.
                 version.record_success();
             }
-            member.record(version, judged, &call, 1);
+            member.record(version, message_report, &call, 1);
         }
         let Some((last, call)) = last else { return };
         let cause = last.outcome.parts().1.unwrap_or_default();
         let error = format!("its batch failed, and so did three other messages of it alone; the last one: {cause}");
         let reason = if let Outcome::Fault { reason, .. } = last.outcome { reason } else { Reason::Retry };
         for mut member in bisection.abandoned() {
-            if let Some((judged, call)) = member.last_retry.take().map(|retry| *retry) {
-                member.record(version, judged, &call, 1);
+            if let Some((message_report, call)) = member.last_retry.take().map(|retry| *retry) {
+                member.record(version, message_report, &call, 1);
                 continue;
             }
-            // They may have been sent, which uses an attempt. Only a call with one message may use its final one.
-            let is_counted = call.had_effects && !version.manifest.retry.is_final(member.claim.attempt);
-            let blame = if is_counted { Blame::Message } else { Blame::Plugin };
+            // If the call had effects, this message may have been sent, which uses an attempt. But
+            // only a call with a single message may use the final attempt.
+            let uses_attempt = call.had_effects && !version.manifest.retry.is_final(member.claim.attempt);
+            let blame = if uses_attempt { Blame::Message } else { Blame::Plugin };
             let outcome = Outcome::Fault { reason, error: error.clone(), blame };
             let handled = Handled { digest: Some(version.digest().clone()), ..Handled::new(outcome) };
             let result = CallResult { contacts: call.contacts.clone(), ..handled.into() };
-            // They share the evidence, or a canary would count them as calls that went well.
-            member.respond(Called { result, evidence: last.evidence });
+            // Use the evidence of the last failure, or a canary would count this as a good call.
+            member.respond(AttemptResult { result, evidence: last.evidence });
         }
     }
 }
 
-/// Fails the messages of a call that can't be repeated at once. For the plugin's health, that is one fault.
-fn retry_smaller(version: &Version, failed: Vec<(Member, Judged)>, call: &Report, count: usize) {
-    for (index, (member, mut judged)) in failed.into_iter().enumerate() {
-        let evidence = judged.verdict.evidence;
+/// Fails the messages of a call that can't be repeated at once, and limits the size of their next
+/// batch unless they were only throttled. The plugin's health counts this as a single fault.
+fn retry_smaller(version: &Version, failed: Vec<(Member, MessageReport)>, call: &Report, count: usize) {
+    for (index, (member, mut message_report)) in failed.into_iter().enumerate() {
+        let evidence = message_report.verdict.evidence;
         if index > 0 {
-            judged.verdict.evidence = Evidence::None;
+            message_report.verdict.evidence = Evidence::None;
         }
         let batch_max = (call.paced != Paced::Throttled).then(|| BatchLimits::after_failure_of(count));
-        let result = CallResult { batch_max, ..member.result(version, judged, call, count) };
-        member.respond(Called { result, evidence });
+        let result = CallResult { batch_max, ..member.result(version, message_report, call, count) };
+        member.respond(AttemptResult { result, evidence });
     }
 }
 
-/// Whether all `count` messages got the same retry, and nobody asked for a delay, as an overloaded target does.
-fn is_retried_as_a_whole(failed: &[(Member, Judged)], call: &Report, count: usize) -> bool {
-    let outcomes = || failed.iter().map(|(_, judged)| &judged.verdict.outcome);
+/// Returns whether all `count` messages got the same retry without a delay. A delay would suggest
+/// an overloaded target rather than a bad message.
+fn is_retried_as_a_whole(failed: &[(Member, MessageReport)], call: &Report, count: usize) -> bool {
+    let outcomes = || failed.iter().map(|(_, message_report)| &message_report.verdict.outcome);
     let Some(first @ Outcome::Retry { after: None, .. }) = outcomes().next() else { return false };
     failed.len() == count && call.retry_after.is_none() && outcomes().all(|outcome| outcome == first)
 }
@@ -245,7 +278,7 @@ async fn call_until_stopped(
     }
     tokio::select! {
         biased;
-        called = &mut call => return Some(called),
+        report = &mut call => return Some(report),
         _ = stops.next() => stop.cancel(),
     }
     Some(call.await)
@@ -253,22 +286,24 @@ async fn call_until_stopped(
 
 impl Member {
     /// Responds with the verdict of a call that had `count` messages, and counts it for the plugin's health.
-    fn record(self, version: &Version, judged: Judged, call: &Report, count: usize) {
-        let evidence = judged.verdict.evidence;
-        let result = self.result(version, judged, call, count);
-        self.respond(Called { result, evidence });
+    fn record(self, version: &Version, message_report: MessageReport, call: &Report, count: usize) {
+        let evidence = message_report.verdict.evidence;
+        let result = self.result(version, message_report, call, count);
+        self.respond(AttemptResult { result, evidence });
     }
 
-    fn result(&self, version: &Version, judged: Judged, call: &Report, count: usize) -> CallResult {
-        let Judged { verdict, clues, .. } = judged;
-        // The last response may be about other messages. It must not pause a delivered one's key, or fill its history.
-        let is_concerned = count == 1 || verdict.outcome != Outcome::Success;
+    /// Builds this message's result, and counts its verdict for the plugin's health.
+    fn result(&self, version: &Version, message_report: MessageReport, call: &Report, count: usize) -> CallResult {
+        let MessageReport { verdict, clues, .. } = message_report;
+        // The last response may be about other messages. It must not pause the key of a delivered
+        // message, or appear in that message's history.
+        let is_about_this_message = count == 1 || verdict.outcome != Outcome::Success;
         let handled = Handled {
             digest: Some(version.digest().clone()),
             http_status: call.http_status,
-            response_excerpt: if is_concerned { call.response_excerpt.clone() } else { None },
+            response_excerpt: if is_about_this_message { call.response_excerpt.clone() } else { None },
             clues,
-            target: if is_concerned { call.target } else { Target::Answered },
+            target: if is_about_this_message { call.target } else { Target::Answered },
             retry_after: call.retry_after,
             ..Handled::new(version.record(verdict, call, &self.claim, &self.past))
         };
@@ -287,9 +322,9 @@ impl Member {
         }
     }
 
-    pub(super) fn respond(self, mut called: Called) {
-        called.result.returning = Some(self.returning);
-        // The attempt is gone only if the relay is.
-        self.respond.send(called).ok();
+    pub(super) fn respond(self, mut attempt_result: AttemptResult) {
+        attempt_result.result.returning = Some(self.returning);
+        // This fails only if the relay has stopped, and has dropped the attempt.
+        self.respond.send(attempt_result).ok();
     }
 }

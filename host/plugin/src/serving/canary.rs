@@ -8,9 +8,9 @@ use outboxd_core::failure::Previous;
 use outboxd_core::{Blame, Claim, Outcome};
 use tokio::runtime::Handle;
 
-use super::called::Called;
+use super::attempt_result::AttemptResult;
 use super::canary_progress::{CanaryProgress, Decision};
-use super::guest::Guest;
+use super::version_handler::VersionHandler;
 use super::version::Version;
 use crate::compile::Content;
 use crate::runtime::Evidence;
@@ -18,15 +18,15 @@ use crate::runtime::Evidence;
 /// A new version that gets a share of the running version's messages.
 pub(crate) struct Canary {
     pub(crate) version: Arc<Version>,
-    pub(crate) trial: CanaryProgress,
+    pub(crate) progress: CanaryProgress,
     /// Saved as the last good version if the canary is promoted.
     pub(crate) content: Content,
 }
 
 /// Sends each message to either the running version or the canary.
 pub(super) struct CanaryHandler {
-    pub(super) stable: Guest,
-    pub(super) candidate: Guest,
+    pub(super) stable: VersionHandler,
+    pub(super) candidate: VersionHandler,
     pub(super) canary: Arc<Canary>,
     /// Promotes or rolls back the canary. It may block.
     pub(super) end: Arc<dyn Fn(Decision) + Send + Sync>,
@@ -36,10 +36,10 @@ pub(super) struct CanaryHandler {
 impl Handler for CanaryHandler {
     async fn attempt(&self, claim: &Arc<Claim>, previous: &Previous, call: CallControl) -> CallResult {
         let id = claim.message.id;
-        if !self.canary.trial.takes(id, fastrand::f64()) {
+        if !self.canary.progress.should_handle(id, fastrand::f64()) {
             return self.stable.attempt(claim, previous, call).await;
         }
-        let Called { mut result, evidence } = self.candidate.call(claim, previous, call).await;
+        let AttemptResult { mut result, evidence } = self.candidate.call(claim, previous, call).await;
         if result.paced.is_held_back() {
             return result;
         }
@@ -49,7 +49,7 @@ impl Handler for CanaryHandler {
             // A canary's fault does not use an attempt. The message is retried on the running version.
             *blame = Blame::Plugin;
         }
-        let decision = self.canary.trial.note(id, evidence);
+        let decision = self.canary.progress.record(id, evidence);
         if decision != Decision::Continue {
             let end = self.end.clone();
             tokio::task::spawn_blocking(move || end(decision));

@@ -14,14 +14,14 @@ const FAULTS_MIN: usize = 3;
 /// The canary's results so far. Each relay decides independently.
 pub(crate) struct CanaryProgress {
     rollout: Rollout,
-    record: Mutex<Record>,
+    counts: Mutex<Counts>,
 }
 
 #[derive(Default)]
-struct Record {
+struct Counts {
     calls: u64,
-    faulty: HashSet<MessageId>,
-    decided: bool,
+    failed_messages: HashSet<MessageId>,
+    is_decided: bool,
 }
 
 /// What to do with the canary after a call.
@@ -34,41 +34,42 @@ pub(crate) enum Decision {
 
 impl CanaryProgress {
     pub(crate) fn new(rollout: Rollout) -> Self {
-        CanaryProgress { rollout, record: Mutex::default() }
+        CanaryProgress { rollout, counts: Mutex::default() }
     }
 
-    /// Returns whether the canary gets this message. A message that failed on the canary goes to the running version.
-    pub(crate) fn takes(&self, message: MessageId, drawn: f64) -> bool {
-        let record = self.record.lock();
-        !record.decided && drawn < self.rollout.canary && !record.faulty.contains(&message)
+    /// Returns whether the canary gets this message. `random` is between 0 and 1. A message that
+    /// has already failed on the canary goes to the running version.
+    pub(crate) fn should_handle(&self, message: MessageId, random: f64) -> bool {
+        let counts = self.counts.lock();
+        !counts.is_decided && random < self.rollout.canary && !counts.failed_messages.contains(&message)
     }
 
     /// Records one call. At most one call returns a decision other than `Continue`.
-    pub(crate) fn note(&self, message: MessageId, evidence: Evidence) -> Decision {
-        let mut record = self.record.lock();
-        if record.decided {
+    pub(crate) fn record(&self, message: MessageId, evidence: Evidence) -> Decision {
+        let mut counts = self.counts.lock();
+        if counts.is_decided {
             return Decision::Continue;
         }
-        record.calls += 1;
+        counts.calls += 1;
         if evidence == Evidence::Fault {
-            record.faulty.insert(message);
+            counts.failed_messages.insert(message);
         }
-        let faults = record.faulty.len();
-        let decision = if faults >= FAULTS_MIN && faults as f64 > self.rollout.faults * record.calls as f64 {
+        let faults = counts.failed_messages.len();
+        let decision = if faults >= FAULTS_MIN && faults as f64 > self.rollout.faults * counts.calls as f64 {
             Decision::RollBack
-        } else if record.calls >= self.rollout.calls {
+        } else if counts.calls >= self.rollout.calls {
             Decision::Promote
         } else {
             Decision::Continue
         };
-        record.decided = decision != Decision::Continue;
+        counts.is_decided = decision != Decision::Continue;
         decision
     }
 
     /// Returns the numbers of calls and faults.
-    pub(crate) fn so_far(&self) -> (u64, u64) {
-        let record = self.record.lock();
-        (record.calls, record.faulty.len() as u64)
+    pub(crate) fn calls_and_faults(&self) -> (u64, u64) {
+        let counts = self.counts.lock();
+        (counts.calls, counts.failed_messages.len() as u64)
     }
 }
 
@@ -82,38 +83,38 @@ mod tests {
         MessageId(Uuid::from_u128(n))
     }
 
-    fn trial(calls: u64) -> CanaryProgress {
+    fn progress(calls: u64) -> CanaryProgress {
         CanaryProgress::new(Rollout { canary: 0.5, calls, faults: 0.1 })
     }
 
     #[test]
-    fn a_version_without_fault_takes_over_after_its_calls() {
-        let trial = trial(10);
+    fn a_canary_without_faults_is_promoted_after_enough_calls() {
+        let progress = progress(10);
 
-        let decisions: Vec<Decision> = (0..11).map(|n| trial.note(message(n), Evidence::Success)).collect();
+        let decisions: Vec<Decision> = (0..11).map(|n| progress.record(message(n), Evidence::Success)).collect();
 
         assert!(decisions[..9].iter().all(|decision| *decision == Decision::Continue));
         assert_eq!(decisions[9..], [Decision::Promote, Decision::Continue]);
     }
 
     #[test]
-    fn a_version_is_sent_back_after_three_different_messages_and_not_for_one_poison() {
-        let trial = trial(100);
+    fn a_canary_is_rolled_back_after_three_failed_messages_but_not_for_one_poison_message() {
+        let progress = progress(100);
 
         for _ in 0..20 {
-            assert_eq!(trial.note(message(1), Evidence::Fault), Decision::Continue);
+            assert_eq!(progress.record(message(1), Evidence::Fault), Decision::Continue);
         }
-        assert_eq!(trial.note(message(2), Evidence::Fault), Decision::Continue);
-        assert_eq!(trial.note(message(3), Evidence::Fault), Decision::RollBack);
+        assert_eq!(progress.record(message(2), Evidence::Fault), Decision::Continue);
+        assert_eq!(progress.record(message(3), Evidence::Fault), Decision::RollBack);
     }
 
     #[test]
-    fn a_message_that_failed_on_trial_does_not_return_there() {
-        let trial = trial(100);
-        trial.note(message(1), Evidence::Fault);
+    fn a_message_that_failed_on_the_canary_is_not_sent_to_it_again() {
+        let progress = progress(100);
+        progress.record(message(1), Evidence::Fault);
 
-        assert!(!trial.takes(message(1), 0.0));
-        assert!(trial.takes(message(2), 0.49));
-        assert!(!trial.takes(message(2), 0.5));
+        assert!(!progress.should_handle(message(1), 0.0));
+        assert!(progress.should_handle(message(2), 0.49));
+        assert!(!progress.should_handle(message(2), 0.5));
     }
 }

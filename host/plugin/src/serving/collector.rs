@@ -1,7 +1,11 @@
 //! Collects the messages of a plugin with `[batch]` into batches.
 //!
-//! The relay runs one attempt per message, as for any plugin. Each attempt joins the open batch and waits for its own
-//! result, so leases, retries and traces need to know nothing about batches.
+//! The relay runs one attempt per message, as for any plugin. Each attempt joins an *open* batch,
+//! which is one that still accepts messages, and waits for its own result. So leases, retries and
+//! traces need to know nothing about batches.
+//!
+//! The first message of a batch spawns a task. That task waits for more messages and for a free
+//! call, then closes the batch and passes it to `batch_delivery.rs`.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -16,18 +20,22 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use super::batch_delivery::{Member, deliver};
-use super::called::Called;
+use super::attempt_result::AttemptResult;
 use super::version::Version;
 use crate::runtime::Sandbox;
 
-/// The relay claims for full batches. Smaller ones could keep its slots, and their leases, for hours.
-const SHRUNKEN_WAIT_MAX: Duration = Duration::from_secs(5);
+/// The longest time that a batch of retries with a reduced size waits for a free call. The relay
+/// claims enough messages for full batches, so in small batches they could keep its slots and their
+/// leases for hours.
+const REDUCED_BATCH_WAIT_MAX: Duration = Duration::from_secs(5);
 
-/// What the messages of a batch have in common. Retries stay apart, since they may be what makes a call fail or hang.
+/// What the messages of a batch have in common. Retries are kept apart from first attempts, since
+/// they may be what makes a call fail or hang.
 #[derive(Clone, PartialEq, Eq, Hash)]
-struct Kind {
+struct BatchKey {
     outbox: Option<Arc<str>>,
     is_retry: bool,
+    /// The most messages in the batch. For retries it can be below the manifest's limit.
     count_max: usize,
 }
 
@@ -38,11 +46,12 @@ pub(super) struct Collector {
     limits: BatchLimits,
     /// One permit per concurrent call.
     calls: Semaphore,
-    /// One permit per concurrent call with retries. They leave some calls for first attempts.
+    /// One permit per concurrent call with retries. It has fewer than `calls` where possible, which
+    /// leaves some calls for first attempts.
     retry_calls: Semaphore,
-    /// One call never waits for other plugins.
+    /// A single permit. It lets one call run without a permit from the pool that all plugins share.
     first_call: Semaphore,
-    open: Mutex<HashMap<Kind, Arc<Batch>>>,
+    open: Mutex<HashMap<BatchKey, Arc<Batch>>>,
 }
 
 #[derive(Default)]
@@ -51,6 +60,7 @@ struct Batch {
     members: Mutex<Members>,
     /// Ends the wait for more messages.
     ready: Notify,
+    /// Counts the results that the relay has not yet received.
     results: TaskTracker,
 }
 
@@ -58,12 +68,14 @@ struct Batch {
 struct Members {
     all: Vec<Member>,
     bytes: usize,
-    /// When the oldest ordered message is `wait` old. Its key's next messages can't join, and wait for this batch.
+    /// When the oldest ordered message will have waited for `batch.wait`. The batch must not wait
+    /// longer, because the next messages of that key can't be claimed until it is delivered.
     ordered_due_at: Option<tokio::time::Instant>,
 }
 
 impl Batch {
-    /// Ends the wait at `due_at`, but not before the messages that were `claimed` together have joined.
+    /// Ends the wait for more messages at `due_at`. If `claimed` is given, it first waits until all
+    /// messages of the same claim have joined.
     async fn end_wait_at(self: Arc<Self>, due_at: tokio::time::Instant, claimed: Option<TaskTracker>) {
         // A timer takes up to a millisecond, even if it has expired.
         if due_at > tokio::time::Instant::now() {
@@ -98,43 +110,44 @@ impl Collector {
         claim: &Arc<Claim>,
         previous: &Previous,
         control: CallControl,
-    ) -> Called {
+    ) -> AttemptResult {
         let count_max = self.limits.count_for(
             claim.attempt,
             self.version.manifest.retry.max_attempts,
             previous.carryover.batch_max,
         );
-        let kind = Kind { outbox: control.outbox.clone(), is_retry: previous.past.is_retry, count_max };
-        self.join(kind, claim, previous, control).await.unwrap_or_else(|_| {
+        let key = BatchKey { outbox: control.outbox.clone(), is_retry: previous.past.is_retry, count_max };
+        self.join(key, claim, previous, control).await.unwrap_or_else(|_| {
             let error = "outboxd itself failed during a batch, please report it".into();
-            Called::without_call(Outcome::Fault { reason: Reason::Panic, error, blame: Blame::Host })
+            AttemptResult::without_call(Outcome::Fault { reason: Reason::Panic, error, blame: Blame::Host })
         })
     }
 
+    /// Adds a message to the open batch for `key`, or opens one. Returns a receiver for its result.
     fn join(
         self: &Arc<Self>,
-        kind: Kind,
+        key: BatchKey,
         claim: &Arc<Claim>,
         previous: &Previous,
         mut control: CallControl,
-    ) -> oneshot::Receiver<Called> {
+    ) -> oneshot::Receiver<AttemptResult> {
         let joining = control.joining.take();
         let size = claim.message.bytes();
         let mut open = self.open.lock();
-        let close = |open: &mut HashMap<Kind, Arc<Batch>>| {
-            if let Some(batch) = open.remove(&kind) {
+        let close = |open: &mut HashMap<BatchKey, Arc<Batch>>| {
+            if let Some(batch) = open.remove(&key) {
                 batch.ready.notify_one();
             }
         };
-        if open.get(&kind).is_some_and(|batch| batch.members.lock().bytes + size > self.limits.bytes) {
+        if open.get(&key).is_some_and(|batch| batch.members.lock().bytes + size > self.limits.bytes) {
             close(&mut open);
         }
-        let batch = open.entry(kind.clone()).or_insert_with(|| {
+        let batch = open.entry(key.clone()).or_insert_with(|| {
             let batch = Arc::<Batch>::default();
             batch.results.close();
             let wait_max = control.batch_gate.as_ref().map_or(Duration::MAX, |gate| gate.fill_wait_max());
             let wait = control.batch_wait.clone().map(|until| (self.limits.wait.min(wait_max), until));
-            self.sandbox.threads().spawn(self.clone().run(kind.clone(), batch.clone(), wait));
+            self.sandbox.threads().spawn(self.clone().run(key.clone(), batch.clone(), wait));
             batch
         });
         if control.batch_wait.is_none() {
@@ -153,9 +166,10 @@ impl Collector {
         let past = previous.past.clone();
         members.all.push(Member { claim: claim.clone(), past, control, respond, returning, last_retry: None });
         members.bytes += size;
-        // The relay claims only as many messages of the usual size as fit.
+        // The batch is also full if another message of the average size wouldn't fit, since the
+        // relay claims no more than that.
         let count = members.all.len();
-        let is_full = count >= self.limits.fitting(members.bytes.div_ceil(count)).min(kind.count_max);
+        let is_full = count >= self.limits.fitting(members.bytes.div_ceil(count)).min(key.count_max);
         drop(members);
         if is_full {
             close(&mut open);
@@ -163,9 +177,12 @@ impl Collector {
         response
     }
 
-    /// Delivers a batch once it is full or has waited long enough. It keeps growing until a call is free. `wait` ends with its
-    /// first member's [`CallControl::batch_wait`].
-    async fn run(self: Arc<Self>, kind: Kind, batch: Arc<Batch>, wait: Option<(Duration, CancellationToken)>) {
+    /// Delivers a batch once it is full or has waited long enough. The batch keeps growing until a
+    /// call is free.
+    ///
+    /// `wait` has the longest time to wait for more messages, and a token that ends the wait early:
+    /// the [`CallControl::batch_wait`] of the first member.
+    async fn run(self: Arc<Self>, key: BatchKey, batch: Arc<Batch>, wait: Option<(Duration, CancellationToken)>) {
         let opened = Instant::now();
         if let Some((wait, until)) = wait {
             tokio::select! {
@@ -174,33 +191,34 @@ impl Collector {
                 () = batch.ready.notified() => {}
             }
         }
-        let patience = if kind.count_max < self.limits.count { SHRUNKEN_WAIT_MAX } else { Duration::MAX };
-        let retry_call =
-            if kind.is_retry { Some(tokio::time::timeout(patience, self.retry_calls.acquire()).await) } else { None };
-        if matches!(retry_call, Some(Err(_))) {
+        let retry_wait_max = if key.count_max < self.limits.count { REDUCED_BATCH_WAIT_MAX } else { Duration::MAX };
+        let retry_permit =
+            if key.is_retry { Some(tokio::time::timeout(retry_wait_max, self.retry_calls.acquire()).await) } else { None };
+        if matches!(retry_permit, Some(Err(_))) {
             let error = "released because its smaller batch waited too long for a free slot".into();
             let released = Outcome::Fault { reason: Reason::Overload, error, blame: Blame::Host };
             return self
-                .close(&kind, &batch)
+                .close(&key, &batch)
                 .into_iter()
-                .for_each(|member| member.respond(Called::without_call(released.clone())));
+                .for_each(|member| member.respond(AttemptResult::without_call(released.clone())));
         }
-        let _call = self.calls.acquire().await;
-        let _instance = tokio::select! {
+        let _call_permit = self.calls.acquire().await;
+        let _instance_permit = tokio::select! {
             biased;
             own = self.first_call.acquire() => own,
-            shared = self.sandbox.further_batch_calls.acquire() => shared,
+            shared = self.sandbox.extra_batch_calls.acquire() => shared,
         };
-        let members = self.close(&kind, &batch);
+        let members = self.close(&key, &batch);
         if !members.is_empty() {
             deliver(&self.sandbox, &self.version, members, opened).await;
         }
     }
 
-    fn close(&self, kind: &Kind, batch: &Arc<Batch>) -> Vec<Member> {
+    /// Stops the batch from accepting messages, and takes its members.
+    fn close(&self, key: &BatchKey, batch: &Arc<Batch>) -> Vec<Member> {
         let mut open = self.open.lock();
-        if open.get(kind).is_some_and(|open| Arc::ptr_eq(open, batch)) {
-            open.remove(kind);
+        if open.get(key).is_some_and(|open| Arc::ptr_eq(open, batch)) {
+            open.remove(key);
         }
         std::mem::take(&mut batch.members.lock().all)
     }

@@ -12,7 +12,8 @@ use outboxd_core::{Claim, EventTypes, Outcome, Reason, one_line};
 
 use super::version::Version;
 
-/// Its inner handler gets only the wanted types, and always finds the type in the header.
+/// Wraps a handler, so that it gets only the event types that it wants, and always finds the type
+/// in the header.
 pub(super) struct TypeCheck {
     inner: Arc<dyn Handler>,
     version: Arc<Version>,

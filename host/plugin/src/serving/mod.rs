@@ -1,34 +1,34 @@
 //! The running plugins.
 //!
-//! [`registry`] routes a topic to a [`version`], and [`guest`] calls it. A [`canary`] gets a share of the messages
-//! until [`canary_progress`] promotes it or rolls it back. A version's health decides whether a fault is blamed on the
-//! plugin or on the message. A topic without an owner can have [`subscribers`]. With batches, the
-//! [`collector`] groups messages, and [`batch_delivery`] calls the plugin. A plugin can also deliver to customer
-//! [`endpoints`].
+//! [`registry`] routes a topic to a [`version`], and [`version_handler`] calls it. A [`canary`]
+//! gets a share of the messages until [`canary_progress`] promotes it or rolls it back. A version's
+//! health decides whether a fault is blamed on the plugin or on the message. A topic without an
+//! owner can have [`subscribers`]. With batches, the [`collector`] groups messages, and
+//! [`batch_delivery`] calls the plugin. A plugin can also deliver to customer [`endpoints`].
 
+mod attempt_result;
 mod batch_delivery;
-mod called;
 mod canary;
 mod canary_progress;
 mod collector;
 mod endpoints;
 mod event_types;
-mod guest;
-mod holds;
+mod override_guard;
 mod proof;
 mod registry;
 mod renamed;
 mod subscribers;
 mod usage;
 mod version;
+mod version_handler;
 
 pub(crate) use canary::Canary;
 pub(crate) use canary_progress::CanaryProgress;
-pub(crate) use guest::Guest;
-pub use holds::Holds;
+pub use override_guard::OverrideGuard;
 pub(crate) use proof::Proof;
 pub(crate) use registry::{Plugin, PluginSet, Registry};
 pub(crate) use renamed::LAST_COPY_WITHIN;
-pub(crate) use subscribers::{Declared, FormerName};
+pub(crate) use subscribers::{Declaration, FormerName};
 pub(crate) use usage::count_reload;
 pub(crate) use version::Version;
+pub(crate) use version_handler::VersionHandler;

@@ -1,5 +1,9 @@
-//! Remembers in the database that a version has delivered. After a restart, a bad payload would otherwise look like a bad
-//! deploy, and never use its attempts.
+//! Records in the database that a plugin version has delivered a message. That record is its
+//! *proof*.
+//!
+//! A version that fails before it has ever succeeded looks like a bad deploy, so its faults use no
+//! attempts. Without a proof, every restart would make a working version look new again. A message
+//! with a bad payload would then never use up its attempts.
 
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
@@ -11,8 +15,9 @@ use tokio::time::Instant;
 use crate::outboxes::{AttachedOutbox, Outboxes};
 
 /// The shortest interval between two attempts to store a proof.
-const STORE_EVERY: Duration = Duration::from_secs(60);
+const STORE_INTERVAL_MIN: Duration = Duration::from_secs(60);
 
+/// The ID of a version's proof, and whether the database is known to have it.
 pub(crate) struct Proof {
     id: String,
     is_stored: AtomicBool,
@@ -30,15 +35,17 @@ impl Proof {
         self.is_stored.load(Relaxed)
     }
 
+    /// Checks whether this or another relay has stored the proof.
     pub(super) async fn look_up(&self, outboxes: &Outboxes, outbox: &AttachedOutbox) {
         self.is_stored.fetch_or(outboxes.has_proof(&self.id, outbox).await, Relaxed);
     }
 
-    /// Call it after a delivery and before its result is written, so that no restart comes between the two.
+    /// Stores the proof. Call it after a delivery and before its result is written. Otherwise a
+    /// restart between the two could leave a delivered message without a proof.
     pub(super) async fn store(&self, plugin: &str, outbox: &AttachedOutbox) {
         {
             let mut tried_at = self.tried_at.lock();
-            if self.is_stored() || tried_at.is_some_and(|at| at.elapsed() < STORE_EVERY) {
+            if self.is_stored() || tried_at.is_some_and(|at| at.elapsed() < STORE_INTERVAL_MIN) {
                 return;
             }
             *tried_at = Some(Instant::now());

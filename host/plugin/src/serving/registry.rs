@@ -18,10 +18,10 @@ use super::canary::{Canary, CanaryHandler};
 use super::canary_progress::Decision;
 use super::endpoints::{EndpointDelivery, EndpointFanOut};
 use super::event_types::TypeCheck;
-use super::guest::Guest;
-use super::holds::Holds;
+use super::version_handler::VersionHandler;
+use super::override_guard::OverrideGuard;
 use super::renamed::AfterFormerNames;
-use super::subscribers::{Declared, FAN_OUT_PLUGIN, FanOut, is_disowned, names_before, renamed_topic};
+use super::subscribers::{Declaration, FAN_OUT_PLUGIN, FanOut, is_giving_up_topic, names_before, renamed_topic};
 use super::usage::count_reload;
 use super::version::Version;
 use crate::cache::Cache;
@@ -48,7 +48,8 @@ impl Plugin {
         self.canary.as_ref().map_or(&self.version, |canary| &canary.version)
     }
 
-    /// Returns the limits of its batches. A canary without batches could not take that many attempts at once.
+    /// Returns the limits of the plugin's batches. Returns `None` while it has a canary without
+    /// batches, which could not take a whole batch's attempts at once.
     fn batch(&self) -> Option<BatchLimits> {
         let canary = self.canary.as_ref();
         self.version.manifest.batch.filter(|_| canary.is_none_or(|canary| canary.version.manifest.batch.is_some()))
@@ -91,22 +92,22 @@ impl PluginSet {
 /// The running plugins, and the versions that were rolled back.
 pub(crate) struct Registry {
     pub(crate) set: ArcSwap<PluginSet>,
-    /// What the folder's manifests ask for.
-    pub(crate) declared: ArcSwap<Vec<Declared>>,
+    /// What each manifest in the folder declares, whether or not its plugin has loaded.
+    pub(crate) declarations: ArcSwap<Vec<Declaration>>,
     /// Set during the first scan.
     pub(crate) is_loading: AtomicBool,
     /// Held while the set is being replaced.
     pub(crate) changing: Mutex<()>,
     /// The digest of the rolled-back version and the reason, by plugin name.
     pub(crate) rolled_back: Mutex<BTreeMap<String, (String, String)>>,
-    pub(crate) holds: watch::Sender<Holds>,
+    pub(crate) override_guard: watch::Sender<OverrideGuard>,
     pub(crate) outboxes: Arc<Outboxes>,
     cache: Arc<Cache>,
     dir: PathBuf,
     pub(crate) sandbox: Arc<Sandbox>,
     default_concurrency: usize,
-    /// Copying has no attempt limit. A message may have used many attempts under a former owner, and copying fails only
-    /// while the database rejects the copies.
+    /// The retry policy for making copies. It has no attempt limit: a message may have used many
+    /// attempts under a former owner, and copying fails only while the database rejects the copies.
     fan_out_policy: Arc<RetryPolicy>,
 }
 
@@ -121,11 +122,11 @@ impl Registry {
     ) -> Self {
         Registry {
             set: ArcSwap::default(),
-            declared: ArcSwap::default(),
+            declarations: ArcSwap::default(),
             is_loading: AtomicBool::new(false),
             changing: Mutex::default(),
             rolled_back: Mutex::default(),
-            holds: watch::Sender::default(),
+            override_guard: watch::Sender::default(),
             outboxes: Arc::default(),
             cache,
             dir,
@@ -137,7 +138,7 @@ impl Registry {
 
     /// Creates a plugin without a canary. It gets messages once it is in the set.
     pub(crate) fn plugin(&self, version: Arc<Version>, file: PathBuf) -> Arc<Plugin> {
-        let handler = Arc::new(Guest::new(self.sandbox.clone(), self.outboxes.clone(), version.clone()));
+        let handler = Arc::new(VersionHandler::new(self.sandbox.clone(), self.outboxes.clone(), version.clone()));
         let concurrency = version.manifest.concurrency.unwrap_or(self.default_concurrency).max(1);
         Arc::new(Plugin {
             canary: None,
@@ -154,15 +155,15 @@ impl Registry {
     pub(crate) fn with_canary(self: &Arc<Self>, old: &Plugin, canary: Canary) -> Arc<Plugin> {
         let canary = Arc::new(canary);
         // Use a weak reference, since the registry owns the handler.
-        let (registry, observed) = (Arc::downgrade(self), canary.clone());
+        let (registry, this_canary) = (Arc::downgrade(self), canary.clone());
         let end = move |decision| {
             if let Some(registry) = registry.upgrade() {
-                registry.end_canary(&observed, decision);
+                registry.end_canary(&this_canary, decision);
             }
         };
         let handler = CanaryHandler {
-            stable: Guest::new(self.sandbox.clone(), self.outboxes.clone(), old.version.clone()),
-            candidate: Guest::new(self.sandbox.clone(), self.outboxes.clone(), canary.version.clone()),
+            stable: VersionHandler::new(self.sandbox.clone(), self.outboxes.clone(), old.version.clone()),
+            candidate: VersionHandler::new(self.sandbox.clone(), self.outboxes.clone(), canary.version.clone()),
             canary: canary.clone(),
             end: Arc::new(end),
         };
@@ -185,13 +186,13 @@ impl Registry {
 
     /// Returns the plugin that owns the topic, or that has taken over its copies by a rename.
     fn owner<'a>(&self, topic: &str, set: &'a PluginSet) -> Option<&'a Arc<Plugin>> {
-        set.owner(topic).or_else(|| set.owner(&renamed_topic(topic, &self.declared.load())?))
+        set.owner(topic).or_else(|| set.owner(&renamed_topic(topic, &self.declarations.load())?))
     }
 
     /// Makes an ordered route wait for the copies under its plugin's former names.
     fn keep_order(&self, topic: &str, route: Route) -> Route {
         let is_ordered = matches!(route.order, Order::ByKey { .. });
-        match is_ordered.then(|| names_before(topic, &self.declared.load())).flatten() {
+        match is_ordered.then(|| names_before(topic, &self.declarations.load())).flatten() {
             Some(names) => {
                 let handler =
                     Arc::new(AfterFormerNames { inner: route.handler, names, outboxes: self.outboxes.clone() });
@@ -207,7 +208,7 @@ impl Registry {
         let fan_out = FanOut {
             topic: topic.into(),
             serving,
-            declared: self.declared.load_full(),
+            declarations: self.declarations.load_full(),
             outboxes: self.outboxes.clone(),
         };
         let order = fan_out.order()?;
@@ -218,12 +219,14 @@ impl Registry {
     fn endpoint_fan_out_route(&self, plugin: &Plugin) -> Option<Route> {
         let manifest = &plugin.version.manifest;
         let tenant = manifest.endpoints.as_ref()?.tenant.clone();
-        // The per-key limit is for the copies, but they cannot restore an order that was lost while copying.
+        // A per-key concurrency limit applies only to the copies. A strict order must also hold
+        // while copying, since the copies cannot restore it.
         let order = if matches!(manifest.order, Order::ByKey { .. }) { manifest.order } else { Order::None };
         let handler = Arc::new(EndpointFanOut { version: plugin.version.clone(), tenant });
         Some(self.copying_route(TypeCheck::around(handler, &plugin.version), order))
     }
 
+    /// Returns a route for a handler in the host that makes copies.
     fn copying_route(&self, handler: Arc<dyn Handler>, order: Order) -> Route {
         Route {
             plugin: FAN_OUT_PLUGIN.into(),
@@ -231,7 +234,8 @@ impl Registry {
             policy: self.fan_out_policy.clone(),
             limits: PluginLimits {
                 concurrency: self.default_concurrency.max(1),
-                // Calls that look up endpoints share a statement, so their number bounds what one round trip achieves.
+                // Concurrent lookups of endpoints share one statement, so a higher concurrency gets
+                // more done in each round trip.
                 scaling: Some(Scaling { deadline: Duration::MAX, instance_bytes: 0 }),
                 pacing: Some(false),
                 ..PluginLimits::default()
@@ -242,7 +246,9 @@ impl Registry {
         }
     }
 
-    /// An SMTP server has a fixed number of connections, for which further calls would only wait.
+    /// Returns what limits the plugin's automatic concurrency, or `None` if its concurrency is
+    /// fixed. That includes plugins that send email: an SMTP server has a fixed number of
+    /// connections, for which further calls would only wait.
     fn scaling_of(&self, version: &Version) -> Option<Scaling> {
         let manifest = &version.manifest;
         let sends_email = manifest
@@ -264,7 +270,7 @@ impl Registry {
             |plugin: &&Arc<Plugin>| plugin.canary.as_ref().is_some_and(|other| Arc::ptr_eq(other, canary));
         // A reload may have replaced the canary meanwhile.
         let Some(old) = set.plugins.iter().find(has_this_canary) else { return };
-        let (calls, faults) = canary.trial.so_far();
+        let (calls, faults) = canary.progress.calls_and_faults();
         let digest = canary.version.digest();
         let winner = if decision == Decision::Promote {
             tracing::info!(plugin = %name, %digest, "plugin {name} {} was promoted after {calls} calls", &digest[..12]);
@@ -276,7 +282,7 @@ impl Registry {
                 format!("it was rolled back: it failed on {faults} messages in {calls} calls; last error: {last}");
             tracing::warn!(plugin = %name, %digest, "plugin {name} {}: {why}; the previous version keeps running", &digest[..12]);
             count_reload(name, "rolled-back");
-            self.cache.mark_bad(&self.dir, name, digest).ok();
+            self.cache.mark_rolled_back(&self.dir, name, digest).ok();
             self.rolled_back.lock().insert(name.to_string(), (digest.to_string(), why));
             old.version.clone()
         };
@@ -299,18 +305,20 @@ impl Registry {
 impl Plugins for Registry {
     fn route(&self, topic: &str) -> Option<Route> {
         let set = self.set.load();
+        // A test event for an endpoint goes to the first plugin that delivers to endpoints.
         if topic == TEST_TOPIC
             && let Some(route) = set.plugins.iter().find_map(|plugin| self.endpoint_fan_out_route(plugin))
         {
             return Some(route);
         }
         let Some(plugin) = self.owner(topic, &set) else { return self.fan_out_route(topic, &set) };
-        if is_disowned(&plugin.version.name, topic, &self.declared.load())
-            || self.holds.borrow().holds(&plugin.version.name)
+        if is_giving_up_topic(&plugin.version.name, topic, &self.declarations.load())
+            || self.override_guard.borrow().blocks(&plugin.version.name)
         {
             return None;
         }
         match (plugin.version.manifest.endpoints.is_some(), CopyTopic::is_for_endpoints(topic)) {
+            // The plugin delivers to endpoints, so the host first makes a copy for each.
             (true, false) => return Some(self.keep_order(topic, self.endpoint_fan_out_route(plugin)?)),
             // The manifest has lost its `endpoints`. The copies wait, rather than go to the plugin's own URL.
             (false, true) => return None,
@@ -326,7 +334,7 @@ impl Plugins for Registry {
                 scaling: self.scaling_of(&plugin.version).filter(|_| !is_throttled),
                 batch: plugin.batch().filter(|_| !is_throttled),
                 rate: plugin.version.manifest.rate,
-                // A canary that joins a limit must not send without it.
+                // If only the canary's manifest names a shared limit, that limit already applies.
                 shared: plugin
                     .version
                     .extras
@@ -357,15 +365,16 @@ impl Plugins for Registry {
         Some(self.owner(topic, &self.set.load())?.version.digest().clone())
     }
 
-    /// A message that dies before its fan-out is lost to every subscriber.
+    /// For a topic with subscribers, returns the dead-letter topics of all of them. A message that
+    /// is dead-lettered before its fan-out is lost to every subscriber.
     fn dead_letter_topics(&self, topic: &str) -> Vec<String> {
         let set = self.set.load();
         if let Some(owner) = self.owner(topic, &set) {
             return Vec::from_iter(owner.version.extras.dead_letter_topic.clone());
         }
         let live = set.plugins.iter().filter(|plugin| plugin.subscriptions().any(|wanted| wanted.matches(topic)));
-        let declared = self.declared.load();
-        let others = declared.iter().filter(|other| other.subscribes_to(topic) && set.find(&other.name).is_none());
+        let declarations = self.declarations.load();
+        let others = declarations.iter().filter(|other| other.subscribes_to(topic) && set.find(&other.name).is_none());
         let topics = live
             .filter_map(|plugin| plugin.version.extras.dead_letter_topic.clone())
             .chain(others.filter_map(|other| other.dead_letter_topic.clone()));

@@ -1,5 +1,8 @@
-//! Keeps each key's order across a subscriber's rename. Its copies are then in two topics, and the store orders only
-//! within one.
+//! Keeps each key's order when a subscriber is renamed.
+//!
+//! A copy's topic contains its subscriber's name, so after a rename the copies are in two topics.
+//! The store orders messages only within one topic. So before a copy is delivered, this module
+//! checks that its key has no earlier copy under a former name.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,7 +17,8 @@ use tokio::time::Instant;
 use super::subscribers::FormerName;
 use crate::outboxes::{AttachedOutbox, Outboxes};
 
-/// How long after a name has ended a fan-out that was in flight may still write a copy for it.
+/// For this long after a subscriber was renamed or removed, a fan-out that was in flight may still
+/// write a copy under the old name.
 pub(crate) const LAST_COPY_WITHIN: Duration = Duration::from_secs(60);
 
 /// Releases a message while its key has earlier unfinished copies under another name. Other keys don't wait.
@@ -42,24 +46,27 @@ impl Handler for AfterFormerNames {
 }
 
 impl AfterFormerNames {
+    /// Returns an error if the message has to wait for earlier copies of its key.
     async fn check_is_next(&self, claim: &Claim, outbox: &AttachedOutbox) -> Result<(), String> {
         let (Some(key), Some(copies)) = (&claim.message.key, CopyTopic::parse(&claim.message.topic)) else {
             return Ok(());
         };
         for former in &self.names {
             let topic = copies.for_plugin(&former.name).to_string();
+            // Skip the query if the topic was seen empty after its last copy could have been
+            // written.
             if outbox.empty_at.lock().get(&topic).is_some_and(|at| *at > former.until + LAST_COPY_WITHIN) {
                 continue;
             }
-            let waits = format!("its subscriber was renamed, so it waits for its key's earlier copies in {topic:?}");
-            let earlier = topic.clone();
+            let wait_reason = format!("its subscriber was renamed, so it waits for its key's earlier copies in {topic:?}");
+            let former_topic = topic.clone();
             let key = key.clone();
             let id = claim.message.id;
-            match outbox.run(|store| async move { store.key_backlog(&earlier, &key, id).await }).await {
+            match outbox.run(|store| async move { store.key_backlog(&former_topic, &key, id).await }).await {
                 Ok(KeyBacklog::Empty) => drop(outbox.empty_at.lock().insert(topic, Instant::now())),
                 Ok(KeyBacklog::OtherKeys) => {}
-                Ok(KeyBacklog::MayHaveKey) => return Err(waits),
-                Err(error) => return Err(format!("{waits}: {error}")),
+                Ok(KeyBacklog::MayHaveKey) => return Err(wait_reason),
+                Err(error) => return Err(format!("{wait_reason}: {error}")),
             }
         }
         Ok(())

@@ -1,7 +1,13 @@
 //! Fan-out. The host itself handles a topic that has subscribers, by publishing one copy for each.
 //!
-//! Subscribers are counted from the manifests that relays have seen, not from what has loaded, because a message is copied only
-//! once. A subscriber sees the original topic, so an owner's code works unchanged.
+//! A message is copied only once, so a subscriber that is left out misses it for good. The
+//! recipients therefore come from three sources:
+//!
+//! - the running plugin versions;
+//! - the manifests in this relay's folder, even if their plugins haven't loaded ([`Declaration`]);
+//! - the subscribers that relays have recorded in the database ([`crate::sightings`]).
+//!
+//! A subscriber sees the original topic, so an owner's code works unchanged.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -17,18 +23,19 @@ use tokio::time::Instant;
 
 use super::version::Version;
 use crate::manifest::{Manifest, ManifestExtras};
-use crate::outboxes::{Outboxes, READ_EVERY};
+use crate::outboxes::{Outboxes, READ_INTERVAL_MIN};
 use crate::sightings::Subscriber;
 
 /// The plugin name that fan-out uses for concurrency and metrics. It is not a valid name for a real plugin.
 pub(super) const FAN_OUT_PLUGIN: &str = "(subscribers)";
 
-/// What a manifest in the folder asks for. Its plugin may be broken, missing or not loaded yet: its copies then wait for
-/// it, since a message is copied only once.
+/// The topics and subscriptions that a manifest in the folder declares. Its plugin may be broken,
+/// missing or not loaded yet. It still gets copies, which wait until it runs.
 #[derive(Clone)]
-pub(crate) struct Declared {
+pub(crate) struct Declaration {
     pub(crate) name: String,
-    /// An invalid manifest may have been meant to subscribe to anything. Its other fields are a best guess.
+    /// If this is false, the other fields are a best guess, and the manifest may have been meant to
+    /// subscribe to anything.
     pub(crate) is_valid: bool,
     pub(crate) subscriptions: Vec<Subscription>,
     /// The topics that it wants to own.
@@ -40,6 +47,7 @@ pub(crate) struct Declared {
     pub(crate) former_names: Vec<FormerName>,
 }
 
+/// A name that a subscriber had, and when it was renamed.
 #[derive(Clone)]
 pub(crate) struct FormerName {
     pub(crate) name: String,
@@ -47,16 +55,17 @@ pub(crate) struct FormerName {
 }
 
 /// Returns the topic that these copies would have under their subscriber's current name, if it was renamed.
-pub(super) fn renamed_topic(topic: &str, declared: &[Declared]) -> Option<String> {
+pub(super) fn renamed_topic(topic: &str, declarations: &[Declaration]) -> Option<String> {
     let copies = CopyTopic::parse(topic)?;
-    let renamed = declared.iter().find(|declared| declared.was_named(copies.plugin()))?;
+    let renamed = declarations.iter().find(|declaration| declaration.was_named(copies.plugin()))?;
     Some(copies.for_plugin(&renamed.name).to_string())
 }
 
-/// Returns the names that a subscriber had before the one in `topic`. After a rollback, two names precede each other.
-pub(super) fn names_before(topic: &str, declared: &[Declared]) -> Option<Vec<FormerName>> {
+/// Returns the names that a subscriber had before the one in `topic`, or `None` if there are none.
+/// If a rename was undone, each of the two names precedes the other.
+pub(super) fn names_before(topic: &str, declarations: &[Declaration]) -> Option<Vec<FormerName>> {
     let name = CopyTopic::parse(topic)?.plugin();
-    let own = declared.iter().find(|own| own.name == name || own.was_named(name))?;
+    let own = declarations.iter().find(|own| own.name == name || own.was_named(name))?;
     let end = if own.name == name {
         own.former_names.len()
     } else {
@@ -66,10 +75,10 @@ pub(super) fn names_before(topic: &str, declared: &[Declared]) -> Option<Vec<For
     (!names.is_empty()).then_some(names)
 }
 
-impl Declared {
-    pub(crate) fn of(name: &str, manifest: &Manifest, extras: ManifestExtras) -> Declared {
+impl Declaration {
+    pub(crate) fn of(name: &str, manifest: &Manifest, extras: ManifestExtras) -> Declaration {
         let (subscriptions, topics) = (manifest.subscriptions.clone(), manifest.topics.clone());
-        Declared {
+        Declaration {
             name: name.into(),
             is_valid: true,
             subscriptions,
@@ -81,6 +90,7 @@ impl Declared {
         }
     }
 
+    /// Returns the subscriptions in the form that is stored in the database.
     pub(crate) fn subscribers(&self) -> impl Iterator<Item = Subscriber> {
         self.subscriptions.iter().map(|subscription| {
             let former_name = self.former_names.last().map(|former| former.name.clone());
@@ -88,24 +98,26 @@ impl Declared {
         })
     }
 
-    /// Whether this manifest decides about the copies of `topic` for a subscriber that the database remembers.
-    fn speaks_for(&self, other: &Subscriber, topic: &str) -> bool {
+    /// Returns whether this manifest replaces `other`, a subscriber from the database, for `topic`.
+    /// That is the case if they are the same plugin, perhaps under two names, or if this plugin has
+    /// taken over the other's copies. `other` then gets no copy of its own.
+    fn supersedes(&self, other: &Subscriber, topic: &str) -> bool {
         let copies = CopyTopic::Subscriber { name: &other.name, original: topic };
-        self.name == other.name && self.is_valid && self.subscribes_to(topic)
+        (self.name == other.name && self.is_valid && self.subscribes_to(topic))
             || self.was_named(&other.name)
             || other.former_name.as_ref() == Some(&self.name)
-            || self.subscribes_to(topic) && self.claims(&copies.to_string())
+            || (self.subscribes_to(topic) && self.wants_to_own(&copies.to_string()))
     }
 
     pub(crate) fn may_subscribe(&self) -> bool {
         !self.is_valid || !self.subscriptions.is_empty()
     }
 
-    pub(crate) fn keeps_subscriptions_of(&self, earlier: &Declared) -> bool {
+    pub(crate) fn keeps_subscriptions_of(&self, earlier: &Declaration) -> bool {
         earlier.subscriptions.iter().all(|subscription| self.subscriptions.contains(subscription))
     }
 
-    pub(crate) fn add_subscriptions_of(&mut self, other: &Declared) {
+    pub(crate) fn add_subscriptions_of(&mut self, other: &Declaration) {
         for subscription in &other.subscriptions {
             if !self.subscriptions.contains(subscription) {
                 self.subscriptions.push(subscription.clone());
@@ -113,8 +125,8 @@ impl Declared {
         }
     }
 
-    /// Fills in what an invalid manifest does not tell, from its earlier content.
-    pub(crate) fn inherit(&mut self, earlier: &Declared) {
+    /// Fills in what couldn't be read from an invalid manifest, using its earlier content.
+    pub(crate) fn inherit(&mut self, earlier: &Declaration) {
         if self.subscriptions.is_empty() {
             self.subscriptions.clone_from(&earlier.subscriptions);
         }
@@ -127,11 +139,13 @@ impl Declared {
         self.former_names.iter().any(|former| former.name == name)
     }
 
+    /// Returns whether `topic` is one that holds this subscriber's copies.
     pub(crate) fn has_copies_in(&self, topic: &str) -> bool {
         self.subscriptions.iter().any(|subscription| subscription.original(&self.name, topic).is_some())
     }
 
-    pub(crate) fn claims(&self, topic: &str) -> bool {
+    /// Returns whether the manifest lists `topic` in `topics`.
+    pub(crate) fn wants_to_own(&self, topic: &str) -> bool {
         self.topics.iter().any(|pattern| pattern.matches(topic))
     }
 
@@ -139,44 +153,47 @@ impl Declared {
         self.subscriptions.iter().any(|subscription| subscription.matches(topic))
     }
 
-    /// Returns the order of its copies of `topic`, or None if it gets none.
-    fn wants(&self, topic: &str) -> Option<Order> {
+    /// Returns the order of this plugin's copies of `topic`, or `None` if it gets no copies.
+    fn order_of_copies(&self, topic: &str) -> Option<Order> {
         if self.is_valid {
-            // A plugin that claims a topic with subscribers is rejected, and is told to subscribe as well.
-            return (self.claims(topic) || self.subscribes_to(topic)).then_some(self.order);
+            // A plugin that wants to own a topic with subscribers is rejected, and its error says
+            // to subscribe instead. It gets copies meanwhile, so that it misses nothing.
+            return (self.wants_to_own(topic) || self.subscribes_to(topic)).then_some(self.order);
         }
-        // A surplus copy can be discarded, but a missing one cannot be made later.
-        let is_surplus = !self.subscriptions.is_empty() && !self.subscribes_to(topic);
-        Some(if is_surplus { Order::None } else { self.order })
+        // An invalid manifest gets a copy of everything. An unneeded copy can be discarded, but a
+        // missing one cannot be made later. A copy that is probably unneeded imposes no order.
+        let is_probably_unneeded = !self.subscriptions.is_empty() && !self.subscribes_to(topic);
+        Some(if is_probably_unneeded { Order::None } else { self.order })
     }
 }
 
 /// Returns whether the running version of `owner` must stop delivering `topic`, because its manifest is being changed
 /// to a subscription. The other subscribers would miss what it delivers.
-pub(super) fn is_disowned(owner: &str, topic: &str, declared: &[Declared]) -> bool {
-    declared.iter().find(|own| own.name == owner).is_some_and(|own| {
-        own.subscribes_to(topic) || (!own.is_valid && declared.iter().any(|other| other.subscribes_to(topic)))
+pub(super) fn is_giving_up_topic(owner: &str, topic: &str, declarations: &[Declaration]) -> bool {
+    declarations.iter().find(|own| own.name == owner).is_some_and(|own| {
+        own.subscribes_to(topic) || (!own.is_valid && declarations.iter().any(|other| other.subscribes_to(topic)))
     })
 }
 
-/// Returns who gets a copy of `topic`. That is nobody unless a running version subscribes to it.
+/// Returns the name and the order of each subscriber that gets a copy of `topic`. A name may appear
+/// more than once. The list is empty unless a running version subscribes to the topic.
 fn recipients<'a>(
     topic: &str,
     serving: &'a [Arc<Version>],
-    declared: &'a [Declared],
+    declarations: &'a [Declaration],
     remembered: &'a BTreeSet<Subscriber>,
 ) -> Vec<(&'a str, Order)> {
     // A version whose manifest was disabled or renamed only delivers the copies that it has.
     let subscribes = |version: &&Arc<Version>| {
         version.manifest.subscriptions.iter().any(|subscription| subscription.matches(topic))
-            && declared.iter().any(|declared| *declared.name == *version.name)
+            && declarations.iter().any(|declaration| *declaration.name == *version.name)
     };
     let present = serving.iter().filter(subscribes).map(|version| (&*version.name, version.manifest.order));
     let mut recipients: Vec<_> = present.collect();
     if !recipients.is_empty() {
-        recipients.extend(declared.iter().filter_map(|declared| Some((&*declared.name, declared.wants(topic)?))));
-        let others = remembered.iter().filter(|other| !declared.iter().any(|own| own.speaks_for(other, topic)));
-        recipients.extend(others.filter_map(|other| Some((&*other.name, other.wants(topic)?))));
+        recipients.extend(declarations.iter().filter_map(|declaration| Some((&*declaration.name, declaration.order_of_copies(topic)?))));
+        let others = remembered.iter().filter(|other| !declarations.iter().any(|own| own.supersedes(other, topic)));
+        recipients.extend(others.filter_map(|other| Some((&*other.name, other.order_of_copies(topic)?))));
     }
     recipients
 }
@@ -185,7 +202,7 @@ fn recipients<'a>(
 pub(super) struct FanOut {
     pub(super) topic: String,
     pub(super) serving: Vec<Arc<Version>>,
-    pub(super) declared: Arc<Vec<Declared>>,
+    pub(super) declarations: Arc<Vec<Declaration>>,
     pub(super) outboxes: Arc<Outboxes>,
 }
 
@@ -193,10 +210,12 @@ impl FanOut {
     /// Returns the topic's order, or `None` if its messages have to wait.
     pub(super) fn order(&self) -> Option<Order> {
         let (topic, remembered) = (&*self.topic, self.outboxes.remembered.load());
-        let recipients_of = |topic| recipients(topic, &self.serving, &self.declared, &remembered);
+        let recipients_of = |topic| recipients(topic, &self.serving, &self.declarations, &remembered);
+        // If the topic itself holds copies for a plugin that isn't running, they wait for that
+        // plugin.
         let waits_for_its_plugin = match CopyTopic::parse(topic) {
             Some(CopyTopic::Subscriber { name, original }) => {
-                recipients_of(original).iter().any(|(one, _)| *one == name)
+                recipients_of(original).iter().any(|(recipient, _)| *recipient == name)
             }
             Some(CopyTopic::Endpoints { .. }) => true,
             None => false,
@@ -211,17 +230,19 @@ impl FanOut {
             types.as_ref().is_some_and(|types| !types.wants(&self.topic, &message.headers))
         };
         let mut running = self.serving.iter().filter(|version| *version.name == *name);
-        self.declared.iter().any(|own| own.name == name && own.is_valid && declines(&own.event_types))
+        self.declarations.iter().any(|own| own.name == name && own.is_valid && declines(&own.event_types))
             && running.all(|version| declines(&version.extras.event_types))
     }
 
-    /// Returns `None` if the topic has no subscriber that could get the message.
+    /// Returns the copies to publish. The list is empty if no subscriber wants the message's event
+    /// type. Returns `None` if the topic has no subscriber that could get the message.
     fn copies(&self, message: &Message, remembered: &BTreeSet<Subscriber>) -> Option<Vec<FollowUp>> {
         let topic = &*self.topic;
-        let recipients_of = |topic| recipients(topic, &self.serving, &self.declared, remembered);
+        let recipients_of = |topic| recipients(topic, &self.serving, &self.declarations, remembered);
         let mut all = recipients_of(topic);
-        // A subscription can match the topic of copies that have lost their plugin. Whoever subscribes to their original has
-        // had that event, and another copy could match the subscription again, without end.
+        // A subscription can match the topic of copies whose plugin is gone. Leave out whoever
+        // subscribes to their original topic. They already got this event, and another copy could
+        // match the subscription again, which would never end.
         if Lineage::of(message) != Lineage::Original {
             let originals = std::iter::successors(CopyTopic::original_of(topic), |topic| CopyTopic::original_of(topic));
             let served: Vec<&str> = originals.flat_map(recipients_of).map(|(name, _)| name).collect();
@@ -237,7 +258,7 @@ impl Handler for FanOut {
     async fn attempt(&self, claim: &Arc<Claim>, _: &Previous, call: CallControl) -> CallResult {
         let release = |reason, error| Handled::new(Outcome::Fault { reason, error, blame: Blame::Host }).into();
         let copies = match self.outboxes.get(&call.outbox) {
-            Some(outbox) => match self.outboxes.sync(&outbox, READ_EVERY).await {
+            Some(outbox) => match self.outboxes.sync_sightings(&outbox, READ_INTERVAL_MIN).await {
                 Ok(synced) => self.copies(&claim.message, &synced.remembered),
                 Err(error) => {
                     return release(Reason::Overload, format!("cannot read the other relays' subscribers: {error}"));

@@ -13,12 +13,12 @@ use parking_lot::Mutex;
 /// than recording a value. The other topics share one label.
 pub(crate) struct Usage {
     plugin: Arc<str>,
-    by_topic: Mutex<HashMap<String, OfTopic>>,
-    /// The memory of the largest recent instance. Bytes.
+    by_topic: Mutex<HashMap<String, TopicHistograms>>,
+    /// The peak memory of recent calls. It decays a little with each call. Bytes.
     recent_memory: AtomicU64,
 }
 
-struct OfTopic {
+struct TopicHistograms {
     cpu: Histogram,
     memory: Histogram,
 }
@@ -33,22 +33,22 @@ impl Usage {
     }
 
     /// Records a call's CPU time, and its peak memory in bytes.
-    pub(crate) fn note(&self, topic: &str, cpu: Duration, memory: usize) {
+    pub(crate) fn record(&self, topic: &str, cpu: Duration, memory: usize) {
         let mut by_topic = self.by_topic.lock();
         let before = self.recent_memory();
         self.recent_memory.store((before - before / 256).max(memory as u64), Relaxed);
         let topic = if by_topic.len() < TOPIC_LABELS_MAX || by_topic.contains_key(topic) { topic } else { "other" };
         if !by_topic.contains_key(topic) {
-            by_topic.insert(topic.to_string(), self.of(topic));
+            by_topic.insert(topic.to_string(), self.histograms_for(topic));
         }
-        let OfTopic { cpu: seconds, memory: bytes } = &by_topic[topic];
+        let TopicHistograms { cpu: seconds, memory: bytes } = &by_topic[topic];
         seconds.record(cpu.as_secs_f64());
         bytes.record(memory as f64);
     }
 
-    fn of(&self, topic: &str) -> OfTopic {
+    fn histograms_for(&self, topic: &str) -> TopicHistograms {
         let labels = [("topic", topic.to_string()), ("plugin", self.plugin.to_string())];
-        OfTopic {
+        TopicHistograms {
             cpu: histogram!("outboxd_guest_cpu_seconds", &labels),
             memory: histogram!("outboxd_guest_memory_bytes", &labels),
         }
@@ -73,9 +73,9 @@ mod tests {
         metrics::with_local_recorder(&recorder, || {
             let usage = Usage::new("p".into());
             for n in 0..TOPIC_LABELS_MAX + 50 {
-                usage.note(&format!("t{n}"), Duration::from_millis(1), 1 << 20);
+                usage.record(&format!("t{n}"), Duration::from_millis(1), 1 << 20);
             }
-            usage.note("t0", Duration::from_millis(1), 1 << 20);
+            usage.record("t0", Duration::from_millis(1), 1 << 20);
         });
 
         let rendered = recorder.handle().render();

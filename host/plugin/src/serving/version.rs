@@ -21,7 +21,7 @@ pub(crate) struct Version {
     pub(crate) manifest: Manifest,
     pub(crate) extras: ManifestExtras,
     /// The manifest without its overrides from outboxd.toml, if it has any. Test cases use its settings and grants.
-    pub(crate) as_written: Option<Manifest>,
+    pub(crate) manifest_without_overrides: Option<Manifest>,
     pub(crate) code: Arc<GuestCode>,
     /// The digest of the previous version, which an operator needs for a rollback.
     pub(crate) previous: OnceLock<Arc<str>>,
@@ -51,7 +51,7 @@ impl Version {
             name: name.into(),
             manifest,
             extras,
-            as_written: None,
+            manifest_without_overrides: None,
             code,
             previous: OnceLock::new(),
             stats: Stats::default(),
@@ -65,7 +65,9 @@ impl Version {
         &self.code.digest
     }
 
-    /// Releases a message instead of calling the plugin, if this is its final attempt and those are paced.
+    /// Checks that the plugin may be called with this message now. While a version keeps failing
+    /// after it has sent something, final attempts are rate limited, so that it can't quickly
+    /// dead-letter a backlog. The error is the outcome that releases the message.
     pub(super) fn admit(&self, claim: &Claim) -> Result<(), Outcome> {
         if !self.manifest.retry.is_final(claim.attempt) || self.health().admits_final_attempt(Instant::now()) {
             return Ok(());
@@ -80,11 +82,11 @@ impl Version {
         self.stats.calls.fetch_add(1, Ordering::Relaxed);
         let Verdict { outcome, evidence } = verdict;
         if let Outcome::Retry { error, .. } | Outcome::Cancel { error } | Outcome::Fault { error, .. } = &outcome {
-            self.stats.note(error);
+            self.stats.set_last_error(error);
         }
         let (reason, error) = match (evidence, outcome) {
             (Evidence::Fault, Outcome::Fault { reason, error, .. }) => (reason, error),
-            (Evidence::Unaided(reason), Outcome::Retry { error, .. }) if self.suspects(reason, claim, past) => {
+            (Evidence::UnexplainedRetry(reason), Outcome::Retry { error, .. }) if self.retry_counts_as_fault(reason, claim, past) => {
                 (reason, error)
             }
             (evidence, outcome) => {
@@ -119,7 +121,7 @@ impl Version {
     }
 
     /// Returns whether a retry without an external cause counts as a fault.
-    fn suspects(&self, reason: Reason, claim: &Claim, past: &Past) -> bool {
+    fn retry_counts_as_fault(&self, reason: Reason, claim: &Claim, past: &Past) -> bool {
         match reason {
             Reason::Denied => !self.health().has_succeeded(),
             _ => self.health().suspects_retry(!past.is_retry, self.manifest.retry.is_final(claim.attempt)),
@@ -145,17 +147,18 @@ impl Version {
         self.health().is_parked()
     }
 
+    /// Locks the version's health, and tells it if the database has a proof of an earlier delivery.
     fn health(&self) -> MutexGuard<'_, Health> {
         let mut health = self.health.lock();
         if self.proof.is_stored() {
-            health.prove();
+            health.note_success_elsewhere();
         }
         health
     }
 }
 
 impl Stats {
-    fn note(&self, error: &str) {
+    fn set_last_error(&self, error: &str) {
         *self.last_error.lock() = Some(error.to_string());
     }
 

@@ -17,7 +17,7 @@ impl TryFrom<String> for Base64 {
 }
 
 impl Base64 {
-    /// `what` names the bytes in the error.
+    /// Fails unless `actual` equals these bytes. `what` names them in the error.
     pub(super) fn compare(&self, what: &str, actual: &[u8]) -> Result<(), String> {
         if self.0 == actual {
             return Ok(());

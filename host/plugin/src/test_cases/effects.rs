@@ -14,12 +14,12 @@ use serde_json::Value;
 use super::bytes::Base64;
 
 /// Sets up a call without an outbox, with `saved` as its first checkpoint.
-pub(crate) fn resumed_at(saved: Option<Vec<u8>>) -> CallControl {
-    resumed_from(saved.and_then(|bytes| Checkpoint::after(None, bytes)))
+pub(crate) fn control_with_saved_bytes(saved: Option<Vec<u8>>) -> CallControl {
+    control_with_checkpoint(saved.and_then(|bytes| Checkpoint::after(None, bytes)))
 }
 
 /// Sets up a call without an outbox, with a real message's checkpoint.
-pub(crate) fn resumed_from(checkpoint: Option<Checkpoint>) -> CallControl {
+pub(crate) fn control_with_checkpoint(checkpoint: Option<Checkpoint>) -> CallControl {
     CallControl { checkpoints: Some(Arc::new(FixedCheckpoint(checkpoint))), ..CallControl::default() }
 }
 
@@ -39,9 +39,9 @@ impl Checkpoints for FixedCheckpoint {
 
 /// A checkpoint in a test case. A string is used as is, and any other value as its JSON.
 #[derive(Clone, Debug, Deserialize)]
-pub(super) struct Saved(ExactJson);
+pub(super) struct TestCheckpoint(ExactJson);
 
-impl Saved {
+impl TestCheckpoint {
     pub(super) fn bytes(&self) -> Vec<u8> {
         self.0.text().into_bytes()
     }
@@ -58,7 +58,7 @@ impl Saved {
 /// An expected follow-up. Omitted fields are not compared.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Published {
+pub(super) struct ExpectedFollowUp {
     topic: String,
     key: Option<String>,
     payload: Option<Value>,
@@ -70,8 +70,8 @@ pub(super) struct Published {
     delay_ms: Option<u64>,
 }
 
-impl Published {
-    pub(super) fn compare_all(expected: &[Published], actual: &[Draft]) -> Result<(), String> {
+impl ExpectedFollowUp {
+    pub(super) fn compare_all(expected: &[ExpectedFollowUp], actual: &[Draft]) -> Result<(), String> {
         if expected.len() != actual.len() {
             return Err(format!("expected {} published messages, got {}", expected.len(), actual.len()));
         }
@@ -105,9 +105,10 @@ impl Published {
             Value::String(text) if actual.content_type().is_some() => *text.as_bytes() == *bytes,
             json => is_json_of(&bytes, json),
         };
-        match self.payload.as_ref().is_none_or(is_same) {
-            true => Ok(()),
-            false => Err(format!("unexpected payload: {}", safe_text(&String::from_utf8_lossy(&bytes), 500))),
+        if self.payload.as_ref().is_none_or(is_same) {
+            Ok(())
+        } else {
+            Err(format!("unexpected payload: {}", safe_text(&String::from_utf8_lossy(&bytes), 500)))
         }
     }
 }

@@ -1,4 +1,8 @@
-//! Test cases: recorded messages that a plugin version must handle as expected before it is deployed.
+//! Test cases: recorded messages that a plugin version must handle as expected before it is
+//! deployed.
+//!
+//! Each is a JSON file in the folder `NAME.tests` beside the plugin. It has a message, mock
+//! responses, and the expected outcome and effects. Running it sends nothing.
 
 mod bytes;
 pub(crate) mod effects;
@@ -7,7 +11,7 @@ mod sends;
 mod setup;
 mod wording;
 
-pub(crate) use effects::resumed_from;
+pub(crate) use effects::control_with_checkpoint;
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -17,7 +21,7 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use bytes::Base64;
-use effects::{Published, Saved, resumed_at};
+use effects::{ExpectedFollowUp, TestCheckpoint, control_with_saved_bytes};
 use outboxd_base::exact_json::ExactJson;
 use outboxd_base::input::without_bom;
 use outboxd_base::redact;
@@ -38,12 +42,12 @@ use crate::serving::Version;
 /// A test case from `NAME.tests/*.json`: a message, mocked responses, and the expected outcome.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Golden {
+pub struct TestCase {
     message: Option<TestMessage>,
     /// The messages of one call of the batch handler.
     messages: Option<Vec<TestMessage>>,
     /// The checkpoint of an earlier attempt.
-    saved: Option<Saved>,
+    saved: Option<TestCheckpoint>,
     /// The responses to the plugin's HTTP requests, in order. Further requests fail to connect.
     #[serde(default)]
     replies: Vec<ScriptedReply>,
@@ -78,6 +82,7 @@ struct TestMessage {
 }
 
 impl TestMessage {
+    /// Builds the claim to call the plugin with. `retries` is added to the attempt's number.
     fn claim(&self, default_id: Uuid, default_topic: &str, retries: u32) -> Claim {
         let TestMessage { id, topic, key, payload, payload_base64, content_type, mut headers, attempt, created_at_ms } =
             self.clone();
@@ -131,23 +136,24 @@ pub(crate) fn empty_claim(topic: &str, key: &str) -> Claim {
     )
 }
 
+/// The field `expect` of a test case.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Expected {
-    /// These three are the [`ExpectedOutcome`] of every message.
+    /// `outcome`, `error` and `after_ms` are the [`ExpectedOutcome`] of every message.
     outcome: Option<String>,
     error: Option<String>,
     after_ms: Option<u64>,
-    /// Instead, one for each message.
+    /// One outcome for each message, as an alternative to the three fields above.
     outcomes: Option<Vec<ExpectedOutcome>>,
     /// All broker sends, in order.
     sends: Option<Vec<ExpectedSend>>,
     /// All HTTP requests, in order.
     requests: Option<Vec<ExpectedRequest>>,
     /// All follow-ups, in order.
-    published: Option<Vec<Published>>,
+    published: Option<Vec<ExpectedFollowUp>>,
     /// The last checkpoint of the call.
-    saved: Option<Saved>,
+    saved: Option<TestCheckpoint>,
 }
 
 #[derive(Clone, Debug, Deserialize)]
@@ -163,22 +169,22 @@ struct ExpectedRequest {
     body_base64: Option<Base64>,
 }
 
-impl Golden {
+impl TestCase {
     /// Parses a test case.
-    pub fn parse(text: &str) -> Result<Golden, String> {
+    pub fn parse(text: &str) -> Result<TestCase, String> {
         // The parser's error may quote any part of the file.
         let malformed =
             |error: serde_json::Error| format!("it is not a valid test case: {}", one_line(&error.to_string(), 300));
-        let golden: Golden = serde_json::from_str(text).map_err(malformed)?;
-        match (&golden.message, &golden.messages) {
+        let test_case: TestCase = serde_json::from_str(text).map_err(malformed)?;
+        match (&test_case.message, &test_case.messages) {
             (Some(_), Some(_)) => return Err("it has both message and messages; keep one".into()),
             (_, Some(messages)) if messages.is_empty() => return Err("messages is empty; add a message".into()),
             _ => {}
         }
-        golden.message.iter().chain(golden.messages.iter().flatten()).try_for_each(TestMessage::check)?;
-        golden.replies.iter().try_for_each(ScriptedReply::check)?;
-        golden.outcomes()?.iter().try_for_each(ExpectedOutcome::check)?;
-        Ok(golden)
+        test_case.message.iter().chain(test_case.messages.iter().flatten()).try_for_each(TestMessage::check)?;
+        test_case.replies.iter().try_for_each(ScriptedReply::check)?;
+        test_case.outcomes()?.iter().try_for_each(ExpectedOutcome::check)?;
+        Ok(test_case)
     }
 
     /// Returns the expected outcome of each message.
@@ -198,8 +204,11 @@ impl Golden {
         }
     }
 
-    /// Runs the test case on `version`. The error describes how the result differs from the expected one.
-    /// Also returns the code with the clock on which it has passed.
+    /// Runs the test case on `version`. The error describes how the result differs from the
+    /// expected one.
+    ///
+    /// If it passes, this returns the code that it ran, which has the clock that it passed with,
+    /// and the idempotency keys that were sent.
     pub(crate) async fn verify(
         &self,
         sandbox: &Arc<Sandbox>,
@@ -207,8 +216,8 @@ impl Golden {
     ) -> Result<(Arc<GuestCode>, SentKeys), String> {
         let mut first_difference = None;
         for clock in self.clocks() {
-            let code = self.code(sandbox, version, clock)?;
-            match self.run(sandbox, version, &code).await {
+            let code = self.link(sandbox, version, clock)?;
+            match self.call_and_compare(sandbox, version, &code).await {
                 Ok(keys) => return Ok((code, keys)),
                 Err(difference) => first_difference = first_difference.or(Some(difference)),
             }
@@ -229,13 +238,14 @@ impl Golden {
         }
         // A minute later, so that a timestamp in seconds changes too.
         let clock = first.setup.clock_start.unwrap_or_else(|| SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default());
-        let code = self.code(sandbox, version, Some((clock.as_millis() as u64).saturating_add(60_000)))?;
+        let code = self.link(sandbox, version, Some((clock.as_millis() as u64).saturating_add(60_000)))?;
         code.skip_warnings_of(&first);
         // The expectations do not apply to the retry, since a handler may act on the attempt's number.
         let (retry, _) = self.call(sandbox, version, &code, 1).await?;
         Ok(retry.call.keys.changed_since(&keys).map(|warning| redact::text_with_urls(&warning).into_owned()))
     }
 
+    /// Calls the plugin against mock targets, and returns the report and those targets.
     async fn call(
         &self,
         sandbox: &Arc<Sandbox>,
@@ -246,7 +256,7 @@ impl Golden {
         let script = Arc::new(Script::new(&self.replies, BrokerScript::new(&self.brokers, &self.confirms)));
         let gateway = code.setup.gateway.rehearsal(script.clone());
         let (topic, control) =
-            (version.manifest.default_topic(&version.name), resumed_at(self.saved.as_ref().map(Saved::bytes)));
+            (version.manifest.default_topic(&version.name), control_with_saved_bytes(self.saved.as_ref().map(TestCheckpoint::bytes)));
         let Some(messages) = &self.messages else {
             let claim = Arc::new(self.message.clone().unwrap_or_default().claim(Uuid::nil(), topic, retries));
             return Ok((BatchReport::of_single(code.call(sandbox, claim, control, Some(gateway)).await?), script));
@@ -258,17 +268,18 @@ impl Golden {
         Ok((code.call_batch(sandbox, claims, control, Some(gateway)).await?, script))
     }
 
-    async fn run(&self, sandbox: &Arc<Sandbox>, version: &Version, code: &Arc<GuestCode>) -> Result<SentKeys, String> {
-        let (BatchReport { call: report, each, .. }, script) = self.call(sandbox, version, code, 0).await?;
-        ExpectedOutcome::compare_all(&self.outcomes()?, &each)?;
+    /// Calls the plugin once, and compares the result with the expectations.
+    async fn call_and_compare(&self, sandbox: &Arc<Sandbox>, version: &Version, code: &Arc<GuestCode>) -> Result<SentKeys, String> {
+        let (BatchReport { call: report, per_message, .. }, script) = self.call(sandbox, version, code, 0).await?;
+        ExpectedOutcome::compare_all(&self.outcomes()?, &per_message)?;
         self.compare_requests(&script.sent())?;
-        self.expect.published.iter().try_for_each(|expected| Published::compare_all(expected, &report.published))?;
+        self.expect.published.iter().try_for_each(|expected| ExpectedFollowUp::compare_all(expected, &report.published))?;
         self.expect.saved.iter().try_for_each(|expected| expected.compare(report.saved.as_deref()))?;
         self.expect
             .sends
             .iter()
             .try_for_each(|expected| ExpectedSend::compare_all(expected, &script.brokers.sent()))?;
-        if each.iter().any(|judged| judged.verdict.evidence == Evidence::Success) {
+        if per_message.iter().any(|message_report| message_report.verdict.evidence == Evidence::Success) {
             version.record_success();
         }
         Ok(report.keys)
@@ -288,8 +299,8 @@ impl Golden {
 impl ExpectedRequest {
     fn compare(&self, sent: &SentRequest) -> Result<(), String> {
         // `https://a` equals `https://a/`, but `https://a/b` differs from `https://a/b/`.
-        let plain = |url: &str| url.parse::<http::Uri>().map_or_else(|_| url.into(), |uri| uri.to_string());
-        if self.method != sent.method || plain(&self.url) != plain(&sent.url) {
+        let normalize = |url: &str| url.parse::<http::Uri>().map_or_else(|_| url.into(), |uri| uri.to_string());
+        if self.method != sent.method || normalize(&self.url) != normalize(&sent.url) {
             return Err(format!("expected {} {}, got {} {}", self.method, self.url, sent.method, sent.url));
         }
         for (name, value) in &self.headers {
@@ -315,7 +326,7 @@ const FILES_MAX: usize = 100;
 const FILE_BYTES_MAX: u64 = 2 << 20;
 
 /// Reads the test cases next to a component, sorted by file name. Returns none if their folder is missing.
-pub fn read_goldens(component: &Path) -> Result<Vec<(String, Golden)>, String> {
+pub fn read_test_cases(component: &Path) -> Result<Vec<(String, TestCase)>, String> {
     test_case_paths(component)?.iter().map(|path| read_test_case(path)).collect()
 }
 
@@ -337,13 +348,13 @@ pub(crate) fn test_case_paths(component: &Path) -> Result<Vec<PathBuf>, String> 
     Ok(files)
 }
 
-fn read_test_case(path: &Path) -> Result<(String, Golden), String> {
+fn read_test_case(path: &Path) -> Result<(String, TestCase), String> {
     let name = safe_text(&path.file_name().unwrap_or_default().to_string_lossy(), 200);
     let meta = fs::metadata(path).map_err(|error| format!("{name}: {error}"))?;
     if !meta.is_file() || meta.len() > FILE_BYTES_MAX {
         return Err(format!("{name}: a test case is a file of at most 2 MiB"));
     }
     let text = fs::read_to_string(path).map_err(|error| format!("{name}: {error}"))?;
-    let golden = Golden::parse(without_bom(&text)).map_err(|why| format!("{name}: {why}"))?;
-    Ok((name, golden))
+    let test_case = TestCase::parse(without_bom(&text)).map_err(|why| format!("{name}: {why}"))?;
+    Ok((name, test_case))
 }

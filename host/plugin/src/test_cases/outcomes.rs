@@ -4,7 +4,7 @@ use outboxd_core::safe_text;
 use serde::Deserialize;
 
 use super::wording;
-use crate::runtime::batch::Judged;
+use crate::runtime::batch::MessageReport;
 
 /// The expected outcome of one message.
 #[derive(Clone, Debug, Deserialize)]
@@ -28,23 +28,24 @@ impl ExpectedOutcome {
         }
     }
 
-    pub(super) fn compare_all(expected: &[ExpectedOutcome], actual: &[Judged]) -> Result<(), String> {
-        (1..).zip(expected.iter().zip(actual)).try_for_each(|(number, (expected, judged))| {
-            let at = |why| if actual.len() > 1 { format!("message {number}: {why}") } else { why };
-            expected.compare(judged).map_err(at)
+    pub(super) fn compare_all(expected: &[ExpectedOutcome], actual: &[MessageReport]) -> Result<(), String> {
+        (1..).zip(expected.iter().zip(actual)).try_for_each(|(number, (expected, message_report))| {
+            let with_number = |why| if actual.len() > 1 { format!("message {number}: {why}") } else { why };
+            expected.compare(message_report).map_err(with_number)
         })
     }
 
-    fn compare(&self, judged: &Judged) -> Result<(), String> {
-        let ((actual, error, after), (_, unredacted, _)) = (judged.verdict.outcome.parts(), judged.unredacted.parts());
+    fn compare(&self, message_report: &MessageReport) -> Result<(), String> {
+        // The expected text may be in either form of the error, but only the redacted one is shown.
+        let ((actual, error, after), (_, unredacted, _)) = (message_report.verdict.outcome.parts(), message_report.unredacted.parts());
         let (error, unredacted) = (error.unwrap_or_default(), unredacted.unwrap_or_default());
         if actual != self.outcome {
             return Err(format!("expected {}, got {actual}: {}", self.outcome, safe_text(error, 500)));
         }
-        if let Some(words) =
-            self.error.as_ref().filter(|words| ![error, unredacted].iter().any(|error| wording::contains(error, words)))
+        if let Some(expected_text) =
+            self.error.as_ref().filter(|expected_text| ![error, unredacted].iter().any(|error| wording::contains(error, expected_text)))
         {
-            return Err(format!("expected {words:?} in the error text {:?}", safe_text(error, 500)));
+            return Err(format!("expected {expected_text:?} in the error text {:?}", safe_text(error, 500)));
         }
         let after_ms = after.map(|after| after.as_millis() as u64);
         if self.after_ms.is_some() && self.after_ms != after_ms {

@@ -27,6 +27,7 @@ pub(super) struct ExpectedSend {
     body_base64: Option<Base64>,
 }
 
+/// Deserializes a field as `Some` even if it is `null`, to tell that from an omitted field.
 fn present<'de, T: Deserialize<'de>, D: Deserializer<'de>>(field: D) -> Result<Option<T>, D::Error> {
     T::deserialize(field).map(Some)
 }
@@ -42,13 +43,13 @@ impl ExpectedSend {
     }
 
     fn compare(&self, broker: &str, sent: &Outgoing) -> Result<(), String> {
-        same("broker", Some(&self.broker), Some(broker))?;
-        same("destination", Some(&self.destination), Some(&sent.destination))?;
-        self.key.iter().try_for_each(|key| same("key", key.as_deref(), sent.key.as_deref()))?;
-        self.id.iter().try_for_each(|id| same("id", Some(id), Some(&sent.id)))?;
+        expect_equal("broker", Some(&self.broker), Some(broker))?;
+        expect_equal("destination", Some(&self.destination), Some(&sent.destination))?;
+        self.key.iter().try_for_each(|key| expect_equal("key", key.as_deref(), sent.key.as_deref()))?;
+        self.id.iter().try_for_each(|id| expect_equal("id", Some(id), Some(&sent.id)))?;
         for (name, value) in &self.headers {
             let actual = sent.headers.iter().find(|(actual, _)| actual == name).map(|(_, value)| value.as_str());
-            same(&format!("header {name}"), Some(value), actual)?;
+            expect_equal(&format!("header {name}"), Some(value), actual)?;
         }
         if let Some(expected) = &self.body_base64 {
             expected.compare("body", sent.body.as_deref().ok_or("expected a body, got none")?)?;
@@ -68,7 +69,7 @@ impl ExpectedSend {
     }
 }
 
-fn same(what: &str, expected: Option<&str>, actual: Option<&str>) -> Result<(), String> {
+fn expect_equal(what: &str, expected: Option<&str>, actual: Option<&str>) -> Result<(), String> {
     let shown = |text: Option<&str>| text.map_or("none".into(), |text| format!("{text:?}"));
     if expected == actual { Ok(()) } else { Err(format!("expected {what} {}, got {}", shown(expected), shown(actual))) }
 }

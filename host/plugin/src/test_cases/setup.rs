@@ -1,17 +1,21 @@
-//! The settings, grants and clock that a test case runs with. It must pass on every relay and at any later time.
+//! Chooses the settings, grants and clock that a test case runs with. A test case must pass on
+//! every relay and at any later time, so it ignores the relay's overrides and can fix the clock.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use outboxd_egress::HostPattern;
 
-use super::Golden;
+use super::TestCase;
 use crate::manifest::Manifest;
 use crate::runtime::{GuestCode, Sandbox};
 use crate::serving::Version;
 
-impl Golden {
-    /// Returns the clocks of which one must let the case pass, in milliseconds since the epoch. `None` is the real one.
+impl TestCase {
+    /// Returns the times to run the test case at, in milliseconds since the epoch. It passes if it
+    /// passes at one of them. `None` is the real time.
+    ///
+    /// Without `now_ms`, the time at which its newest message was created is tried too.
     pub(super) fn clocks(&self) -> Vec<Option<u64>> {
         let created =
             self.message.iter().chain(self.messages.iter().flatten()).map(|message| message.created_at_ms).max();
@@ -21,19 +25,21 @@ impl Golden {
         }
     }
 
-    pub(super) fn code(
+    /// Returns the version's code, linked with this test case's settings and clock.
+    pub(super) fn link(
         &self,
         sandbox: &Sandbox,
         version: &Version,
         clock: Option<u64>,
     ) -> Result<Arc<GuestCode>, String> {
-        if version.as_written.is_none() && self.settings.is_empty() && clock.is_none() {
+        if version.manifest_without_overrides.is_none() && self.settings.is_empty() && clock.is_none() {
             return Ok(version.code.clone());
         }
-        let Manifest { settings, grants, .. } = version.as_written.clone().unwrap_or_else(|| version.manifest.clone());
+        let Manifest { settings, grants, .. } = version.manifest_without_overrides.clone().unwrap_or_else(|| version.manifest.clone());
         let mut manifest = Manifest { settings, grants, ..version.manifest.clone() };
         manifest.settings.extend(self.settings.clone());
-        // The case's own URLs stay allowed when the manifest's hosts change.
+        // Allow the hosts in the test case's own settings, so that it still passes when the
+        // manifest's hosts change. Secrets that are bound to hosts may be sent to them too.
         for host in self.settings.values().filter_map(|value| origin(value)) {
             let bound = manifest.grants.secrets.values_mut().filter(|hosts| !hosts.is_empty());
             bound.chain([&mut manifest.grants.hosts]).for_each(|hosts| hosts.push(host.clone()));

@@ -1,53 +1,63 @@
-//! A plugin's automatic slots, which follow the [`Limit`] of its destination.
+//! Automatic concurrency: a plugin's slots follow an adaptive [`Limit`], which grows while calls
+//! stay fast and shrinks when they slow down or fail.
 //!
-//! If it has several, a call moves to the limit of its server at its first request, and frees its slot. So a slow server keeps
-//! no slots from the others, and the plugin as a whole is bounded only by its headroom.
+//! Every call starts in one of the plugin's *own* slots. If the plugin calls several servers
+//! (origins, brokers or customer endpoints), each server has its own limit as well. At its first
+//! request, a call then *moves* to the limit of its server, and frees the plugin's slot. So a slow
+//! server takes no slots from the others, and the plugin as a whole is limited only by its
+//! [`Headroom`].
 
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
-use outboxd_base::plugins::pacing::{Caller, Turn, TurnRequest};
+use outboxd_base::plugins::pacing::{Caller, PacingDecision, PacingRequest};
 use outboxd_core::concurrency::{CONCURRENCY_MAX, CONCURRENCY_START, Call, CallEnd, Headroom, Limit, Restraint};
 use outboxd_core::failure::{Dependency, SlotUse};
 use outboxd_core::pacing::Line;
 
-/// A new message doesn't wait in its slot for a server whose calls take this long.
+/// If a full server's calls take this long, a new message for it is held back instead of waiting in
+/// its slot.
 const SLOW_CALL: Duration = Duration::from_secs(1);
 /// An idle server's limit is forgotten after this long.
-const REMEMBERED_FOR: Duration = Duration::from_secs(300);
+const FORGET_SERVER_AFTER: Duration = Duration::from_secs(300);
 
 pub(super) struct AutomaticSlots {
+    /// The slots and memory that the other plugins leave for this one.
     pub headroom: Headroom,
     /// The limit of the calls that have not moved.
-    own: Limit,
+    own_limit: Limit,
     servers: HashMap<Dependency, Server>,
-    /// The calls in flight by their number, with their line if they have moved.
+    /// The calls in flight, by `Slot::number`. A call that has moved also has a [`Line`], which
+    /// says where it went and whether it is a retry.
     calls: HashMap<u64, (Call, Option<Line>)>,
-    moved: Moved,
+    moved: MovedCalls,
     next_cleanup: Instant,
 }
 
 struct Server {
     limit: Limit,
+    /// How many of its calls in flight are retries.
     retries: usize,
     last_start: Instant,
     /// How long its last call took.
-    took: Duration,
+    last_call_duration: Duration,
 }
 
-/// The calls that use none of the plugin's own slots.
+/// Counts the calls that have moved to their server's limit, and how many of them are retries.
 #[derive(Clone, Copy, Default)]
-pub(super) struct Moved {
+pub(super) struct MovedCalls {
     pub calls: usize,
     pub retries: usize,
 }
 
 impl Server {
-    /// Estimates how long a call takes while the server is full. A call that is still in flight is evidence too.
+    /// Estimates how long a call takes while the server is full. The time since the last start
+    /// counts too, so that a server whose calls hang is known to be slow before any ends.
     fn call_time(&self, now: Instant) -> Duration {
-        self.took.max(now - self.last_start)
+        self.last_call_duration.max(now - self.last_start)
     }
 
+    /// Returns how many more first attempts, or retries, may start.
     fn room(&self, is_retry: bool, now: Instant) -> usize {
         let (slots, _) = self.limit.get(now);
         let room = slots.saturating_sub(self.limit.running());
@@ -59,64 +69,72 @@ impl AutomaticSlots {
     pub fn new(now: Instant) -> AutomaticSlots {
         AutomaticSlots {
             headroom: Headroom { slots: 0, instances: 0, deadline: Duration::MAX },
-            own: Limit::new(now),
+            own_limit: Limit::new(now),
             servers: HashMap::new(),
             calls: HashMap::new(),
-            moved: Moved::default(),
+            moved: MovedCalls::default(),
             next_cleanup: now,
         }
     }
 
-    pub fn own(&self, now: Instant) -> (usize, Restraint) {
-        self.own.get(now)
+    /// Returns how many own slots the plugin has, and what keeps that number from growing.
+    pub fn own_slots(&self, now: Instant) -> (usize, Restraint) {
+        self.own_limit.get(now)
     }
 
-    /// Returns the most calls of the plugin.
-    pub fn ceiling(&self) -> usize {
+    /// Returns the most calls that the plugin may have in flight, whether they have moved or not.
+    pub fn slots_max(&self) -> usize {
         self.headroom.slots.min(self.headroom.instances).clamp(CONCURRENCY_START, CONCURRENCY_MAX)
     }
 
-    /// Calls beyond the ceiling keep one of the plugin's `own` slots.
-    pub fn moved(&self, own: usize) -> Moved {
-        let calls = self.moved.calls.min(self.ceiling().saturating_sub(own));
-        Moved { calls, retries: self.moved.retries.min(calls) }
+    /// Returns the moved calls that have freed a slot. The plugin's `own_slots` and these calls
+    /// together stay within [`AutomaticSlots::slots_max`], so any further moved call still occupies
+    /// an own slot.
+    pub fn moved(&self, own_slots: usize) -> MovedCalls {
+        let calls = self.moved.calls.min(self.slots_max().saturating_sub(own_slots));
+        MovedCalls { calls, retries: self.moved.retries.min(calls) }
     }
 
-    /// Returns how many more calls of a line its server has room for, if that has a limit.
+    /// Returns how many more calls the line's server has room for, or `None` if that server has no
+    /// limit yet.
     pub fn room(&self, line: Line, now: Instant) -> Option<usize> {
         Some(self.servers.get(&line.destination)?.room(line.is_retry, now))
     }
 
-    /// Returns how long a message may have to wait for the server of a line.
-    pub fn wait(&self, line: Line, now: Instant) -> Duration {
+    /// Estimates how long a message has to wait until the line's server has room for it.
+    pub fn expected_wait(&self, line: Line, now: Instant) -> Duration {
         self.servers.get(&line.destination).map_or(SLOW_CALL, |server| server.call_time(now).max(SLOW_CALL))
     }
 
     pub fn start(&mut self, number: u64, is_crash_suspect: bool, now: Instant) {
-        self.calls.insert(number, (self.own.start(is_crash_suspect, now), None));
+        self.calls.insert(number, (self.own_limit.start(is_crash_suspect, now), None));
     }
 
-    /// Moves a call to the server of its first request, and returns whether it has. The error is what to do if that is full.
-    pub fn move_call(&mut self, caller: &Caller, request: TurnRequest, now: Instant) -> Result<bool, Turn> {
+    /// Moves a call to the limit of the server that its first request goes to. Returns false if the
+    /// call has already moved or ended.
+    ///
+    /// If the server is full, the error says what the request does instead: it asks again shortly,
+    /// or its call is held back. A request that can do neither exceeds the limit.
+    pub fn move_call(&mut self, caller: &Caller, request: PacingRequest, now: Instant) -> Result<bool, PacingDecision> {
         // A request may outlive its call for a moment.
         let Some(unmoved @ (_, None)) = self.calls.get_mut(&caller.number) else { return Ok(false) };
         if now >= self.next_cleanup {
-            self.next_cleanup = now + REMEMBERED_FOR;
-            self.servers.retain(|_, server| server.limit.idle_for(now) < REMEMBERED_FOR);
+            self.next_cleanup = now + FORGET_SERVER_AFTER;
+            self.servers.retain(|_, server| server.limit.idle_for(now) < FORGET_SERVER_AFTER);
         }
         let line = Line { destination: request.to.server, is_retry: caller.is_retry };
-        let new = || Server { limit: Limit::new(now), retries: 0, last_start: now, took: Duration::ZERO };
-        let server = self.servers.entry(line.destination).or_insert_with(new);
+        let new_server = || Server { limit: Limit::new(now), retries: 0, last_start: now, last_call_duration: Duration::ZERO };
+        let server = self.servers.entry(line.destination).or_insert_with(new_server);
         if server.room(line.is_retry, now) == 0 {
-            let would_wait_long = !caller.is_patient && server.call_time(now) >= SLOW_CALL;
-            if request.can_hold && (would_wait_long || request.patience.is_zero()) {
-                return Err(Turn::Hold(line));
+            let would_wait_long = !caller.may_wait_long && server.call_time(now) >= SLOW_CALL;
+            if request.can_hold && (would_wait_long || request.wait_max.is_zero()) {
+                return Err(PacingDecision::HoldBack(line));
             }
-            if !request.patience.is_zero() {
-                return Err(Turn::AskAgain);
+            if !request.wait_max.is_zero() {
+                return Err(PacingDecision::AskAgain);
             }
         }
-        self.own.leave(now);
+        self.own_limit.leave(now);
         server.last_start = now;
         server.retries += usize::from(line.is_retry);
         self.moved.calls += 1;
@@ -125,20 +143,23 @@ impl AutomaticSlots {
         Ok(true)
     }
 
-    /// `end` is `None` if the call says nothing about the load.
+    /// Stops counting a call, and adapts its limit to how it ended. `end` is `None` if the call
+    /// says nothing about the server's load.
     pub fn finish(&mut self, number: u64, is_retry: bool, end: Option<CallEnd>, now: Instant) {
         let Some((call, line)) = self.calls.remove(&number) else { return };
-        let mut limit = &mut self.own;
+        let mut limit = &mut self.own_limit;
         if let Some(line) = line
             && let Some(server) = self.servers.get_mut(&line.destination)
         {
-            server.took = end.map_or(server.took, |_| now - call.started);
+            server.last_call_duration = end.map_or(server.last_call_duration, |_| now - call.started);
             server.retries -= usize::from(line.is_retry);
             self.moved.calls -= 1;
             self.moved.retries -= usize::from(line.is_retry);
             limit = &mut server.limit;
         }
-        // The timeout of a retry says more about its message, unless the target has been overloaded. Only retries may be left then.
+        // A retry that times out says more about its message than about the server, so it does not
+        // count as a timeout. The exception is a server that is already known to be overloaded,
+        // since only retries may be left then.
         let (calls, restraint) = limit.get(now);
         let was_overloaded = calls < CONCURRENCY_START && restraint != Restraint::Refusals;
         match end {

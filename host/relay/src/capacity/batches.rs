@@ -1,39 +1,43 @@
-//! The slots of a plugin that takes batches.
+//! Counts the slots of a plugin that delivers many messages in one call.
 //!
-//! Each message still has a worker of its own, which waits in the plugin's collector. One of the relay's slots stands
-//! for a whole batch of them. Such a plugin needs no prefetching, because it claims a batch while others run.
+//! Each message still has its own worker, which waits in the plugin host's collector until its
+//! batch is called. But a whole batch uses only one of the relay's slots. Such a plugin needs no
+//! prefetching, because it claims its next batch while others run.
 
 use outboxd_core::BatchLimits;
 
-/// A new message changes the average size by this fraction of the difference.
+/// The weight of the moving average: a new message changes it by one sixteenth of the difference.
 const SMOOTHING: usize = 16;
 
 /// Estimates how many messages fit into a call, so that a backlog of large ones is not claimed by the thousand.
 #[derive(Clone, Copy, Debug)]
 pub struct BatchSize {
     limits: BatchLimits,
+    /// The moving average of the messages' sizes.
     message_bytes: usize,
 }
 
 impl BatchSize {
-    /// Returns the estimate after a claim of one more message.
-    pub fn after(before: Option<BatchSize>, limits: BatchLimits, message_bytes: usize) -> BatchSize {
+    /// Returns the estimate after one more message has been claimed. `before` is `None` for the
+    /// first.
+    pub fn updated(before: Option<BatchSize>, limits: BatchLimits, message_bytes: usize) -> BatchSize {
         let average = |before: BatchSize| (before.message_bytes * (SMOOTHING - 1) + message_bytes) / SMOOTHING;
         BatchSize { limits, message_bytes: before.map_or(message_bytes, average) }
     }
 
     pub fn load(self, concurrency: usize, calls_in_flight: usize, messages: usize) -> BatchLoad {
-        BatchLoad { concurrency, calls_in_flight, per_call: self.limits.fitting(self.message_bytes), messages }
+        BatchLoad { concurrency, calls_in_flight, messages_per_call: self.limits.fitting(self.message_bytes), messages }
     }
 }
 
-/// How busy a plugin with batches is.
+/// How busy a plugin that takes batches is.
 #[derive(Clone, Copy, Debug)]
 pub struct BatchLoad {
     /// The most concurrent calls.
     pub concurrency: usize,
     pub calls_in_flight: usize,
-    pub per_call: usize,
+    /// How many messages are estimated to fit into one call.
+    pub messages_per_call: usize,
     /// The messages that are being collected, delivered or claimed.
     pub messages: usize,
 }
@@ -41,17 +45,19 @@ pub struct BatchLoad {
 impl BatchLoad {
     /// Returns how many of the relay's slots the plugin uses.
     pub fn calls(self) -> usize {
-        self.messages.div_ceil(self.per_call).min(self.concurrency)
+        self.messages.div_ceil(self.messages_per_call).min(self.concurrency)
     }
 
-    /// Returns how many messages it can take if it gets `more_calls` slots. While other batches keep it busy, less than
-    /// half a batch is not worth a claim.
+    /// Returns how many more messages the plugin can take if it gets `more_calls` further slots.
+    /// While other batches keep it busy, less than half a batch is not worth a claim, and counts as
+    /// zero.
     pub fn room(self, more_calls: usize) -> usize {
         let calls = self.calls().saturating_add(more_calls).min(self.concurrency);
-        let room = (calls * self.per_call).saturating_sub(self.messages);
-        // A call in flight takes no more messages, however few it has. They would wait here while another relay is idle.
-        let room = room.min(self.concurrency.saturating_sub(self.calls_in_flight) * self.per_call);
-        if calls > 1 && room < self.per_call / 2 { 0 } else { room }
+        let room = (calls * self.messages_per_call).saturating_sub(self.messages);
+        // A call in flight takes no more messages, however few it has. Messages claimed for it
+        // would wait here while another relay is idle.
+        let room = room.min(self.concurrency.saturating_sub(self.calls_in_flight) * self.messages_per_call);
+        if calls > 1 && room < self.messages_per_call / 2 { 0 } else { room }
     }
 }
 
@@ -62,8 +68,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_slot_stands_for_a_batch_and_its_free_part_needs_no_other() {
-        let load = |messages| BatchLoad { concurrency: 4, calls_in_flight: 0, per_call: 500, messages };
+    fn a_batch_uses_one_slot_and_can_be_filled_without_another() {
+        let load = |messages| BatchLoad { concurrency: 4, calls_in_flight: 0, messages_per_call: 500, messages };
 
         assert_eq!([0, 1, 500, 501, 9000].map(|messages| load(messages).calls()), [0, 1, 1, 2, 4]);
         assert_eq!([load(0).room(0), load(0).room(64), load(499).room(0), load(1900).room(64)], [0, 2000, 1, 0]);
@@ -72,10 +78,10 @@ mod tests {
     #[test]
     fn large_messages_shrink_the_batch_but_a_single_one_does_so_only_briefly() {
         let limits = BatchLimits { count: 100, bytes: 1 << 20, wait: Duration::ZERO };
-        let after = |size, bytes| BatchSize::after(Some(size), limits, bytes);
-        let large = BatchSize::after(None, limits, 1 << 19);
+        let after = |size, bytes| BatchSize::updated(Some(size), limits, bytes);
+        let large = BatchSize::updated(None, limits, 1 << 19);
 
-        assert_eq!(large.load(1, 0, 0).per_call, 2);
-        assert_eq!([100; 100].into_iter().fold(large, after).load(1, 0, 0).per_call, 100);
+        assert_eq!(large.load(1, 0, 0).messages_per_call, 2);
+        assert_eq!([100; 100].into_iter().fold(large, after).load(1, 0, 0).messages_per_call, 100);
     }
 }

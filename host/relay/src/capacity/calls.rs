@@ -1,4 +1,7 @@
-//! Starts and finishes calls.
+//! Defines [`Capacity`], and the steps that queue, start and finish a claimed message.
+//!
+//! `Capacity` only decides. When an outbox should claim again or a message should be released, it
+//! adds that to a list, which its caller empties after each change.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,37 +12,47 @@ use outboxd_core::concurrency::{CONCURRENCY_START, CallEnd, Headroom};
 use outboxd_core::shared_limit::SharedLimit;
 
 use super::accounts::Account;
-use super::message::{Facts, Finished, OutboxId, Queued, Slot};
+use super::message::{Finished, MessageInfo, OutboxId, Queued, Slot};
 use super::plugin::PluginAccount;
 use super::shared::{SharedAccount, SharedUsage};
 
 /// A queued message is released if it has not started within this time, so that another relay can take it.
 const QUEUED_FOR_MAX: Duration = Duration::from_secs(1);
-/// No plugin grows into this many of the relay's slots, which are for those that start to work.
-const UNGROWN_SLOTS: usize = 4 * CONCURRENCY_START;
+/// Automatic concurrency leaves this many of the relay's slots unused, for plugins that become busy
+/// later.
+const SLOTS_KEPT_FREE: usize = 4 * CONCURRENCY_START;
 
-/// `M` is a claimed message. The maps are sorted, so that a simulation can be replayed.
+/// The slots, rate limits and queued messages of one relay process.
+///
+/// `M` is the caller's type for a claimed message. The maps are sorted, so that a simulation can be
+/// replayed.
 pub struct Capacity<M> {
     /// The most concurrent calls of all plugins.
     pub(super) calls_max: usize,
     /// The bytes that automatic concurrency may fill with instances. `None` if the concurrency is fixed.
     memory_budget: Option<u64>,
-    /// How many plugins are loaded. Each that is idle has a slot set aside.
+    /// How many plugins are loaded. One slot is kept free for each idle plugin.
     pub(super) plugin_count: usize,
     pub(super) plugins: BTreeMap<Arc<str>, PluginAccount<M>>,
+    /// The limits that all relays share, by name.
     pub(super) shared: BTreeMap<Arc<str>, SharedAccount>,
     pub(super) outbox_count: usize,
-    last_outbox: OutboxId,
+    last_outbox_id: OutboxId,
+    /// The outboxes that may be able to claim now.
     pub(super) to_wake: Vec<OutboxId>,
+    /// The messages that have to be returned to the table.
     pub(super) to_release: Vec<Released<M>>,
 }
 
+/// A message that has got a slot. The caller has to run it, and then call [`Capacity::finish`].
 pub struct Start<M> {
     pub message: M,
     pub slot: Slot,
+    /// Whether the message has spent any time in the queue.
     pub has_waited: bool,
 }
 
+/// A queued message that has to be returned to the table, and why.
 pub enum Released<M> {
     /// It has waited too long for a slot.
     Stale(M),
@@ -54,7 +67,7 @@ impl<M> Capacity<M> {
             memory_budget,
             plugin_count: 0,
             outbox_count: 0,
-            last_outbox: 0,
+            last_outbox_id: 0,
             plugins: BTreeMap::new(),
             shared: BTreeMap::new(),
             to_wake: Vec::new(),
@@ -67,7 +80,7 @@ impl<M> Capacity<M> {
         self.to_wake.pop()
     }
 
-    /// Takes the messages that have to go back to the table. The caller releases them.
+    /// Takes the messages that have to be returned to the table. The caller releases them.
     pub fn take_released(&mut self) -> Vec<Released<M>> {
         std::mem::take(&mut self.to_release)
     }
@@ -76,14 +89,14 @@ impl<M> Capacity<M> {
         self.plugin_count = count;
     }
 
-    /// Follows the limits of a plugin's current version.
+    /// Applies the limits of a plugin's current version.
     pub fn set_limits(&mut self, name: &Arc<str>, limits: &PluginLimits, now: Instant) {
-        self.plugin(name, limits, now);
+        self.upsert_plugin(name, limits, now);
     }
 
     /// Queues a claimed message.
-    pub fn push(&mut self, name: &Arc<str>, limits: &PluginLimits, message: M, facts: Facts, now: Instant) {
-        self.plugin(name, limits, now).push(Queued { message, facts, since: now });
+    pub fn push(&mut self, name: &Arc<str>, limits: &PluginLimits, message: M, info: MessageInfo, now: Instant) {
+        self.upsert_plugin(name, limits, now).push(Queued { message, info, since: now });
     }
 
     /// Replaces the definitions of the shared limits.
@@ -99,39 +112,50 @@ impl<M> Capacity<M> {
         self.shared.entry(name.clone()).or_default()
     }
 
-    pub(super) fn plugin(&mut self, name: &Arc<str>, limits: &PluginLimits, now: Instant) -> &mut PluginAccount<M> {
+    /// Creates the plugin's account if it has none, applies `limits`, and returns the account.
+    pub(super) fn upsert_plugin(&mut self, name: &Arc<str>, limits: &PluginLimits, now: Instant) -> &mut PluginAccount<M> {
         if let Some(shared) = &limits.shared {
             self.shared.entry(shared.clone()).or_default();
         }
         let plugin = self.plugins.entry(name.clone()).or_insert_with(|| PluginAccount::new(now));
-        plugin.set_limits(PluginLimits { scaling: self.memory_budget.and(limits.scaling), ..limits.clone() }, now);
+        // A plugin scales only if the relay's concurrency is automatic.
+        let scaling = self.memory_budget.and(limits.scaling);
+        plugin.set_limits(PluginLimits { scaling, ..limits.clone() }, now);
         plugin
     }
 
-    pub(super) fn running_plugin(&mut self, name: &str) -> &mut PluginAccount<M> {
+    /// Returns the account of a plugin that is known to have one, because it has had a message or a
+    /// reservation. Panics otherwise.
+    pub(super) fn existing_plugin(&mut self, name: &str) -> &mut PluginAccount<M> {
         self.plugins.get_mut(name).expect("a plugin's account is never removed")
     }
 
+    /// Returns how many of the relay's slots are used by messages that have started.
     pub(super) fn running_calls(&self) -> usize {
-        self.plugins.values().map(|plugin| plugin.calls_for(plugin.outboxes.total.running)).sum()
+        self.plugins.values().map(|plugin| plugin.relay_slots_for(plugin.outboxes.total.running)).sum()
     }
 
-    /// Returns how many of the relay's slots a plugin may add. Each other plugin that is idle keeps one.
-    pub(super) fn free_calls(&self, name: &str, at_most: usize) -> usize {
-        let used: usize = self.plugins.values().map(|plugin| plugin.calls_for(plugin.messages())).sum();
+    /// Returns how many more of the relay's slots a plugin may take, up to `at_most`. One slot is
+    /// left for each other plugin that is idle. If this plugin is idle, it gets at least one, as
+    /// long as any is free.
+    pub(super) fn free_slots(&self, name: &str, at_most: usize) -> usize {
+        let used: usize = self.plugins.values().map(|plugin| plugin.relay_slots_for(plugin.messages())).sum();
         let free = self.calls_max.saturating_sub(used).min(at_most);
         let busy_plugins = self.plugins.values().filter(|plugin| plugin.messages() > 0).count();
         let own_slot = usize::from(self.plugins.get(name).is_none_or(|plugin| plugin.messages() == 0));
-        free.saturating_sub(self.plugin_count.saturating_sub(busy_plugins + own_slot)).max(own_slot.min(free))
+        let other_idle_plugins = self.plugin_count.saturating_sub(busy_plugins + own_slot);
+        free.saturating_sub(other_idle_plugins).max(own_slot.min(free))
     }
 
+    /// Counts the calls of all plugins that use the shared limit `name`.
     pub fn shared_usage(&self, name: &str) -> SharedUsage {
         let mut usage = SharedUsage::default();
         for plugin in self.plugins.values().filter(|plugin| plugin.limits.shared.as_deref() == Some(name)) {
             let (running, all) = match plugin.batch_load() {
                 Some(load) => {
-                    // A call that has started takes no more messages, however few it has.
-                    let waiting = load.messages.saturating_sub(plugin.batched_messages).div_ceil(load.per_call);
+                    // A call that has started takes no more messages, however few it has. So the
+                    // remaining messages need further calls.
+                    let waiting = load.messages.saturating_sub(plugin.batched_messages).div_ceil(load.messages_per_call);
                     (plugin.batch_calls, (plugin.batch_calls + waiting).min(load.concurrency))
                 }
                 None => (plugin.outboxes.total.running, plugin.messages()),
@@ -142,7 +166,8 @@ impl<M> Capacity<M> {
         usage
     }
 
-    /// Returns when every account lets one of the plugin's messages start, unless that takes a finished call.
+    /// Returns when all accounts let one of the plugin's messages start. Returns `None` if time
+    /// alone is not enough, for example because a call has to finish first.
     fn next_start_of(&self, plugin: &PluginAccount<M>, now: Instant) -> Option<Instant> {
         let mut accounts = Account::ALL.into_iter().rev();
         accounts.try_fold(now, |at, account| Some(at.max(account.next_start(self, plugin, now)?)))
@@ -154,23 +179,26 @@ impl<M> Capacity<M> {
             self.plugins.iter().filter(|(_, plugin)| self.next_start_of(plugin, now).is_some_and(|at| at <= now));
         let name = ready.min_by_key(|(_, plugin)| plugin.outboxes.oldest_queued_at())?.0.clone();
         let plugin = self.plugins.get_mut(&name)?;
-        let Queued { message, facts, since } = plugin.outboxes.pop(plugin.may_retry())?;
-        plugin.starts += 1;
+        let Queued { message, info, since } = plugin.outboxes.pop(plugin.may_retry())?;
+        plugin.started_messages += 1;
         let mut slot =
-            Slot { plugin: name, facts, number: plugin.starts, started: now, is_over_share: false, shared_start: None };
+            Slot { plugin: name, info, number: plugin.started_messages, started: now, exceeds_failing_share: false, shared_start: None };
         for account in Account::ALL.into_iter().rev() {
             account.start(self, &mut slot, now);
         }
         Some(Start { message, slot, has_waited: since < now })
     }
 
-    /// Starts a batch call. If its plugin's shared limit has no room, returns when to try again, if that is known.
+    /// Counts a batch call that starts. Fails if the plugin's shared limit has no room. The error
+    /// is the time to try again, if that is known.
     pub fn start_batch(&mut self, name: &str, messages: usize, now: Instant) -> Result<(), Option<Instant>> {
         if let Some(shared) = self.plugins.get(name).and_then(|plugin| plugin.limits.shared.clone()) {
             let running = self.shared_usage(&shared).running;
             let account = self.shared.entry(shared).or_default();
             let at = account.next_start(running, now);
-            at.filter(|at| *at <= now).ok_or(at)?;
+            if at.is_none_or(|at| at > now) {
+                return Err(at);
+            }
             account.start(running, now);
         }
         let plugin = self.plugins.get_mut(name).ok_or(None)?;
@@ -179,37 +207,45 @@ impl<M> Capacity<M> {
         Ok(())
     }
 
+    /// Stops counting a batch call, and wakes the outboxes that can use its slot.
     pub fn finish_batch(&mut self, outbox: OutboxId, name: &str, messages: usize, now: Instant) {
         if let Some(plugin) = self.plugins.get_mut(name) {
             plugin.batch_calls -= 1;
             plugin.batched_messages -= messages;
-            let has_waiting = !plugin.allows_successors(outbox, now);
-            self.to_wake.extend((has_waiting && plugin.has_room(now)).then_some(outbox));
+            let needs_claim = !plugin.allows_successors(outbox, now);
+            if needs_claim && plugin.has_room_for_claim(now) {
+                self.to_wake.push(outbox);
+            }
         }
         self.wake_waiting(None, now);
     }
 
+    /// Frees a message's slot, and wakes the outboxes that can use it.
     pub fn finish(&mut self, slot: &Slot, finished: Finished, now: Instant) {
         for account in Account::ALL {
             account.finish(self, slot, finished, now);
         }
-        let plugin = self.running_plugin(&slot.plugin);
-        // The settle of such a result claims its key's next message, or else wakes the outbox. Other retries may be waiting for
-        // the slot of a retry.
-        let needs_no_claim = slot.facts.may_have_successor
-            && !slot.facts.is_retry
+        let plugin = self.existing_plugin(&slot.plugin);
+        // The outbox need not be woken if this result's settle will claim the key's next message,
+        // or else wake the outbox itself. After a retry it is always woken, because other retries
+        // may be waiting for that slot.
+        let settle_claims_next = slot.info.may_have_successor
+            && !slot.info.is_retry
             && finished == Finished::Called(CallEnd::Success)
-            && plugin.allows_successors(slot.facts.outbox, now);
-        if plugin.has_room(now) {
+            && plugin.allows_successors(slot.info.outbox, now);
+        if plugin.has_room_for_claim(now) {
             self.wake_waiting(None, now);
-            self.to_wake.extend((!needs_no_claim).then_some(slot.facts.outbox));
+            if !settle_claims_next {
+                self.to_wake.push(slot.info.outbox);
+            }
         }
     }
 
-    /// Bounds a plugin's automatic slots by what the others leave.
+    /// Computes how far a plugin's automatic concurrency may grow, from the slots and memory that
+    /// the other busy plugins leave.
     pub(super) fn update_headroom(&mut self, name: &str) {
         let Some(scaling) = self.plugins.get(name).and_then(|plugin| plugin.limits.scaling) else { return };
-        let mut slots = self.calls_max.saturating_sub(UNGROWN_SLOTS);
+        let mut slots = self.calls_max.saturating_sub(SLOTS_KEPT_FREE);
         let mut memory = self.memory_budget.unwrap_or(0);
         for (_, other) in self.plugins.iter().filter(|(other, plugin)| ***other != *name && plugin.messages() > 0) {
             let instance_bytes = other.limits.scaling.map_or(0, |scaling| scaling.instance_bytes);
@@ -222,28 +258,30 @@ impl<M> Capacity<M> {
         }
     }
 
-    /// Wakes the outboxes that wait for any account, since a slot that one plugin frees may be what another lacks.
+    /// Wakes the next waiting outbox of each plugin that has room, and the outboxes that wait for a
+    /// shared limit. It checks all plugins, since a slot that one frees may be what another lacks.
+    /// `except` is not woken for a shared limit.
     pub fn wake_waiting(&mut self, except: Option<OutboxId>, now: Instant) {
         for plugin in self.plugins.values_mut() {
-            self.to_wake.extend(plugin.outboxes.next_to_claim(None).filter(|_| plugin.has_room(now)));
+            self.to_wake.extend(plugin.outboxes.next_to_claim(None).filter(|_| plugin.has_room_for_claim(now)));
         }
-        let refused = self.shared.values().flat_map(SharedAccount::refused_outboxes);
+        let refused = self.shared.values().flat_map(SharedAccount::waiting_outboxes);
         self.to_wake.extend(refused.filter(|outbox| Some(*outbox) != except));
     }
 
     /// Returns when a message can start or has to be released, if nothing else happens until then.
     pub fn next_event(&self, now: Instant) -> Option<Instant> {
-        let of_plugin = |plugin: &PluginAccount<M>| {
+        let next_event_of = |plugin: &PluginAccount<M>| {
             let stale_at = plugin.outboxes.oldest_queued_at().map(|since| since + QUEUED_FOR_MAX);
             earlier(stale_at, self.next_start_of(plugin, now))
         };
-        self.plugins.values().filter_map(of_plugin).min()
+        self.plugins.values().filter_map(next_event_of).min()
     }
 
-    /// Gives up the messages that have waited in memory for too long.
+    /// Marks the messages for release that have been queued for too long.
     pub fn release_stale(&mut self, now: Instant) {
         for plugin in self.plugins.values_mut() {
-            let stale = plugin.outboxes.remove(|queued| now >= queued.since + QUEUED_FOR_MAX);
+            let stale = plugin.outboxes.remove_while(|queued| now >= queued.since + QUEUED_FOR_MAX);
             self.to_release.extend(stale.into_iter().map(|queued| Released::Stale(queued.message)));
         }
         if !self.to_release.is_empty() {
@@ -251,33 +289,35 @@ impl<M> Capacity<M> {
         }
     }
 
-    pub fn join(&mut self) -> OutboxId {
+    /// Registers an outbox, and returns its ID.
+    pub fn add_outbox(&mut self) -> OutboxId {
         self.outbox_count += 1;
-        self.last_outbox += 1;
-        self.last_outbox
+        self.last_outbox_id += 1;
+        self.last_outbox_id
     }
 
     /// Forgets an outbox that has stopped.
-    pub fn leave(&mut self, outbox: OutboxId, now: Instant) {
+    pub fn remove_outbox(&mut self, outbox: OutboxId, now: Instant) {
         self.outbox_count -= 1;
-        self.line_up(outbox, &[], false, now);
+        self.update_wait_list(outbox, &[], false, now);
         self.end_reservation(outbox, now);
-        self.plugins.values_mut().for_each(|plugin| plugin.outboxes.leave(outbox));
+        self.plugins.values_mut().for_each(|plugin| plugin.outboxes.forget(outbox));
     }
 
-    /// Gives up all waiting messages of an outbox that stops.
-    pub fn stop(&mut self, outbox: OutboxId, now: Instant) {
-        let is_own = |queued: &Queued<M>| queued.facts.outbox == outbox;
+    /// Marks all queued messages of a stopping outbox for release, and takes it off the wait lists.
+    pub fn stop_outbox(&mut self, outbox: OutboxId, now: Instant) {
+        let is_own = |queued: &Queued<M>| queued.info.outbox == outbox;
         for plugin in self.plugins.values_mut() {
-            let queued = plugin.outboxes.remove(is_own).into_iter().map(|queued| queued.message);
+            let queued = plugin.outboxes.remove_while(is_own).into_iter().map(|queued| queued.message);
             self.to_release.extend(queued.map(Released::Stopped));
-            plugin.outboxes.line_up(outbox, None);
+            plugin.outboxes.update_wait_list(outbox, None);
         }
         self.shared.values_mut().for_each(|shared| shared.set_due(outbox, None, std::iter::empty(), now));
         self.wake_waiting(None, now);
     }
 }
 
+/// Returns the earlier of two times. A missing time is ignored.
 pub(super) fn earlier(one: Option<Instant>, other: Option<Instant>) -> Option<Instant> {
     one.min(other).or(one).or(other)
 }

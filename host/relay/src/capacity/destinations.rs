@@ -1,64 +1,71 @@
-//! Admits a running call's requests to their destinations, and says how many held-back messages those have room for.
+//! Decides when a running call may send a request, and how many held-back messages can be woken.
+//!
+//! A destination that is paced or full can't take every request at once. The call then waits
+//! briefly, or it is ended and its message is *held back* in the table. Held-back messages wait in
+//! a [`Line`]. Each destination has two: one for first attempts, and one for retries.
 
 use std::time::{Duration, Instant};
 
-use outboxd_base::plugins::pacing::{Caller, Turn, TurnRequest};
+use outboxd_base::plugins::pacing::{Caller, PacingDecision, PacingRequest};
 use outboxd_core::failure::Dependency;
 use outboxd_core::pacing::{Line, Paces};
 
 use super::calls::Capacity;
 
-/// What a line of held-back messages can take.
+/// What the waker needs to know to decide how many held-back messages of a line to wake.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct LineRoom {
-    /// `None` if nothing slows the line on this relay.
+    /// How many more calls the destination can take. `None` if nothing limits it on this relay.
     pub calls: Option<usize>,
-    /// The messages in each of the plugin's batches.
-    pub per_call: Option<usize>,
-    /// Its messages are retries that would only be refused again.
+    /// How many messages fit into one call. `None` unless the plugin takes batches.
+    pub messages_per_call: Option<usize>,
+    /// Whether the line's messages are retries for a destination that refuses every request, so
+    /// that they would only be refused again.
     pub is_refused: bool,
     /// How many of the plugin's messages have started so far.
-    pub starts: u64,
+    pub started_messages: u64,
 }
 
 impl<M> Capacity<M> {
-    /// Also returns whether the call has freed its slot.
-    pub fn take_turn(&mut self, caller: &Caller, request: TurnRequest, now: Instant) -> (Turn, bool) {
-        let plugin = self.running_plugin(&caller.plugin);
-        let moved = if plugin.moves_calls() { plugin.automatic.move_call(caller, request, now) } else { Ok(false) };
+    /// Decides when a request of a running call may be sent. Also returns whether the call has
+    /// freed the plugin's slot, by moving to its server's limit (see [`super::automatic`]).
+    pub fn take_turn(&mut self, caller: &Caller, request: PacingRequest, now: Instant) -> (PacingDecision, bool) {
+        let plugin = self.existing_plugin(&caller.plugin);
+        let moved = if plugin.has_limit_per_server() { plugin.automatic.move_call(caller, request, now) } else { Ok(false) };
         let has_moved = match moved {
             Ok(has_moved) => has_moved,
             Err(turn) => return (turn, false),
         };
         let turn = plugin.held_back.take_turn(caller, request, plugin.slots(), now);
-        if has_moved && plugin.has_room(now) {
+        if has_moved && plugin.has_room_for_claim(now) {
             self.wake_waiting(None, now);
             self.to_wake.push(caller.outbox);
         }
         (turn, has_moved)
     }
 
+    /// Returns the pacing state of a plugin's destinations.
     pub fn paces(&mut self, plugin: &str) -> Option<&mut Paces> {
         Some(&mut self.plugins.get_mut(plugin)?.held_back.paces)
     }
 
-    /// Puts a message at the end of a line, and returns when it is due.
+    /// Puts a message at the end of a line, and returns the delay after which it is due.
     pub fn hold_back(&mut self, plugin: &str, line: Line, now: Instant) -> Duration {
         let Some(plugin) = self.plugins.get_mut(plugin) else { return Duration::ZERO };
-        plugin.held_back.push(
-            line,
-            plugin.automatic.wait(line, now),
-            plugin.batch_load().map(|load| load.per_call),
-            now,
-        )
+        let server_wait = plugin.automatic.expected_wait(line, now);
+        let messages_per_call = plugin.batch_load().map(|load| load.messages_per_call);
+        plugin.held_back.push(line, server_wait, messages_per_call, now)
     }
 
+    /// Returns the room of a line. `cause` identifies the line, and is stored with its messages.
     pub fn line_room(&self, plugin: &str, cause: Dependency, now: Instant) -> LineRoom {
         let Some(plugin) = self.plugins.get(plugin) else { return LineRoom::default() };
-        let per_call = plugin.batch_load().map(|load| load.per_call);
-        let room = LineRoom { per_call, starts: plugin.starts, ..LineRoom::default() };
+        let messages_per_call = plugin.batch_load().map(|load| load.messages_per_call);
+        let room = LineRoom { messages_per_call, started_messages: plugin.started_messages, ..LineRoom::default() };
         let Some(line) = plugin.held_back.line(cause) else { return room };
-        let calls = plugin.held_back.free_turns(line, now).into_iter().chain(plugin.automatic.room(line, now)).min();
+        let allowed_by_pacing = plugin.held_back.requests_allowed(line, now);
+        let allowed_by_server = plugin.automatic.room(line, now);
+        let calls = allowed_by_pacing.into_iter().chain(allowed_by_server).min();
         LineRoom { calls, is_refused: plugin.held_back.is_refused(line, now), ..room }
     }
 }

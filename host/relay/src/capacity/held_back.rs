@@ -1,79 +1,96 @@
-//! The turns of one plugin's requests at slowed destinations, and when its held-back messages are due.
+//! Paces one plugin's requests, and computes when its held-back messages are due.
 //!
-//! Those messages wait in the table, where the waker fetches them. One that becomes due by itself may have to be held back again.
+//! A destination that refuses requests is *paced*: the relay leaves a gap between the requests to
+//! it. If a call would have to wait long for that, it is ended, and its message is *held back* in
+//! the table. Each destination has two such queues, called lines ([`Line`]): one for first
+//! attempts, and one for retries.
+//!
+//! Normally the waker (`delivery/waker.rs`) makes a held-back message due when its destination has
+//! room. The due time that is computed here is the fallback. A message that becomes due this way
+//! may have to be held back again.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use outboxd_base::plugins::pacing::{BRIEF_WAIT, Caller, Turn, TurnRequest};
+use outboxd_base::plugins::pacing::{BRIEF_WAIT, Caller, PacingDecision, PacingRequest};
 use outboxd_core::failure::{Dependency, HOLD_MAX};
 use outboxd_core::pacing::{Line, Paces};
 
-/// A message that waits to be woken is due after this time plus three times its estimated wait.
-const WOKEN_WITHIN: Duration = Duration::from_secs(300);
+/// Added to the delay of a message that the waker is expected to wake, so that it rarely becomes
+/// due by itself.
+const FALLBACK_DELAY: Duration = Duration::from_secs(300);
 
+/// The pacing state of one plugin's destinations, and the end of each line of held-back messages.
 #[derive(Default)]
 pub struct HeldBack {
     pub paces: Paces,
-    /// By the cause that is stored with their messages.
+    /// By [`Line::cause`], which is stored with the line's messages.
     lines: BTreeMap<Dependency, LineEnd>,
 }
 
-/// The place of the last message in a line.
+/// The last message in a line.
 struct LineEnd {
     line: Line,
     due: Instant,
-    /// How many more messages fit into its batch.
-    room: usize,
+    /// How many more messages fit into its batch, and so get the same due time.
+    batch_room: usize,
 }
 
 impl HeldBack {
     /// Decides when a request of a running call may be sent. `slots` is the plugin's concurrency.
-    pub(super) fn take_turn(&mut self, caller: &Caller, request: TurnRequest, slots: usize, now: Instant) -> Turn {
+    pub(super) fn take_turn(&mut self, caller: &Caller, request: PacingRequest, slots: usize, now: Instant) -> PacingDecision {
         let line = Line { destination: self.paces.choose(request.to, now), is_retry: caller.is_retry };
-        let wait = self.paces.next_turn(line, now).map_or(Duration::ZERO, |turn| turn.at - now);
-        if request.can_hold && wait > if caller.is_patient { request.patience } else { BRIEF_WAIT } {
-            return Turn::Hold(line);
+        let wait = self.paces.next_send(line, now).map_or(Duration::ZERO, |turn| turn.at - now);
+        let wait_max = if caller.may_wait_long { request.wait_max } else { BRIEF_WAIT };
+        if request.can_hold && wait > wait_max {
+            return PacingDecision::HoldBack(line);
         }
-        let wait = wait.min(request.patience);
-        Turn::After { wait, ticket: self.paces.start(line, slots, wait, now) }
+        let wait = wait.min(request.wait_max);
+        PacingDecision::SendAfter { wait, ticket: self.paces.start(line, slots, wait, now) }
     }
 
-    /// Puts a message at the end of a line, and returns when it is due. `server_wait` stands in for the gap of a line that isn't
-    /// paced. The waker can't fill a large batch, so `per_call` messages are due together, at their estimated turn.
+    /// Puts a message at the end of a line, and returns the delay after which it is due.
+    ///
+    /// Each message is due three gaps after the one before it. If the line isn't paced,
+    /// `server_wait` is used as the gap. Batches are different, because the waker can't fill a
+    /// large one: `messages_per_call` messages are due together, one gap after the batch before
+    /// them.
     pub(super) fn push(
         &mut self,
         line: Line,
         server_wait: Duration,
-        per_call: Option<usize>,
+        messages_per_call: Option<usize>,
         now: Instant,
     ) -> Duration {
         if !self.lines.contains_key(&line.cause()) {
-            self.lines.retain(|_, end| now < end.due + WOKEN_WITHIN);
+            // A line is added, so this is a good time to forget those whose messages are all due.
+            self.lines.retain(|_, end| now < end.due + FALLBACK_DELAY);
         }
-        let turn = self.paces.next_turn(line, now);
+        let turn = self.paces.next_send(line, now);
         let gap = turn.map_or(server_wait, |turn| turn.gap);
-        let end = self.lines.entry(line.cause()).or_insert(LineEnd { line, due: now, room: 0 });
-        if end.room == 0 || end.due <= now {
-            let step = if per_call.is_some() { gap } else { 3 * gap };
+        let end = self.lines.entry(line.cause()).or_insert(LineEnd { line, due: now, batch_room: 0 });
+        if end.batch_room == 0 || end.due <= now {
+            let step = if messages_per_call.is_some() { gap } else { 3 * gap };
             end.due = (end.due.max(now) + step).min(now + HOLD_MAX);
-            end.room = per_call.unwrap_or(1);
+            end.batch_room = messages_per_call.unwrap_or(1);
         }
-        end.room -= 1;
+        end.batch_room -= 1;
         let due_in = end.due - now;
-        let waits_to_be_woken = if per_call.is_some() { self.is_refused(line, now) } else { turn.is_some() };
-        if waits_to_be_woken { due_in + WOKEN_WITHIN } else { due_in }
+        let waits_to_be_woken = if messages_per_call.is_some() { self.is_refused(line, now) } else { turn.is_some() };
+        if waits_to_be_woken { due_in + FALLBACK_DELAY } else { due_in }
     }
 
+    /// Returns the line that `cause` identifies, if this relay has held back a message in it.
     pub(super) fn line(&self, cause: Dependency) -> Option<Line> {
         Some(self.lines.get(&cause)?.line)
     }
 
-    /// Returns how many turns a line has free until the waker's next page, if it is slowed.
-    pub(super) fn free_turns(&self, line: Line, now: Instant) -> Option<usize> {
-        let turn = self.paces.next_turn(line, now)?;
-        let free = (now + BRIEF_WAIT).checked_duration_since(turn.at);
-        Some(free.map_or(0, |free| 1 + free.div_duration_f64(turn.gap) as usize))
+    /// Returns how many requests a paced line may send until the waker reads its next page. Returns
+    /// `None` if the line isn't paced.
+    pub(super) fn requests_allowed(&self, line: Line, now: Instant) -> Option<usize> {
+        let turn = self.paces.next_send(line, now)?;
+        let time_left = (now + BRIEF_WAIT).checked_duration_since(turn.at);
+        Some(time_left.map_or(0, |time_left| 1 + time_left.div_duration_f64(turn.gap) as usize))
     }
 
     /// Returns whether a line has retries for a destination that refuses every request.
@@ -81,7 +98,8 @@ impl HeldBack {
         line.is_retry && self.paces.refuses_all(line.destination, now)
     }
 
-    pub(super) fn is_slowed(&self, now: Instant) -> bool {
-        self.lines.values().any(|end| self.paces.next_turn(end.line, now).is_some())
+    /// Returns whether any line that has had held-back messages is still paced.
+    pub(super) fn has_paced_line(&self, now: Instant) -> bool {
+        self.lines.values().any(|end| self.paces.next_send(end.line, now).is_some())
     }
 }

@@ -1,4 +1,5 @@
-//! A claimed message, as the accounts see it before and during its call.
+//! What [`super::Capacity`] knows about a claimed message while it is queued, while it runs, and
+//! when it finishes.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -9,34 +10,41 @@ use outboxd_core::concurrency::CallEnd;
 /// Identifies an outbox within one relay.
 pub type OutboxId = u64;
 
-/// A message that waits in memory, under its lease.
+/// A claimed message that waits in memory for a slot.
 pub struct Queued<M> {
     pub message: M,
-    pub facts: Facts,
+    pub info: MessageInfo,
     pub since: Instant,
 }
 
+/// The properties of a message that affect when it may start.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Facts {
+pub struct MessageInfo {
     pub outbox: OutboxId,
+    /// The size of its payload, key and headers.
     pub bytes: usize,
     pub is_retry: bool,
+    /// Whether one of its leases has expired, so that it may have crashed a relay.
     pub has_lost_lease: bool,
-    /// Its settle may claim its key's next message.
+    /// Whether its key is ordered, so that its settle may claim the key's next message.
     pub may_have_successor: bool,
-    /// Set if it is a copy for a customer endpoint.
+    /// Whether its endpoint is healthy or failing, if it is a copy for a customer endpoint.
     pub endpoint: Option<EndpointStanding>,
 }
 
-/// What a running message has taken from the accounts.
+/// A running message's slot. It records what the message has taken, so that
+/// [`super::Capacity::finish`] can free it.
 pub struct Slot {
     pub plugin: Arc<str>,
-    pub facts: Facts,
-    /// Counts its plugin's calls.
+    pub info: MessageInfo,
+    /// Identifies the call among its plugin's calls.
     pub number: u64,
     pub(super) started: Instant,
-    /// Its endpoint is failing, and such endpoints already have their share of the slots. It must not be sent.
-    pub is_over_share: bool,
+    /// Set if the message's endpoint is failing, and failing endpoints already have their share of
+    /// the slots. The message must then not be sent.
+    pub exceeds_failing_share: bool,
+    /// The start time that it has taken from a shared rate limit, which is returned if it sends
+    /// nothing.
     pub(super) shared_start: Option<std::ops::Range<Instant>>,
 }
 
@@ -50,8 +58,8 @@ pub enum Finished {
 }
 
 impl Finished {
-    /// Returns `None` if the plugin has sent nothing.
-    pub(super) fn end(self) -> Option<CallEnd> {
+    /// Returns how the call ended, or `None` if there was no call or it was held back.
+    pub(super) fn call_end(self) -> Option<CallEnd> {
         if let Finished::Called(end) = self { Some(end) } else { None }
     }
 }

@@ -1,13 +1,21 @@
-//! The one owner of a relay's capacity. It counts every call, and decides which message starts. Pure.
+//! Decides how many messages a relay claims, and when each of them starts.
+//!
+//! [`Capacity`] counts every call of the process. It is pure: it does no I/O, and takes the time as
+//! an argument. `delivery/slots.rs` keeps it behind a lock and carries out its decisions. A message
+//! passes through three steps:
 //!
 //! ```text
-//! reserve   sets slots aside for a claim (reserve.rs)
-//! start     takes a claimed message from its queue (calls.rs)
-//! finish    returns its slot (calls.rs)
+//! reserve   sets slots aside before a claim (reserve.rs)
+//! start     takes a claimed message from its in-memory queue (calls.rs)
+//! finish    frees the message's slot (calls.rs)
 //! ```
 //!
-//! Each step goes through all [`accounts`]. A plugin's health and [`automatic`] concurrency only set their limits. A settle
-//! can claim too, if [`successors`] admits that. A call's [`destinations`] are known only once it runs.
+//! Each step goes through all [`accounts`]. An account is one limit together with its current use.
+//! A plugin's health and [`automatic`] concurrency only change the limits of these accounts.
+//!
+//! Two decisions are made outside these steps. [`successors`] decides whether a settle may also
+//! claim messages. [`destinations`] admits the requests of a running call, because only then is it
+//! known where they go.
 
 mod accounts;
 mod automatic;
@@ -27,8 +35,8 @@ mod successors;
 #[cfg(test)]
 mod tests;
 
-pub use accounts::Reach;
+pub use accounts::ClaimMode;
 pub use calls::{Capacity, Released, Start};
 pub use destinations::LineRoom;
-pub use message::{Facts, Finished, OutboxId, Slot};
-pub use reserve::{Demand, Grant, Plan};
+pub use message::{Finished, MessageInfo, OutboxId, Slot};
+pub use reserve::{ClaimPlan, Demand, Reservation};

@@ -1,7 +1,12 @@
-//! How the outboxes of one relay share one plugin: whose queued message runs next, and who may claim next.
+//! Shares one plugin among the outboxes of a relay. It decides whose queued message starts next,
+//! and which outbox may claim next.
 //!
-//! Outboxes that get no slot wait in line, and only the next one is woken. One that runs a statement keeps its place
-//! but can be passed. Backlogs prefetch in turns, since small shares for all would make every claim and settle small.
+//! Each outbox has its own queue of claimed messages, and the queues are served round-robin.
+//!
+//! An outbox that has due messages but gets no slot joins the *wait list*. When slots become free,
+//! only the next outbox on that list is woken. Outboxes with a backlog therefore prefetch one after
+//! another, since a small share for each would make every claim and settle small. An outbox that is
+//! running a statement keeps its place on the list, but others can pass it.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Instant;
@@ -13,12 +18,12 @@ pub struct Outboxes<M> {
     /// The outboxes with queued messages, in the order in which they are served.
     queues: VecDeque<Queue<M>>,
     /// The outboxes that have due messages and got no slot, in the order of their arrival.
-    line: Vec<Place>,
+    wait_list: Vec<Waiter>,
     /// The sum of all accounts.
     pub total: OutboxAccount,
 }
 
-/// One outbox's messages of one plugin.
+/// Counts one outbox's messages for one plugin. `running` and `queued` include the retries.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct OutboxAccount {
     pub running: usize,
@@ -28,19 +33,21 @@ pub struct OutboxAccount {
     /// The slots that are set aside for a claim in flight.
     pub reserved: usize,
     /// The number of messages that its latest claim returned.
-    pub last_claim: usize,
-    /// When a claim last found fewer messages than there was room for, unless due messages were refused since.
+    pub last_claim_size: usize,
+    /// When a claim last found fewer messages than there was room for. It is cleared when due
+    /// messages get no slot. See [`super::successors`].
     pub drained_at: Option<Instant>,
 }
 
 struct Queue<M> {
     outbox: OutboxId,
     messages: VecDeque<Queued<M>>,
-    /// How many may run before the next outbox's turn.
-    turn: usize,
+    /// How many of its messages may start before the next outbox's queue is served.
+    starts_left: usize,
 }
 
-struct Place {
+/// An outbox on the wait list.
+struct Waiter {
     outbox: OutboxId,
     /// False while the outbox runs a statement, which may hang.
     is_ready: bool,
@@ -57,64 +64,67 @@ impl<M> Outboxes<M> {
         Outboxes {
             accounts: BTreeMap::new(),
             queues: VecDeque::new(),
-            line: Vec::new(),
+            wait_list: Vec::new(),
             total: OutboxAccount::default(),
         }
     }
 
-    pub fn of(&self, outbox: OutboxId) -> OutboxAccount {
+    pub fn account(&self, outbox: OutboxId) -> OutboxAccount {
         self.accounts.get(&outbox).copied().unwrap_or_default()
     }
 
-    /// Changes an outbox's account and the total alike.
+    /// Applies `change` to an outbox's account, and to the total.
     pub fn change(&mut self, outbox: OutboxId, change: impl Fn(&mut OutboxAccount)) {
         change(self.accounts.entry(outbox).or_default());
         change(&mut self.total);
     }
 
     /// Forgets an outbox that has stopped, if it has no message left.
-    pub fn leave(&mut self, outbox: OutboxId) {
-        if self.of(outbox).claimed() == 0 {
+    pub fn forget(&mut self, outbox: OutboxId) {
+        if self.account(outbox).claimed() == 0 {
             self.accounts.remove(&outbox);
         }
     }
 
-    /// Queues a message in place of a reserved slot. If its outbox had none queued, the first `head_start` run before the
-    /// other outboxes', so that a quiet outbox doesn't wait behind a backlog.
+    /// Queues a message, and uses up one of its outbox's reserved slots. If the outbox had nothing
+    /// queued, its first `head_start` messages start before those of other outboxes, so that a
+    /// quiet outbox doesn't wait behind a backlog.
     pub fn push(&mut self, queued: Queued<M>, head_start: usize) {
-        let outbox = queued.facts.outbox;
-        let reserved = self.of(outbox).reserved.min(1);
+        let outbox = queued.info.outbox;
+        let reserved = self.account(outbox).reserved.min(1);
         self.change(outbox, |account| {
             account.reserved -= reserved;
-            account.last_claim += 1;
+            account.last_claim_size += 1;
             account.queued += 1;
-            account.queued_retries += usize::from(queued.facts.is_retry);
+            account.queued_retries += usize::from(queued.info.is_retry);
         });
         match self.queues.iter_mut().find(|queue| queue.outbox == outbox) {
             Some(queue) => queue.messages.push_back(queued),
-            None => self.queues.push_front(Queue { outbox, messages: [queued].into(), turn: head_start }),
+            None => self.queues.push_front(Queue { outbox, messages: [queued].into(), starts_left: head_start }),
         }
     }
 
-    /// Takes the next message to run. An outbox's turn lasts for the messages that it had queued when its last turn
-    /// ended, because results that come together are written in one statement.
+    /// Takes the next message to start, and skips retries unless `may_retry`.
+    ///
+    /// A queue that moves to the back remembers its length, and may start that many messages in a
+    /// row the next time. Their results then arrive together, and are written in one statement.
     pub fn pop(&mut self, may_retry: bool) -> Option<Queued<M>> {
-        let (index, place) = self.queues.iter().enumerate().find_map(|(index, queue)| {
-            Some((index, queue.messages.iter().position(|queued| may_retry || !queued.facts.is_retry)?))
+        let (index, position) = self.queues.iter().enumerate().find_map(|(index, queue)| {
+            Some((index, queue.messages.iter().position(|queued| may_retry || !queued.info.is_retry)?))
         })?;
         let mut queue = self.queues.remove(index)?;
-        let queued = queue.messages.remove(place)?;
+        let queued = queue.messages.remove(position)?;
         match queue.messages.len() {
             0 => {}
-            _ if queue.turn > 1 => self.queues.push_front(Queue { turn: queue.turn - 1, ..queue }),
-            turn => self.queues.push_back(Queue { turn, ..queue }),
+            _ if queue.starts_left > 1 => self.queues.push_front(Queue { starts_left: queue.starts_left - 1, ..queue }),
+            length => self.queues.push_back(Queue { starts_left: length, ..queue }),
         }
         self.count_removal(&queued);
         Some(queued)
     }
 
     /// Removes each outbox's oldest messages for as long as they match.
-    pub fn remove(&mut self, matches: impl Fn(&Queued<M>) -> bool) -> Vec<Queued<M>> {
+    pub fn remove_while(&mut self, matches: impl Fn(&Queued<M>) -> bool) -> Vec<Queued<M>> {
         let mut removed = Vec::new();
         self.queues.retain_mut(|queue| {
             removed.extend(std::iter::from_fn(|| queue.messages.pop_front_if(|queued| matches(queued))));
@@ -125,9 +135,9 @@ impl<M> Outboxes<M> {
     }
 
     fn count_removal(&mut self, queued: &Queued<M>) {
-        self.change(queued.facts.outbox, |account| {
+        self.change(queued.info.outbox, |account| {
             account.queued -= 1;
-            account.queued_retries -= usize::from(queued.facts.is_retry);
+            account.queued_retries -= usize::from(queued.info.is_retry);
         });
     }
 
@@ -135,32 +145,36 @@ impl<M> Outboxes<M> {
         self.queues.iter().filter_map(|queue| Some(queue.messages.front()?.since)).min()
     }
 
-    /// Puts the outbox in line, ready or not, or with `None` removes it. Returns whether it has stopped being ready.
-    pub fn line_up(&mut self, outbox: OutboxId, is_ready: Option<bool>) -> bool {
-        let at = self.line.iter().position(|place| place.outbox == outbox);
-        let was_ready = at.is_some_and(|at| self.line[at].is_ready);
-        match (at, is_ready) {
-            (Some(at), Some(is_ready)) => self.line[at].is_ready = is_ready,
-            (Some(at), None) => {
-                self.line.remove(at);
+    /// Puts the outbox on the wait list or updates it there. If `is_ready` is `None`, it removes
+    /// the outbox instead. Returns whether the outbox was ready before and no longer is.
+    pub fn update_wait_list(&mut self, outbox: OutboxId, is_ready: Option<bool>) -> bool {
+        let index = self.wait_list.iter().position(|waiter| waiter.outbox == outbox);
+        let was_ready = index.is_some_and(|index| self.wait_list[index].is_ready);
+        match (index, is_ready) {
+            (Some(index), Some(is_ready)) => self.wait_list[index].is_ready = is_ready,
+            (Some(index), None) => {
+                self.wait_list.remove(index);
             }
-            (None, Some(is_ready)) => self.line.push(Place { outbox, is_ready }),
+            (None, Some(is_ready)) => self.wait_list.push(Waiter { outbox, is_ready }),
             (None, None) => {}
         }
         was_ready && is_ready != Some(true)
     }
 
-    pub fn others_in_line(&self, outbox: OutboxId) -> usize {
-        self.line.iter().filter(|place| place.outbox != outbox).count()
+    pub fn others_waiting(&self, outbox: OutboxId) -> usize {
+        self.wait_list.iter().filter(|waiter| waiter.outbox != outbox).count()
     }
 
-    /// Returns the ready outbox that has the fewest messages, and among those the first in line. Counting messages
-    /// instead of turns keeps an outbox with slow calls from collecting all the slots.
+    /// Returns the ready outbox that has the fewest claimed messages. If several do, it is the
+    /// first on the wait list. `asking` counts as ready, and as last if it isn't on the list.
+    ///
+    /// Counting messages instead of claims keeps an outbox with slow calls from collecting all the
+    /// slots.
     pub fn next_to_claim(&self, asking: Option<OutboxId>) -> Option<OutboxId> {
-        let ready = self.line.iter().filter(|place| place.is_ready || Some(place.outbox) == asking);
+        let ready = self.wait_list.iter().filter(|waiter| waiter.is_ready || Some(waiter.outbox) == asking);
         let mut next: Option<(usize, OutboxId)> = None;
-        for outbox in ready.map(|place| place.outbox).chain(asking) {
-            match self.of(outbox).claimed() {
+        for outbox in ready.map(|waiter| waiter.outbox).chain(asking) {
+            match self.account(outbox).claimed() {
                 0 => return Some(outbox),
                 claimed if next.is_none_or(|(fewest, _)| claimed < fewest) => next = Some((claimed, outbox)),
                 _ => {}
@@ -173,14 +187,14 @@ impl<M> Outboxes<M> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::capacity::Facts;
+    use crate::capacity::MessageInfo;
 
     #[test]
-    fn a_quiet_outbox_passes_a_backlog_and_backlogs_take_turns() {
+    fn a_quiet_outbox_goes_before_a_backlog_and_backlogs_alternate() {
         let mut outboxes = Outboxes::new();
         for message in (0..5).chain(10..15).chain([20]) {
             outboxes.push(
-                Queued { since: Instant::now(), facts: Facts { outbox: message / 10, ..Facts::default() }, message },
+                Queued { since: Instant::now(), info: MessageInfo { outbox: message / 10, ..MessageInfo::default() }, message },
                 2,
             );
         }
@@ -192,15 +206,15 @@ mod tests {
     }
 
     #[test]
-    fn the_outbox_with_the_fewest_messages_claims_next_unless_it_is_in_a_statement() {
+    fn the_outbox_with_the_fewest_messages_claims_next_unless_it_is_running_a_statement() {
         let mut outboxes = Outboxes::<()>::new();
         for (outbox, running) in [(0, 3), (1, 1), (2, 1)] {
             outboxes.change(outbox, |account| account.running += running);
-            outboxes.line_up(outbox, Some(true));
+            outboxes.update_wait_list(outbox, Some(true));
         }
         assert_eq!([None, Some(2), Some(3)].map(|asking| outboxes.next_to_claim(asking)), [1, 1, 3].map(Some));
 
-        assert!(outboxes.line_up(1, Some(false)));
+        assert!(outboxes.update_wait_list(1, Some(false)));
 
         assert_eq!([None, Some(1)].map(|asking| outboxes.next_to_claim(asking)), [2, 1].map(Some));
     }

@@ -1,4 +1,9 @@
-//! One plugin's slots, with the shares of retries and failing endpoints, and its rate limit.
+//! Tracks one plugin's use of the relay: its slots, its queued messages and its rate limit. It also
+//! keeps retries and failing endpoints within their shares of the slots.
+//!
+//! A plugin's *own* slots are its fixed or automatic concurrency. With automatic concurrency, a
+//! call can *move* to the limit of its server and free its own slot (see [`super::automatic`]), so
+//! the plugin may have more calls in flight than own slots.
 
 use std::time::{Duration, Instant};
 
@@ -7,42 +12,46 @@ use outboxd_core::concurrency::{CONCURRENCY_START, Restraint};
 use outboxd_core::failure::SlotUse;
 use outboxd_core::{Bucket, EndpointCalls};
 
-use super::automatic::{AutomaticSlots, Moved};
+use super::automatic::{AutomaticSlots, MovedCalls};
 use super::batches::{BatchLoad, BatchSize};
 use super::held_back::HeldBack;
 use super::message::{Finished, OutboxId, Queued, Slot};
 use super::outboxes::Outboxes;
 use super::prefetch::{Prefetch, claim_min};
-use super::retries::{ClaimShare, OddSlot};
+use super::retries::{OddSlot, RetryAllowance};
 
-/// A message that waits for such a call still starts within a second of its claim.
-const QUICK_BATCH: Duration = Duration::from_millis(500);
+/// A batch call counts as fast below this duration. A message that waits for such a call still
+/// starts within a second of its claim.
+const FAST_BATCH: Duration = Duration::from_millis(500);
 
 pub(super) struct PluginAccount<M> {
     pub limits: PluginLimits,
-    /// Its slots as of the last event, without those of calls that have moved to their server.
+    /// Its concurrency as of the last [`PluginAccount::update_slots`]. Calls that have moved to
+    /// their server come on top of this.
     own_slots: usize,
     pub automatic: AutomaticSlots,
+    /// Its queued messages and its counts, by outbox.
     pub outboxes: Outboxes<M>,
     pub held_back: HeldBack,
     pub prefetch: Prefetch,
     /// How many of its messages have started so far.
-    pub starts: u64,
-    /// Set if it takes batches. Each of its messages then starts at once, and waits in the plugin's collector.
+    pub started_messages: u64,
+    /// Set once it has claimed a message for a batch. Each of its messages then starts at once, and
+    /// waits for its batch in the plugin host's collector.
     batch: Option<BatchSize>,
     /// Its batch calls in flight, and their messages.
     pub batch_calls: usize,
     pub batched_messages: usize,
-    /// How long its last call took.
-    last_call: Duration,
+    last_call_duration: Duration,
+    /// Limits the slots of failing customer endpoints.
     endpoint_calls: EndpointCalls,
     /// The rate limit's token bucket, and when it was last refilled.
     pub bucket: Option<(Bucket, Instant)>,
     odd_slot: OddSlot,
-    /// When a call last ended while a fixed limit was reached.
-    pub full: Option<(Instant, Restraint)>,
-    /// When its due messages were last refused, and by whom.
-    pub refused: Option<(Instant, Bottleneck)>,
+    /// When a call last ended while a fixed limit was reached, and which limit that was.
+    pub limit_reached: Option<(Instant, Restraint)>,
+    /// When its due messages last got no slot, and which limit was the cause.
+    pub last_refusal: Option<(Instant, Bottleneck)>,
 }
 
 impl<M> PluginAccount<M> {
@@ -54,26 +63,32 @@ impl<M> PluginAccount<M> {
             outboxes: Outboxes::new(),
             held_back: HeldBack::default(),
             prefetch: Prefetch::new(now),
-            starts: 0,
+            started_messages: 0,
             batch: None,
             batch_calls: 0,
             batched_messages: 0,
-            last_call: Duration::ZERO,
+            last_call_duration: Duration::ZERO,
             endpoint_calls: EndpointCalls::default(),
             bucket: None,
             odd_slot: OddSlot::new(now),
-            full: None,
-            refused: None,
+            limit_reached: None,
+            last_refusal: None,
         }
     }
 
-    /// Follows the plugin's current version. The token bucket is reset only if the rate has changed.
+    /// Applies the limits of the plugin's current version. The token bucket is reset only if the
+    /// rate has changed.
     pub fn set_limits(&mut self, limits: PluginLimits, now: Instant) {
         if self.limits.rate != limits.rate {
             self.bucket = limits.rate.map(|rate| (Bucket::full(rate), now));
         }
-        // The messages of a former version's batches would otherwise count as a call each, and fill the relay.
-        self.batch = self.batch.filter(|_| limits.batch.is_some() || self.outboxes.total.running > limits.concurrency);
+        // If the new version takes no batches, the old version's messages are still counted in
+        // batches while many are running. They would otherwise count as one call each, and fill the
+        // relay.
+        let has_old_batches = self.outboxes.total.running > limits.concurrency;
+        if limits.batch.is_none() && !has_old_batches {
+            self.batch = None;
+        }
         self.limits = limits;
         self.update_slots(now);
     }
@@ -83,33 +98,39 @@ impl<M> PluginAccount<M> {
             if self.limits.scaling.is_some() { self.automatic_limit(now).0 } else { self.limits.concurrency.max(1) };
     }
 
+    /// Returns its own slots under automatic concurrency, and what keeps that number from growing.
     pub fn automatic_limit(&self, now: Instant) -> (usize, Restraint) {
-        match self.automatic.own(now) {
-            // No server has caused that cut, and the successes that would end it count for their servers.
-            (slots, _) if slots < CONCURRENCY_START && self.moves_calls() => (CONCURRENCY_START, Restraint::Demand),
+        match self.automatic.own_slots(now) {
+            // With a limit per server, the own slots never drop below their initial number. No
+            // server would have caused such a drop, and it would never end, because successes count
+            // for the servers' limits.
+            (slots, _) if slots < CONCURRENCY_START && self.has_limit_per_server() => (CONCURRENCY_START, Restraint::Demand),
             limit => limit,
         }
     }
 
-    /// Returns the most concurrent calls.
+    /// Returns how many calls it may have in flight now, including those that have moved.
     pub fn slots(&self) -> usize {
         if self.limits.scaling.is_none() {
             return self.own_slots;
         }
-        // After automatic slots were lowered, the retries in flight would leave none for first attempts.
-        self.own_slots + self.moved().calls + self.own_use().excess_retries()
+        // After the limit was lowered, the retries in flight could fill it. Those beyond their
+        // share are added on top, so that first attempts still find a slot.
+        self.own_slots + self.moved().calls + self.own_slot_use().excess_retries()
     }
 
-    /// Returns whether each of its servers has a limit of its own. Only pacing sees where a call goes.
-    pub fn moves_calls(&self) -> bool {
+    /// Returns whether each of its servers has its own limit. That requires pacing, since only
+    /// pacing sees where a call goes.
+    pub fn has_limit_per_server(&self) -> bool {
         self.limits.scaling.is_some() && self.limits.has_several_servers && self.limits.pacing != Some(false)
     }
 
-    fn moved(&self) -> Moved {
-        if self.limits.scaling.is_some() { self.automatic.moved(self.own_slots) } else { Moved::default() }
+    fn moved(&self) -> MovedCalls {
+        if self.limits.scaling.is_some() { self.automatic.moved(self.own_slots) } else { MovedCalls::default() }
     }
 
-    fn own_use(&self) -> SlotUse {
+    /// Returns its own slots, and how many of them are used by retries.
+    fn own_slot_use(&self) -> SlotUse {
         SlotUse { slots: self.own_slots, retries: self.outboxes.total.running_retries - self.moved().retries }
     }
 
@@ -118,37 +139,47 @@ impl<M> PluginAccount<M> {
         self.outboxes.total.claimed() + self.outboxes.total.reserved
     }
 
-    /// Returns how many of the relay's slots so many of its messages use.
-    pub fn calls_for(&self, messages: usize) -> usize {
+    /// Returns how many of the relay's slots this number of its messages would use. Prefetched
+    /// messages use none, and a batch uses one.
+    pub fn relay_slots_for(&self, messages: usize) -> usize {
         match self.batch {
             Some(size) => size.load(self.slots(), self.batch_calls, messages).calls(),
             None => messages.min(self.slots().max(self.outboxes.total.running)),
         }
     }
 
-    /// Returns its load if it takes batches. Its first claim is that of any plugin, since no message's size is known.
+    /// Returns its load if it takes batches. This is `None` until it has claimed a message, since
+    /// no message's size is known before that. Its first claim is therefore sized like any other
+    /// plugin's.
     pub fn batch_load(&self) -> Option<BatchLoad> {
         Some(self.batch?.load(self.slots(), self.batch_calls, self.messages()))
     }
 
-    /// Returns how many messages may queue. Under a rate limit they would only wait, and a crash would put those of
-    /// `at_most_once` in doubt.
+    /// Returns how many messages may be queued beyond its slots.
+    ///
+    /// That is zero with batches, with a rate limit, under which they would only wait, and with
+    /// `at_most_once`, where a crash would put them in doubt.
     pub fn prefetch_max(&mut self, now: Instant) -> usize {
         let may_prefetch = self.limits.batch.is_none() && self.bucket.is_none() && !self.limits.at_most_once;
-        if may_prefetch { self.prefetch.ahead(self.slots(), now) } else { 0 }
+        if may_prefetch { self.prefetch.queue_size(self.slots(), now) } else { 0 }
     }
 
-    /// Returns the size of a claim if its batches deliver as fast as a plugin that prefetches. Holding a backlog, to find more keys
-    /// behind it, would then only slow them down. Such a claim may find only retries, so it stays within their share.
-    pub fn fast_batch_claim(&mut self, now: Instant) -> Option<usize> {
-        let is_quick = self.last_call < QUICK_BATCH && self.own_use().retries == 0;
-        let load = self.batch_load().filter(|_| is_quick && self.limits.shared.is_none())?;
-        let finished = self.prefetch.ahead(CONCURRENCY_START, now);
-        (finished > 0).then(|| (4 * finished).clamp(load.per_call, self.own_use().retry_room() * load.per_call))
+    /// Returns the size of its next claim if its batches deliver as fast as a plugin that
+    /// prefetches, and `None` otherwise.
+    ///
+    /// Such a claim doesn't mark a key's backlog as held in order to find more keys behind it,
+    /// because that would only slow fast batches down. It may find nothing but retries, so its size
+    /// stays within the retries' share.
+    pub fn fast_batch_claim_size(&mut self, now: Instant) -> Option<usize> {
+        let is_fast = self.last_call_duration < FAST_BATCH && self.own_slot_use().retries == 0;
+        let load = self.batch_load().filter(|_| is_fast && self.limits.shared.is_none())?;
+        let finished = self.prefetch.queue_size(CONCURRENCY_START, now);
+        (finished > 0).then(|| (4 * finished).clamp(load.messages_per_call, self.own_slot_use().retry_room() * load.messages_per_call))
     }
 
-    /// Returns whether there is room for a full-sized claim. Otherwise each finished call would cause a claim of one.
-    pub fn has_room(&mut self, now: Instant) -> bool {
+    /// Returns whether there is room for a claim of a worthwhile size. Without that minimum, each
+    /// finished call would cause a claim of one message.
+    pub fn has_room_for_claim(&mut self, now: Instant) -> bool {
         if let Some(load) = self.batch_load() {
             return load.room(self.slots()) > 0;
         }
@@ -158,59 +189,66 @@ impl<M> PluginAccount<M> {
 
     /// Returns the token bucket as it is once the messages that are queued or being claimed have started.
     pub fn bucket_after_claims(&self, now: Instant) -> Option<Bucket> {
-        self.bucket_after(self.messages() - self.outboxes.total.running, now)
+        self.bucket_after_starts(self.messages() - self.outboxes.total.running, now)
     }
 
-    pub fn bucket_after(&self, starts: usize, now: Instant) -> Option<Bucket> {
-        let (mut bucket, filled) = self.bucket?;
-        bucket.fill(now.saturating_duration_since(filled));
+    /// Returns the token bucket as it would be now if `starts` more calls started. Returns `None`
+    /// if there is no rate limit.
+    pub fn bucket_after_starts(&self, starts: usize, now: Instant) -> Option<Bucket> {
+        let (mut bucket, refilled_at) = self.bucket?;
+        bucket.fill(now.saturating_duration_since(refilled_at));
         (0..starts).for_each(|_| bucket.take());
         Some(bucket)
     }
 
     /// Sets slots aside for an outbox's claim, and returns the retries' share of them.
-    pub fn reserve(&mut self, outbox: OutboxId, slots: usize, now: Instant) -> ClaimShare {
-        let retries = self.own_use().retries + self.outboxes.total.queued_retries;
+    pub fn reserve(&mut self, outbox: OutboxId, slots: usize, now: Instant) -> RetryAllowance {
+        let retries = self.own_slot_use().retries + self.outboxes.total.queued_retries;
         let mut share = self.odd_slot.divide(self.messages() - self.moved().calls, retries, slots, now);
         share.is_optional &= self.limits.batch.is_none();
         self.outboxes.change(outbox, |account| {
             account.reserved += slots;
-            account.last_claim = 0;
+            account.last_claim_size = 0;
         });
         share
     }
 
+    /// Returns whether a queued retry may start without exceeding the share of the slots that
+    /// retries have.
     pub fn may_retry(&self) -> bool {
-        self.batch.is_some() || self.own_use().retry_room() > 0
+        self.batch.is_some() || self.own_slot_use().retry_room() > 0
     }
 
+    /// Queues a claimed message.
     pub fn push(&mut self, queued: Queued<M>) {
-        self.batch =
-            self.limits.batch.map(|limits| BatchSize::after(self.batch, limits, queued.facts.bytes)).or(self.batch);
-        self.prefetch.claimed(queued.facts.bytes);
+        if let Some(limits) = self.limits.batch {
+            self.batch = Some(BatchSize::updated(self.batch, limits, queued.info.bytes));
+        }
+        self.prefetch.record_message_size(queued.info.bytes);
         self.outboxes.push(queued, self.slots());
     }
 
-    /// Counts a call, and returns whether its endpoint is over the failing endpoints' share.
+    /// Counts a call that starts. Returns true if it goes to a failing endpoint, and failing
+    /// endpoints already have their share of the slots.
     pub fn start(&mut self, slot: &Slot, now: Instant) -> bool {
-        self.automatic.start(slot.number, slot.facts.has_lost_lease, now);
-        let slots = if self.moves_calls() { self.automatic.ceiling() } else { self.own_slots };
-        slot.facts.endpoint.is_some_and(|standing| !self.endpoint_calls.start(standing, slots, now))
+        self.automatic.start(slot.number, slot.info.has_lost_lease, now);
+        let slots = if self.has_limit_per_server() { self.automatic.slots_max() } else { self.own_slots };
+        slot.info.endpoint.is_some_and(|standing| !self.endpoint_calls.start(standing, slots, now))
     }
 
     pub fn finish(&mut self, slot: &Slot, finished: Finished, now: Instant) {
-        if let Some(standing) = slot.facts.endpoint.filter(|_| !slot.is_over_share) {
+        if let Some(standing) = slot.info.endpoint.filter(|_| !slot.exceeds_failing_share) {
             self.endpoint_calls.end(standing);
         }
-        let end = finished.end().filter(|_| self.limits.scaling.is_some());
-        self.automatic.finish(slot.number, slot.facts.is_retry, end, now);
+        let end = finished.call_end().filter(|_| self.limits.scaling.is_some());
+        self.automatic.finish(slot.number, slot.info.is_retry, end, now);
         self.update_slots(now);
-        if slot.facts.is_retry {
+        if slot.info.is_retry {
             self.odd_slot.retry_ended(now - slot.started, now);
         }
         if finished != Finished::NotCalled {
-            self.prefetch.call_ended();
-            self.last_call = now - slot.started;
+            self.prefetch.record_call();
+            self.last_call_duration = now - slot.started;
         }
     }
 }

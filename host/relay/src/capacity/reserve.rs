@@ -1,7 +1,12 @@
-//! Decides how many messages an outbox claims from each topic, and sets their slots aside.
+//! Decides how many messages an outbox claims from each topic, and sets their slots aside until the
+//! claim returns.
 //!
-//! Each idle plugin keeps one of the relay's slots, so that another's hung calls cannot starve it. Lanes name topics, never
-//! patterns, because `due_topics.sql` skips from topic to topic in the index.
+//! The delivery loop passes in a [`Demand`] for each plugin with due messages. It gets back a
+//! [`ClaimPlan`], which has a [`Reservation`] for each plugin that has room. Each idle plugin keeps
+//! one of the relay's slots, so that another plugin's hung calls cannot starve it.
+//!
+//! The store takes a claim as one [`Lane`] per topic. A lane names a topic and never a pattern,
+//! because `due_topics.sql` skips from topic to topic in the index.
 
 use std::cmp::Reverse;
 use std::sync::Arc;
@@ -10,12 +15,12 @@ use std::time::Instant;
 use outboxd_base::plugins::{Bottleneck, PluginLimits};
 use outboxd_core::{Lane, Order};
 
-use super::accounts::{Account, Reach, Request, Room, has_backlog};
+use super::accounts::{Account, ClaimMode, Room, RoomRequest, has_backlog};
 use super::calls::{Capacity, earlier};
 use super::message::OutboxId;
-use super::prefetch::AHEAD_MAX;
-use super::retries::ClaimShare;
-use super::successors::DRAINED_FOR;
+use super::prefetch::PREFETCH_MAX;
+use super::retries::RetryAllowance;
+use super::successors::SUCCESSORS_ALLOWED_FOR;
 
 /// A plugin's due topics in one outbox, oldest due first.
 pub struct Demand {
@@ -24,39 +29,46 @@ pub struct Demand {
     pub topics: Vec<(Arc<str>, Order)>,
 }
 
-/// The next claim.
+/// What an outbox may claim now, and what its other due messages wait for.
 #[derive(Debug, Default, PartialEq)]
-pub struct Plan {
-    pub grants: Vec<Grant>,
+pub struct ClaimPlan {
+    pub reservations: Vec<Reservation>,
     /// Whether it takes more of a plugin's messages than can run at once.
     pub prefetches: bool,
-    /// When a rate limit next lets a plugin claim, or a search that was left out is due.
-    pub allowed_at: Option<Instant>,
-    /// Whether a plugin with due messages has a shared limit that works, and whether one waits for it.
+    /// When to plan again even if nothing else happens: when a rate limit has its next token, or
+    /// when a plugin with fast batches needs its next claim.
+    pub claim_again_at: Option<Instant>,
+    /// Whether a plugin with due messages has a shared limit that is available.
     pub has_shared_limit: bool,
+    /// Whether a plugin with due messages waits for room in such a limit.
     pub waits_for_shared_limit: bool,
-    /// The plugins for which the outbox has to wait in line behind others.
-    pub wanted: Vec<Arc<str>>,
+    /// The plugins for which the outbox joins the wait list, because it competes with other
+    /// outboxes for their slots.
+    pub awaited_plugins: Vec<Arc<str>>,
     /// The plugins whose shared limit has just become unavailable, each with the reason.
-    pub new_problems: Vec<(Arc<str>, Arc<str>)>,
+    pub new_limit_problems: Vec<(Arc<str>, Arc<str>)>,
 }
 
-/// One plugin's part of a claim.
+/// The slots that are set aside for one plugin's part of a claim.
 #[derive(Debug, Default, PartialEq)]
-pub struct Grant {
+pub struct Reservation {
     pub plugin: Arc<str>,
     /// Its due topics, oldest due first. There may be more of them than slots.
     pub topics: Vec<(Arc<str>, Order)>,
+    /// The most messages to claim, including prefetched ones.
     pub slots: usize,
-    /// How many of the slots can start immediately, and are worth a search for further keys.
+    /// How many of those messages could start immediately. If the store finds fewer, it searches
+    /// for more keys.
     pub idle: usize,
-    pub retries: ClaimShare,
+    pub retries: RetryAllowance,
 }
 
-impl Grant {
-    /// Spreads `slots` over these of its topics, once the claim has `taken` of its messages.
+impl Reservation {
+    /// Spreads `slots` evenly over `topics`, and returns a lane for each topic that gets any.
+    /// `taken` is how many of the plugin's messages this claim already has.
     pub fn lanes(&self, topics: &[(Arc<str>, Order)], slots: usize, taken: usize) -> Vec<Lane> {
-        let shares = split(slots, topics.len()).zip(split(self.idle.saturating_sub(taken).min(slots), topics.len()));
+        let idle = self.idle.saturating_sub(taken).min(slots);
+        let shares = split(slots, topics.len()).zip(split(idle, topics.len()));
         let lanes = topics.iter().zip(shares).filter(|(_, (slots, _))| *slots > 0);
         lanes.map(|((topic, order), (slots, idle))| Lane { topic: topic.clone(), slots, idle, order: *order }).collect()
     }
@@ -77,84 +89,93 @@ impl<M> Capacity<M> {
         outbox_name: Option<&Arc<str>>,
         due: Vec<Demand>,
         mut calls_max: usize,
-        reach: Reach,
+        mode: ClaimMode,
         now: Instant,
-    ) -> Plan {
+    ) -> ClaimPlan {
         for demand in &due {
-            self.plugin(&demand.plugin, &demand.limits, now);
+            self.upsert_plugin(&demand.plugin, &demand.limits, now);
             self.update_headroom(&demand.plugin);
         }
         for (name, shared) in &mut self.shared {
             let members = due.iter().filter(|demand| demand.limits.shared.as_ref() == Some(name));
             shared.set_due(outbox, outbox_name, members.map(|demand| &demand.plugin), now);
         }
-        // Of those in a shared limit that have not had a turn, the newest goes first: the oldest is the backlog.
-        let turn = |demand: &Demand| Some(self.shared.get(demand.limits.shared.as_ref()?)?.turn_of(&demand.plugin));
+        // Plugins without a shared limit go first, oldest due first. The others follow, starting
+        // with the one that claimed least recently. Among those that have not claimed yet, the
+        // newest goes first, because the oldest is the backlog.
+        let last_claim_of = |demand: &Demand| Some(self.shared.get(demand.limits.shared.as_ref()?)?.last_claim_number(&demand.plugin));
         let mut due = Vec::from_iter(due.into_iter().enumerate());
-        due.sort_by_key(|(age, demand)| turn(demand).map(|turn| (turn, Reverse(*age))));
+        due.sort_by_key(|(index, demand)| last_claim_of(demand).map(|claim| (claim, Reverse(*index))));
 
-        let mut plan = Plan::default();
+        let mut plan = ClaimPlan::default();
         for (_, Demand { plugin: name, topics, .. }) in due {
-            let (mut room, bottleneck) = self.room(&Request { outbox, plugin: &name, calls_max, reach, now });
+            let (mut room, bottleneck) = self.room(&RoomRequest { outbox, plugin: &name, calls_max, mode, now });
             let Some(plugin) = self.plugins.get_mut(&name) else { continue };
-            let is_refused = room.all() == 0;
+            let has_no_room = room.total() == 0;
             if let Some((limit, shared)) =
                 plugin.limits.shared.as_ref().and_then(|limit| Some((limit, self.shared.get_mut(limit)?)))
             {
                 plan.has_shared_limit |= shared.problem(limit).is_none();
                 if !matches!(bottleneck, Bottleneck::Shared { .. }) {
-                    shared.satisfy(outbox, &name, !is_refused);
+                    shared.stop_waiting(outbox, &name, !has_no_room);
                 }
             }
             match &bottleneck {
                 Bottleneck::Shared { problem: Some(problem), .. } => {
-                    if plugin.refused.replace((now, bottleneck.clone())).is_none_or(|(_, before)| before != bottleneck)
-                    {
-                        plan.new_problems.push((name, problem.clone()));
+                    let previous = plugin.last_refusal.replace((now, bottleneck.clone()));
+                    if previous.is_none_or(|(_, before)| before != bottleneck) {
+                        plan.new_limit_problems.push((name, problem.clone()));
                     }
-                    // An outbox that got in line would keep `run --once` waiting.
+                    // The outbox doesn't join the wait list, which would keep `run --once` waiting.
                     continue;
                 }
                 Bottleneck::Shared { .. } => plan.waits_for_shared_limit = true,
                 Bottleneck::Rate if plugin.outboxes.next_to_claim(Some(outbox)) == Some(outbox) => {
-                    let allowed_at = plugin.bucket_after_claims(now).map(|bucket| now + bucket.until_next());
-                    plan.allowed_at = earlier(plan.allowed_at, allowed_at);
+                    let claim_again_at = plugin.bucket_after_claims(now).map(|bucket| now + bucket.until_next());
+                    plan.claim_again_at = earlier(plan.claim_again_at, claim_again_at);
                 }
                 Bottleneck::Rate | Bottleneck::Relay | Bottleneck::Plugin => {}
             }
-            // A careful claim is capped for crash suspects, so a backlog keeps its place in line.
-            let takes_more = plugin.prefetch_max(now) > 0 || plugin.limits.batch.is_some();
-            let wants_more = is_refused || (reach == Reach::Careful && takes_more && has_backlog(plugin, outbox));
+            // A careful claim is kept small because of messages that may crash the relay. So an
+            // outbox with a backlog stays on the wait list, and claims more afterwards.
+            let can_exceed_slots = plugin.prefetch_max(now) > 0 || plugin.limits.batch.is_some();
+            let wants_more = has_no_room || (mode == ClaimMode::Careful && can_exceed_slots && has_backlog(plugin, outbox));
             if wants_more && self.outbox_count > 1 {
-                plan.wanted.push(name.clone());
+                plan.awaited_plugins.push(name.clone());
             }
-            if is_refused {
-                // Any plugin's successor would take a slot of the relay that these messages wait for.
+            if has_no_room {
+                // Stop settles from claiming successors, which would take the slots that these
+                // messages wait for. If the relay is full, that applies to the successors of every
+                // plugin.
                 let waits_for_relay = bottleneck == Bottleneck::Relay;
-                plugin.refused = Some((now, bottleneck));
+                plugin.last_refusal = Some((now, bottleneck));
                 for (_, plugin) in self.plugins.iter_mut().filter(|(other, _)| waits_for_relay || **other == name) {
                     plugin.outboxes.change(outbox, |account| account.drained_at = None);
                 }
                 continue;
             }
             let messages = plugin.messages();
-            calls_max = calls_max.saturating_sub(plugin.calls_for(messages + room.idle) - plugin.calls_for(messages));
+            let added_calls = plugin.relay_slots_for(messages + room.idle) - plugin.relay_slots_for(messages);
+            calls_max = calls_max.saturating_sub(added_calls);
             plan.prefetches |= room.prefetch > 0 || room.idle > plugin.slots();
-            if let Some(most) = plugin.fast_batch_claim(now) {
-                room = Room { idle: 0, prefetch: room.all().min(most) };
-                // The next claim has to end while settles may still claim successors.
-                plan.allowed_at = earlier(plan.allowed_at, Some(now + DRAINED_FOR / 2));
+            if let Some(claim_size) = plugin.fast_batch_claim_size(now) {
+                // Without idle slots, the store doesn't search for more keys.
+                room = Room { idle: 0, prefetch: room.total().min(claim_size) };
+                // Settles may claim successors only for a while after a claim. The next claim has
+                // to end before that time is over.
+                plan.claim_again_at = earlier(plan.claim_again_at, Some(now + SUCCESSORS_ALLOWED_FOR / 2));
             }
-            let retries = plugin.reserve(outbox, room.all(), now);
-            plan.grants.push(Grant { plugin: name, topics, slots: room.all(), idle: room.idle, retries });
+            let retries = plugin.reserve(outbox, room.total(), now);
+            plan.reservations.push(Reservation { plugin: name, topics, slots: room.total(), idle: room.idle, retries });
         }
-        self.line_up(outbox, &plan.wanted, plan.grants.is_empty(), now);
+        self.update_wait_list(outbox, &plan.awaited_plugins, plan.reservations.is_empty(), now);
         plan
     }
 
-    /// Returns the least that any account lets an outbox claim for a plugin. If that is nothing, the bottleneck is why.
-    pub(super) fn room(&mut self, request: &Request) -> (Room, Bottleneck) {
-        let mut room = Room { idle: request.calls_max, prefetch: AHEAD_MAX };
+    /// Returns how many of a plugin's messages all accounts let an outbox claim. The bottleneck is
+    /// meaningful only if that is none, and then says why.
+    pub(super) fn room(&mut self, request: &RoomRequest) -> (Room, Bottleneck) {
+        let mut room = Room { idle: request.calls_max, prefetch: PREFETCH_MAX };
         let mut bottleneck = None;
         for account in Account::ALL {
             bottleneck = account.limit(self, request, &mut room).or(bottleneck);
@@ -165,7 +186,7 @@ impl<M> Capacity<M> {
     /// Frees the reserved slots that no message has taken.
     pub fn end_reservation(&mut self, outbox: OutboxId, now: Instant) {
         for plugin in self.plugins.values_mut() {
-            let reserved = plugin.outboxes.of(outbox).reserved;
+            let reserved = plugin.outboxes.account(outbox).reserved;
             if reserved > 0 {
                 plugin.outboxes.change(outbox, |account| account.reserved -= reserved);
             }
@@ -173,10 +194,13 @@ impl<M> Capacity<M> {
         self.wake_waiting(Some(outbox), now);
     }
 
-    /// Puts an outbox in line for the `wanted` plugins, and for no other. Only a ready outbox is woken for its turn.
-    pub fn line_up(&mut self, outbox: OutboxId, wanted: &[Arc<str>], is_ready: bool, now: Instant) {
+    /// Puts an outbox on the wait lists of the `awaited_plugins`, and takes it off all others. It
+    /// is woken when it is next only if it `is_ready`, which means that it isn't running a
+    /// statement.
+    pub fn update_wait_list(&mut self, outbox: OutboxId, awaited_plugins: &[Arc<str>], is_ready: bool, now: Instant) {
         for (name, plugin) in &mut self.plugins {
-            if plugin.outboxes.line_up(outbox, wanted.contains(name).then_some(is_ready)) && plugin.has_room(now) {
+            let is_no_longer_ready = plugin.outboxes.update_wait_list(outbox, awaited_plugins.contains(name).then_some(is_ready));
+            if is_no_longer_ready && plugin.has_room_for_claim(now) {
                 self.to_wake.extend(plugin.outboxes.next_to_claim(None));
             }
         }

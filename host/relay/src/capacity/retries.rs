@@ -1,28 +1,39 @@
-//! The retries' share of a claim. Retries may all hang, and a new message must still find a free slot.
+//! Decides how many messages of a claim may be retries. All retries may hang, and a new message
+//! must still find a free slot.
+//!
+//! While first attempts wait, retries get half of the slots. The *odd slot* is the one that is left
+//! over when the slots don't divide evenly, such as the only slot of a plugin or a key. It normally
+//! alternates between retries and first attempts. After a slow retry, first attempts get it for as
+//! long as that retry took.
 
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
 use outboxd_core::failure::RetryShare;
 
-/// Taking turns is fair enough for retries that are faster than this.
+/// For retries that are faster than this, simply alternating the odd slot is fair enough.
 const SLOW_RETRY: Duration = Duration::from_millis(250);
-/// Retries that never stop still get an odd slot in this part of each five minutes, or a busy key's would starve. Seconds.
+/// Slow retries that keep ending can favor first attempts forever, and the retries of a busy key
+/// would then starve. So retries can still get the odd slot during these seconds of every five
+/// minutes.
 const RETRIES_FAVORED: Range<u64> = 290..300;
 
-/// Decides who gets a slot that can't be split, such as the only one of a plugin or a key.
+/// Decides whether retries may have the odd slot.
 pub(super) struct OddSlot {
-    /// First attempts get as much time as the retries before them took.
+    /// The period in which the odd slot is kept for first attempts.
     first_attempts_favored: Range<Instant>,
+    /// Counts the claims, so that the odd slot can alternate.
     claims: usize,
 }
 
 /// How many of a claim's messages may be retries.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
-pub struct ClaimShare {
+pub struct RetryAllowance {
     pub share: RetryShare,
+    /// Whether retries may have the odd slot at this time.
     pub gets_odd_slot: bool,
-    /// Whether a claim that expects no retries may ignore the share. If it finds some, only their share of them starts.
+    /// Whether a claim that expects no retries may ignore the share. If it finds some after all,
+    /// only as many of them start as their share of the slots allows.
     pub is_optional: bool,
 }
 
@@ -32,15 +43,16 @@ impl OddSlot {
     }
 
     /// Divides a claim of `slots` messages. The plugin already has `messages`, of which `retries` are retries.
-    pub(super) fn divide(&mut self, messages: usize, retries: usize, slots: usize, now: Instant) -> ClaimShare {
-        let lasted = now.saturating_duration_since(self.first_attempts_favored.start).as_secs();
-        let gets_odd_slot =
-            now >= self.first_attempts_favored.end || RETRIES_FAVORED.contains(&(lasted % RETRIES_FAVORED.end));
+    pub(super) fn divide(&mut self, messages: usize, retries: usize, slots: usize, now: Instant) -> RetryAllowance {
+        let favored_seconds = now.saturating_duration_since(self.first_attempts_favored.start).as_secs();
+        let is_exception = RETRIES_FAVORED.contains(&(favored_seconds % RETRIES_FAVORED.end));
+        let gets_odd_slot = now >= self.first_attempts_favored.end || is_exception;
         self.claims = self.claims.wrapping_add(1);
         let share = RetryShare::of(messages, retries, slots, if gets_odd_slot { self.claims } else { 0 });
-        ClaimShare { share, gets_odd_slot, is_optional: retries == 0 && messages + slots >= 4 }
+        RetryAllowance { share, gets_odd_slot, is_optional: retries == 0 && messages + slots >= 4 }
     }
 
+    /// After a slow retry, favors first attempts for as long as it `took`.
     pub(super) fn retry_ended(&mut self, took: Duration, now: Instant) {
         if took >= SLOW_RETRY {
             let favored = &self.first_attempts_favored;

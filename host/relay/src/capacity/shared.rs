@@ -1,65 +1,81 @@
-//! This relay's part of a limit that all relays share, and how its plugins take turns in it.
+//! Tracks this relay's share of a limit that all relays share, and divides it among the plugins
+//! that use the limit.
+//!
+//! A share has two parts. *Slots* limit the concurrency. *Start times* limit the rate: each is a
+//! short period in which one call may start, and it expires if it isn't used.
+//! `delivery/shared_limits.rs` renews the share in the database several times a second, and asks
+//! for as much as [`SharedAccount::end_period`] says.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use outboxd_core::shared_limit::{Share, SharedLimit, Wanted};
+use outboxd_core::shared_limit::{Share, SharedLimit, ShareRequest};
 use outboxd_core::transcript::checksum;
 
 use super::message::OutboxId;
 
-/// An outbox's demand counts for this long, in case its database hangs. Each renewal makes it ask again.
-const DEMAND_LASTS: Duration = Duration::from_secs(2);
-/// A start time can be used for one interval of the rate, within these bounds. That makes the burst.
-const START_LASTS: Range<Duration> = Duration::from_millis(100)..Duration::from_secs(10);
+/// An outbox's due messages are forgotten after this long, in case its database hangs. Each renewal
+/// wakes the waiting outboxes, which then report them again.
+const DUE_MESSAGES_KEPT_FOR: Duration = Duration::from_secs(2);
+/// A start time stays valid for one interval of the rate, within these bounds. At high rates
+/// several are valid at once, which allows a small burst.
+const START_TIME_VALID_FOR: Range<Duration> = Duration::from_millis(100)..Duration::from_secs(10);
 
+/// This relay's state for one shared limit.
 #[derive(Default)]
 pub struct SharedAccount {
     /// `None` if outboxd.toml doesn't define it.
     pub limit: Option<SharedLimit>,
     /// Why the last renewal failed.
     pub error: Option<Arc<str>>,
+    /// This relay's slots, which are valid until `expires`.
     slots: usize,
     expires: Option<Instant>,
-    /// When each of its start times can be used, soonest first.
-    starts: VecDeque<Range<Instant>>,
-    demand: BTreeMap<(OutboxId, Arc<str>), Demand>,
-    /// When each plugin with due messages last claimed, as a count of claims.
-    turns: BTreeMap<Arc<str>, u64>,
-    /// How many start times it asks for. One that lapses is lost to every relay, so this grows only with a backlog.
-    appetite: usize,
+    /// This relay's unused start times, soonest first.
+    start_times: VecDeque<Range<Instant>>,
+    /// Which plugins have due messages, by outbox and plugin name.
+    due: BTreeMap<(OutboxId, Arc<str>), DueMessages>,
+    /// For each plugin with due messages, the sequence number of its last claim. The plugin with
+    /// the lowest number goes first.
+    last_claims: BTreeMap<Arc<str>, u64>,
+    /// How many start times this relay wants to have. One that expires unused is lost to every
+    /// relay, so this grows only while there is a backlog.
+    start_times_target: usize,
     period: Period,
 }
 
-/// A plugin's due messages in one outbox.
-struct Demand {
+/// Records that a plugin has due messages in one outbox.
+struct DueMessages {
     at: Instant,
     outbox_name: Option<Arc<str>>,
-    /// Whether this limit alone keeps them waiting.
-    is_refused: bool,
+    /// Whether this limit is the only thing that keeps them waiting.
+    is_blocked: bool,
 }
 
 /// What has happened since the last renewal.
 #[derive(Default)]
 struct Period {
+    /// How many calls have started.
     started: usize,
-    lapsed: usize,
+    /// How many start times have expired unused.
+    expired: usize,
     peak_calls: usize,
-    ran_dry: bool,
+    /// Whether there was a moment at which no plugin had due messages.
+    ran_out_of_messages: bool,
 }
 
-/// The calls of all plugins in a limit.
+/// The calls of all of this relay's plugins that use a shared limit.
 #[derive(Clone, Copy, Default)]
 pub struct SharedUsage {
     pub running: usize,
-    /// Those that are queued or being claimed.
+    /// The calls for messages that are queued or being claimed.
     pub upcoming: usize,
 }
 
 impl SharedAccount {
-    /// Returns why nothing can start, whatever other relays do.
+    /// Returns why no call can start at all, whatever other relays do.
     pub fn problem(&self, name: &str) -> Option<Arc<str>> {
         let unknown = || format!("outboxd.toml has no [limits.{name}]; add it, and send the relay SIGHUP").into();
         if self.limit.is_none() { Some(unknown()) } else { self.error.clone() }
@@ -73,34 +89,39 @@ impl SharedAccount {
         self.limit.is_some_and(|limit| limit.rate.is_some())
     }
 
-    fn lapsed(&self, now: Instant) -> usize {
-        self.starts.partition_point(|start| start.end <= now)
+    /// Returns how many start times at the front of the queue have expired.
+    fn expired_count(&self, now: Instant) -> usize {
+        self.start_times.partition_point(|start| start.end <= now)
     }
 
-    /// Returns when another call may start, unless that takes a finished call or a renewal.
+    /// Returns when another call may start, or `None` if a call has to finish or the share has to
+    /// be renewed first.
     pub fn next_start(&self, running: usize, now: Instant) -> Option<Instant> {
-        let at = if self.has_rate() { self.starts.get(self.lapsed(now))?.start } else { now };
+        let at = if self.has_rate() { self.start_times.get(self.expired_count(now))?.start } else { now };
         (running < self.slots(now)).then_some(at.max(now))
     }
 
-    /// Counts a call that starts beside `running` others, and returns its start time.
+    /// Counts a call that starts while `running` others are in flight. Returns the start time that
+    /// it uses, if the limit has a rate.
     pub fn start(&mut self, running: usize, now: Instant) -> Option<Range<Instant>> {
-        self.drop_lapsed(now);
+        self.drop_expired(now);
         self.period.started += 1;
         self.period.peak_calls = self.period.peak_calls.max(running + 1);
-        self.starts.pop_front()
+        self.start_times.pop_front()
     }
 
-    /// Takes back the start time of a call that sent nothing.
-    pub fn refund(&mut self, start: Range<Instant>) {
-        self.starts.insert(self.starts.partition_point(|other| other.end < start.end), start);
+    /// Inserts a start time in order. It is a new one, or one that is returned by a call that sent
+    /// nothing.
+    pub fn add_start_time(&mut self, start: Range<Instant>) {
+        self.start_times.insert(self.start_times.partition_point(|other| other.end < start.end), start);
     }
 
-    fn drop_lapsed(&mut self, now: Instant) {
-        self.period.lapsed += self.starts.drain(..self.lapsed(now)).count();
+    fn drop_expired(&mut self, now: Instant) {
+        self.period.expired += self.start_times.drain(..self.expired_count(now)).count();
     }
 
-    /// Records which plugins have due messages in an outbox.
+    /// Replaces the list of plugins that have due messages in an outbox. Each counts as waiting for
+    /// this limit until [`SharedAccount::stop_waiting`].
     pub fn set_due<'a>(
         &mut self,
         outbox: OutboxId,
@@ -108,96 +129,114 @@ impl SharedAccount {
         plugins: impl Iterator<Item = &'a Arc<str>>,
         now: Instant,
     ) {
-        let demand = || Demand { at: now, outbox_name: outbox_name.cloned(), is_refused: true };
-        self.demand.retain(|(of, _), demand| *of != outbox && now < demand.at + DEMAND_LASTS);
-        self.demand.extend(plugins.map(|plugin| ((outbox, plugin.clone()), demand())));
-        self.turns.retain(|plugin, _| self.demand.keys().any(|(_, due)| due == plugin));
-        self.period.ran_dry |= self.demand.is_empty();
+        let new_entry = || DueMessages { at: now, outbox_name: outbox_name.cloned(), is_blocked: true };
+        self.due.retain(|(id, _), due| *id != outbox && now < due.at + DUE_MESSAGES_KEPT_FOR);
+        self.due.extend(plugins.map(|plugin| ((outbox, plugin.clone()), new_entry())));
+        self.last_claims.retain(|plugin, _| self.due.keys().any(|(_, name)| name == plugin));
+        self.period.ran_out_of_messages |= self.due.is_empty();
     }
 
-    /// Returns for how many calls a plugin may claim. The plugins that have waited longer get theirs first.
+    /// Returns for how many calls a plugin may claim messages. The free calls are split evenly
+    /// among the waiting plugins. If there are too few, the plugins that claimed least recently get
+    /// them. `prefetch` is how many messages may be claimed beyond the slots.
     pub fn claimable(&self, plugin: &Arc<str>, usage: SharedUsage, prefetch: usize, now: Instant) -> usize {
         let slots = self.slots(now).saturating_add(if self.slots(now) > 0 { prefetch } else { 0 });
-        let starts = if self.has_rate() { self.starts.len() - self.lapsed(now) } else { usize::MAX };
-        let free = slots.saturating_sub(usage.running).min(starts).saturating_sub(usage.upcoming);
-        let refused = self.demand.iter().filter(|(_, demand)| demand.is_refused).map(|((_, other), _)| other);
-        let others = BTreeSet::from_iter(refused.filter(|other| *other != plugin));
-        let before = others.iter().filter(|other| self.turn_of(other) < self.turn_of(plugin)).count();
-        if free > before { free.div_ceil(others.len() + 1) } else { 0 }
+        let start_times = if self.has_rate() { self.start_times.len() - self.expired_count(now) } else { usize::MAX };
+        let free = slots.saturating_sub(usage.running).min(start_times).saturating_sub(usage.upcoming);
+        let blocked = self.due.iter().filter(|(_, due)| due.is_blocked).map(|((_, other), _)| other);
+        let others = BTreeSet::from_iter(blocked.filter(|other| *other != plugin));
+        let ahead = others.iter().filter(|other| self.last_claim_number(other) < self.last_claim_number(plugin)).count();
+        if free > ahead { free.div_ceil(others.len() + 1) } else { 0 }
     }
 
-    pub fn turn_of(&self, plugin: &str) -> u64 {
-        self.turns.get(plugin).copied().unwrap_or(0)
+    /// Returns the sequence number of the plugin's last claim, or 0 if it has made none.
+    pub fn last_claim_number(&self, plugin: &str) -> u64 {
+        self.last_claims.get(plugin).copied().unwrap_or(0)
     }
 
-    /// Records that a plugin doesn't wait for this limit: it has claimed, or it has no room of its own.
-    pub fn satisfy(&mut self, outbox: OutboxId, plugin: &Arc<str>, has_claimed: bool) {
-        self.demand.entry((outbox, plugin.clone())).and_modify(|demand| demand.is_refused = false);
+    /// Records that a plugin doesn't wait for this limit: either it has claimed, or another limit
+    /// stops it.
+    pub fn stop_waiting(&mut self, outbox: OutboxId, plugin: &Arc<str>, has_claimed: bool) {
+        self.due.entry((outbox, plugin.clone())).and_modify(|due| due.is_blocked = false);
         if has_claimed {
-            self.turns.insert(plugin.clone(), self.turns.values().max().map_or(1, |last| last + 1));
+            self.last_claims.insert(plugin.clone(), self.last_claims.values().max().map_or(1, |last| last + 1));
         }
     }
 
-    pub fn refused_outboxes(&self) -> impl Iterator<Item = OutboxId> {
-        self.demand.iter().filter(|(_, demand)| demand.is_refused).map(|((outbox, _), _)| *outbox)
+    /// Returns the outboxes whose due messages wait only for this limit.
+    pub fn waiting_outboxes(&self) -> impl Iterator<Item = OutboxId> {
+        self.due.iter().filter(|(_, due)| due.is_blocked).map(|((outbox, _), _)| *outbox)
     }
 
-    pub fn has_demand(&self) -> bool {
-        !self.demand.is_empty()
+    pub fn has_due_messages(&self) -> bool {
+        !self.due.is_empty()
     }
 
-    /// Ends a period, and returns what to ask for.
-    pub fn wanted(&mut self, usage: SharedUsage, now: Instant) -> Wanted {
-        self.drop_lapsed(now);
-        self.demand.retain(|_, demand| now < demand.at + DEMAND_LASTS);
-        let Period { started, lapsed, peak_calls, ran_dry } = std::mem::take(&mut self.period);
-        self.appetite = match lapsed {
-            0 if ran_dry || started == 0 => self.appetite,
-            0 => self.appetite.max(4 * started),
-            _ => self.appetite.saturating_sub(lapsed).min(2 * started),
+    /// Ends the period since the last renewal, and returns what to ask for in the next one.
+    pub fn end_period(&mut self, usage: SharedUsage, now: Instant) -> ShareRequest {
+        self.drop_expired(now);
+        self.due.retain(|_, due| now < due.at + DUE_MESSAGES_KEPT_FOR);
+        let Period { started, expired, peak_calls, ran_out_of_messages } = std::mem::take(&mut self.period);
+        // Ask for more start times if none expired and messages were always due. Ask for fewer if
+        // some expired unused.
+        self.start_times_target = match expired {
+            0 if ran_out_of_messages || started == 0 => self.start_times_target,
+            0 => self.start_times_target.max(4 * started),
+            _ => self.start_times_target.saturating_sub(expired).min(2 * started),
         };
-        let is_waiting = self.refused_outboxes().next().is_some() || usage.upcoming > 0;
-        let wants_more = is_waiting || (self.has_demand() && started > 0);
+        let is_waiting = self.waiting_outboxes().next().is_some() || usage.upcoming > 0;
+        let wants_more = is_waiting || (self.has_due_messages() && started > 0);
         let calls = peak_calls.max(usage.running);
         if !wants_more && calls == 0 {
-            self.appetite = 0;
+            self.start_times_target = 0;
         }
-        Wanted {
+        let slots = if is_waiting && calls >= self.slots && !ran_out_of_messages {
+            // All slots were in use, and there is a backlog.
+            (2 * calls).max(1)
+        } else if is_waiting {
+            calls + 1
+        } else if self.has_due_messages() {
+            calls
+        } else {
+            usage.running
+        };
+        ShareRequest {
             running: usage.running,
-            slots: match is_waiting {
-                true if calls >= self.slots && !ran_dry => (2 * calls).max(1),
-                true => calls + 1,
-                false if self.has_demand() => calls,
-                false => usage.running,
-            },
-            starts: if wants_more { self.appetite.max(1).saturating_sub(self.starts.len()) } else { 0 },
-            is_moving: started > 0,
+            slots,
+            starts: if wants_more { self.start_times_target.max(1).saturating_sub(self.start_times.len()) } else { 0 },
+            has_started_calls: started > 0,
             plugins: self.due_plugins(),
         }
     }
 
-    /// Names each plugin with due messages, and their outboxes, since another relay may run it for other ones. A checksum keeps
-    /// the row small.
+    /// Returns `plugin@checksum` for each plugin with due messages. The checksum stands for the
+    /// names of the outboxes that have those messages, and keeps the limit's row small. The
+    /// outboxes matter because another relay may run the same plugin for different ones.
     fn due_plugins(&self) -> Vec<String> {
         let mut outboxes: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
-        for ((_, plugin), demand) in &self.demand {
-            outboxes.entry(plugin).or_default().insert(demand.outbox_name.as_deref().unwrap_or_default());
+        for ((_, plugin), due) in &self.due {
+            outboxes.entry(plugin).or_default().insert(due.outbox_name.as_deref().unwrap_or_default());
         }
         let checksum_of = |names: BTreeSet<&str>| checksum(Vec::from_iter(names).join("\n").as_bytes());
         outboxes.into_iter().map(|(plugin, names)| format!("{plugin}@{:x}", checksum_of(names))).collect()
     }
 
-    /// Gives up slots before the row is written, since another relay may take them at once.
+    /// Gives up slots. This must happen before the limit's row is written, since another relay may
+    /// take them immediately afterwards.
     pub fn shrink_to(&mut self, slots: usize) {
         self.slots = self.slots.min(slots);
     }
 
-    /// Applies a share that was written. The database read its clock at some time within `read`.
-    pub fn renewed(&mut self, share: Share, read: Range<Instant>, expires: Instant) {
+    /// Applies a share that was written to the limit's row.
+    ///
+    /// Its start times are relative to the moment at which the database read its clock, which is
+    /// somewhere within `clock_read`. Each is shortened by that uncertainty, so that it is used
+    /// neither too early nor too late.
+    pub fn apply_renewal(&mut self, share: Share, clock_read: Range<Instant>, expires: Instant) {
         let interval = self.limit.and_then(|limit| limit.rate).map(|rate| rate.interval()).unwrap_or_default();
-        let lasts = interval.clamp(START_LASTS.start, START_LASTS.end);
-        let starts = share.starts.into_iter().map(|after| read.end + after..read.start + after + lasts);
-        starts.filter(|start| !start.is_empty()).for_each(|start| self.refund(start));
+        let valid_for = interval.clamp(START_TIME_VALID_FOR.start, START_TIME_VALID_FOR.end);
+        let start_times = share.starts.into_iter().map(|after| clock_read.end + after..clock_read.start + after + valid_for);
+        start_times.filter(|start| !start.is_empty()).for_each(|start| self.add_start_time(start));
         self.slots = share.slots;
         self.expires = Some(expires);
         self.error = None;

@@ -1,4 +1,5 @@
-//! Says what limits each plugin, for the admin UI and the metrics.
+//! Reports each plugin's current use and what limits it, for the delivery loop, the admin UI and
+//! the metrics.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -11,25 +12,26 @@ use super::message::OutboxId;
 use super::outboxes::OutboxAccount;
 use super::plugin::PluginAccount;
 
-/// A limit counts as the bottleneck for this long after it was reached.
-const REACHED_FOR: Duration = Duration::from_secs(5);
+/// A limit is still shown as the bottleneck for this long after it was last reached.
+const BOTTLENECK_SHOWN_FOR: Duration = Duration::from_secs(5);
 
 impl<M> Capacity<M> {
-    /// Returns why due messages of an outbox can't start at all, if a shared limit is unavailable.
+    /// If an outbox has due messages whose shared limit is undefined or can't be renewed, returns
+    /// that problem.
     pub fn unavailable_limit(&self, outbox: OutboxId) -> Option<Arc<str>> {
-        let mut refusing =
-            self.shared.iter().filter(|(_, shared)| shared.refused_outboxes().any(|refused| refused == outbox));
-        refusing.find_map(|(name, shared)| shared.problem(name))
+        let mut blocking =
+            self.shared.iter().filter(|(_, shared)| shared.waiting_outboxes().any(|waiting| waiting == outbox));
+        blocking.find_map(|(name, shared)| shared.problem(name))
     }
 
-    /// Returns an outbox's account of one plugin.
+    /// Returns how many of an outbox's messages are running, queued and reserved for one plugin.
     pub fn account(&self, outbox: OutboxId, plugin: &str) -> OutboxAccount {
-        self.plugins.get(plugin).map(|plugin| plugin.outboxes.of(outbox)).unwrap_or_default()
+        self.plugins.get(plugin).map(|plugin| plugin.outboxes.account(outbox)).unwrap_or_default()
     }
 
-    /// Returns an outbox's accounts of all plugins.
+    /// Returns those counts for each plugin.
     pub fn accounts(&self, outbox: OutboxId) -> impl Iterator<Item = OutboxAccount> {
-        self.plugins.values().map(move |plugin| plugin.outboxes.of(outbox))
+        self.plugins.values().map(move |plugin| plugin.outboxes.account(outbox))
     }
 
     pub fn statuses(&mut self, now: Instant) -> Vec<PluginStatus> {
@@ -40,17 +42,17 @@ impl<M> Capacity<M> {
 fn status<M>(name: &Arc<str>, plugin: &mut PluginAccount<M>, now: Instant) -> PluginStatus {
     plugin.update_slots(now);
     let is_automatic = plugin.limits.scaling.is_some();
-    let restraint = match plugin.full {
-        _ if plugin.held_back.is_slowed(now) => Restraint::Refusals,
+    let restraint = match plugin.limit_reached {
+        _ if plugin.held_back.has_paced_line(now) => Restraint::Refusals,
         _ if is_automatic => plugin.automatic_limit(now).1,
-        Some((at, restraint)) if now < at + REACHED_FOR => restraint,
+        Some((at, restraint)) if now < at + BOTTLENECK_SHOWN_FOR => restraint,
         _ => Restraint::Demand,
     };
     let concurrency = PluginConcurrency { plugin: name.clone(), limit: plugin.slots(), is_automatic, restraint };
     PluginStatus {
         plugin: name.clone(),
         concurrency: plugin.limits.batch.is_none().then_some(concurrency),
-        waits_for: plugin.refused.clone().filter(|(at, _)| now < *at + REACHED_FOR).map(|(_, account)| account),
+        waits_for: plugin.last_refusal.clone().filter(|(at, _)| now < *at + BOTTLENECK_SHOWN_FOR).map(|(_, bottleneck)| bottleneck),
         paced_destinations: plugin.held_back.paces.active(now),
     }
 }

@@ -1,6 +1,9 @@
+//! Tests of [`Capacity`], which runs here without a store or plugins, on a clock that the test
+//! moves.
+
 use std::time::{Duration, Instant};
 
-use outboxd_base::plugins::pacing::{Caller, Turn, TurnRequest};
+use outboxd_base::plugins::pacing::{Caller, PacingDecision, PacingRequest};
 use outboxd_base::plugins::{Bottleneck, PluginLimits, Scaling};
 use outboxd_core::concurrency::CallEnd;
 use outboxd_core::failure::Dependency;
@@ -13,6 +16,7 @@ use super::*;
 
 const MS: Duration = Duration::from_millis(1);
 
+/// Drives a [`Capacity`] as the delivery loop and the workers of one outbox would.
 struct Relay {
     capacity: Capacity<usize>,
     limits: PluginLimits,
@@ -39,24 +43,26 @@ impl Relay {
         relay
     }
 
-    fn plan(&mut self, plugin: &str, reach: Reach) -> Plan {
+    /// Plans a claim for three due topics, and gives up its reservation again.
+    fn plan(&mut self, plugin: &str, mode: ClaimMode) -> ClaimPlan {
         let topics = ["a", "b", "c"].map(|topic| (topic.into(), Order::None)).into();
         let demand = Demand { plugin: plugin.into(), limits: self.limits.clone(), topics };
-        let plan = self.capacity.reserve(0, None, vec![demand], usize::MAX, reach, self.now);
+        let plan = self.capacity.reserve(0, None, vec![demand], usize::MAX, mode, self.now);
         self.capacity.end_reservation(0, self.now);
         plan
     }
 
     fn claimable(&mut self, plugin: &str) -> usize {
-        self.plan(plugin, Reach::Prefetch).grants.iter().map(|grant| grant.slots).sum()
+        self.plan(plugin, ClaimMode::Prefetch).reservations.iter().map(|reservation| reservation.slots).sum()
     }
 
+    /// Queues messages, and starts those that can start.
     fn add(&mut self, plugin: &str, count: usize, is_retry: bool) {
-        let account = self.capacity.plugin(&plugin.into(), &self.limits, self.now);
+        let account = self.capacity.upsert_plugin(&plugin.into(), &self.limits, self.now);
         for message in 0..count {
             account.push(Queued {
                 message,
-                facts: Facts { bytes: 100, is_retry, ..Facts::default() },
+                info: MessageInfo { bytes: 100, is_retry, ..MessageInfo::default() },
                 since: self.now,
             });
         }
@@ -67,6 +73,7 @@ impl Relay {
         self.running.extend(std::iter::from_fn(|| self.capacity.start(self.now)));
     }
 
+    /// Finishes the oldest running message, and starts those that can start.
     fn finish(&mut self, finished: Finished) {
         self.capacity.finish(&self.running.remove(0).slot, finished, self.now);
         self.start();
@@ -84,12 +91,12 @@ fn a_call_whose_settle_claims_a_successor_wakes_the_outbox_only_if_others_may_wa
         relay.add("other", 1, false);
         let topics = vec![("a".into(), Order::None)];
         let demand = Demand { plugin: "shop".into(), limits: relay.limits.clone(), topics };
-        relay.capacity.reserve(0, None, vec![demand], usize::MAX, Reach::Prefetch, relay.now);
+        relay.capacity.reserve(0, None, vec![demand], usize::MAX, ClaimMode::Prefetch, relay.now);
         relay.add("shop", 1, is_retry);
         relay.capacity.end_claim(0, &["shop".into()], relay.now);
         meanwhile(&mut relay);
         relay.running.swap(0, 1);
-        relay.running[0].slot.facts.may_have_successor = true;
+        relay.running[0].slot.info.may_have_successor = true;
         relay.finish(Finished::Called(end));
         !relay.capacity.to_wake.is_empty()
     };
@@ -107,9 +114,9 @@ fn a_call_whose_settle_claims_a_successor_wakes_the_outbox_only_if_others_may_wa
 
 #[test]
 fn a_plugins_slots_are_split_among_its_due_topics_oldest_first() {
-    let grant = Relay::new(64, 1, 16).plan("shop", Reach::Prefetch).grants.remove(0);
+    let reservation = Relay::new(64, 1, 16).plan("shop", ClaimMode::Prefetch).reservations.remove(0);
 
-    assert_eq!(Vec::from_iter(grant.lanes(&grant.topics, grant.slots, 0).iter().map(|lane| lane.slots)), [6, 5, 5]);
+    assert_eq!(Vec::from_iter(reservation.lanes(&reservation.topics, reservation.slots, 0).iter().map(|lane| lane.slots)), [6, 5, 5]);
 }
 
 #[test]
@@ -124,14 +131,14 @@ fn a_busy_plugin_leaves_a_slot_for_each_idle_one() {
 }
 
 #[test]
-fn batches_are_claimed_whole_and_use_one_slot_each() {
+fn full_batches_are_claimed_and_use_one_slot_each() {
     let mut relay = Relay::new(6, 2, 4);
     relay.limits.batch = Some(BatchLimits { count: 500, bytes: 1 << 20, wait: Duration::ZERO });
     relay.add("rows", 1500, false);
 
     assert_eq!([relay.running.len(), relay.claimable("rows"), relay.claimable("mail")], [1500, 500, 3]);
     relay.limits.batch = None;
-    assert_eq!([relay.claimable("rows"), relay.claimable("mail")], [0, 3], "the plugin has lost its batches");
+    assert_eq!([relay.claimable("rows"), relay.claimable("mail")], [0, 3], "the plugin no longer takes batches");
 }
 
 #[test]
@@ -163,7 +170,7 @@ fn the_results_of_a_batch_may_claim_as_many_successors_as_its_free_calls_take() 
 }
 
 #[test]
-fn only_fast_batches_put_off_the_search_for_further_keys() {
+fn only_fast_batches_postpone_the_search_for_more_keys() {
     let after = |finished: usize, took: Duration, retries: usize| {
         let mut relay = Relay::new(64, 1, 4);
         relay.limits.batch = Some(BatchLimits { count: 500, bytes: 1 << 20, wait: Duration::ZERO });
@@ -171,8 +178,8 @@ fn only_fast_batches_put_off_the_search_for_further_keys() {
         relay.add("rows", retries, true);
         relay.now += took;
         (0..finished).for_each(|_| relay.finish(Finished::Called(CallEnd::Success)));
-        let plan = relay.plan("rows", Reach::Prefetch);
-        (plan.grants[0].idle, plan.grants[0].slots, plan.allowed_at.map(|at| at - relay.now))
+        let plan = relay.plan("rows", ClaimMode::Prefetch);
+        (plan.reservations[0].idle, plan.reservations[0].slots, plan.claim_again_at.map(|at| at - relay.now))
     };
 
     assert_eq!(after(500, 50 * MS, 0), (0, 1500, Some(125 * MS)));
@@ -189,13 +196,13 @@ fn a_message_that_missed_a_small_batch_asks_its_shared_limit_for_another_call() 
     relay.add("rows", 1, false);
     let vendor = relay.capacity.shared.get_mut("vendor").unwrap();
     vendor.limit = Some(SharedLimit { rate: None, concurrency: Some(10) });
-    vendor.renewed(Share { slots: 1, starts: vec![] }, relay.now..relay.now, relay.now + MS);
+    vendor.apply_renewal(Share { slots: 1, starts: vec![] }, relay.now..relay.now, relay.now + MS);
     relay.capacity.start_batch("rows", 1, relay.now).unwrap();
 
     relay.add("rows", 1, false);
 
     let usage = relay.capacity.shared_usage("vendor");
-    assert_eq!(relay.capacity.shared.get_mut("vendor").unwrap().wanted(usage, relay.now).slots, 2);
+    assert_eq!(relay.capacity.shared.get_mut("vendor").unwrap().end_period(usage, relay.now).slots, 2);
 }
 
 #[test]
@@ -208,12 +215,12 @@ fn only_real_calls_let_a_plugin_prefetch_and_a_careful_claim_stays_small() {
         }
         relay.now += 50 * MS;
 
-        assert_eq!([relay.claimable("shop"), relay.plan("shop", Reach::Careful).grants[0].slots], [expected, 16]);
+        assert_eq!([relay.claimable("shop"), relay.plan("shop", ClaimMode::Careful).reservations[0].slots], [expected, 16]);
     }
 }
 
 #[test]
-fn a_rate_limits_claims_and_starts_and_a_corrected_one_applies_at_once() {
+fn a_rate_limit_applies_to_claims_and_starts_and_a_new_one_applies_at_once() {
     let mut relay = Relay::new(64, 1, 16);
     relay.limits.rate = Rate::per_second(30.0);
     assert_eq!(relay.claimable("shop"), 3);
@@ -221,7 +228,7 @@ fn a_rate_limits_claims_and_starts_and_a_corrected_one_applies_at_once() {
     relay.add("shop", 4, false);
 
     assert_eq!((relay.running.len(), relay.capacity.next_event(relay.now)), (3, Some(relay.now + 34 * MS)));
-    assert_eq!(relay.plan("shop", Reach::Prefetch).allowed_at, Some(relay.now + 67 * MS));
+    assert_eq!(relay.plan("shop", ClaimMode::Prefetch).claim_again_at, Some(relay.now + 67 * MS));
     assert_eq!(relay.waits_for(), Some(Bottleneck::Rate));
     relay.limits.rate = Rate::per_second(100.0);
     assert_eq!(relay.claimable("shop"), 9);
@@ -251,7 +258,7 @@ fn first_attempts_get_as_much_time_as_a_slow_retry_took() {
 
     let favors_retries = [13_000, 1000].map(|ms| {
         relay.now += ms * MS;
-        relay.plan("shop", Reach::Careful).grants[0].retries.gets_odd_slot
+        relay.plan("shop", ClaimMode::Careful).reservations[0].retries.gets_odd_slot
     });
 
     assert_eq!(favors_retries, [false, true]);
@@ -290,9 +297,9 @@ fn retries_leave_a_quarter_of_each_servers_limit_to_first_attempts() {
     let mut is_sent = |is_retry| {
         relay.add("shop", 1, is_retry);
         let number = relay.running.last().unwrap().slot.number;
-        let caller = Caller { plugin: "shop".into(), outbox: 0, number, is_retry, is_patient: false };
-        let request = TurnRequest { to, patience: Duration::ZERO, can_hold: true };
-        matches!(relay.capacity.take_turn(&caller, request, relay.now).0, Turn::After { .. })
+        let caller = Caller { plugin: "shop".into(), outbox: 0, number, is_retry, may_wait_long: false };
+        let request = PacingRequest { to, wait_max: Duration::ZERO, can_hold: true };
+        matches!(relay.capacity.take_turn(&caller, request, relay.now).0, PacingDecision::SendAfter { .. })
     };
 
     assert_eq!(
@@ -315,7 +322,7 @@ proptest::proptest! {
             let claimable = relay.claimable(&plugin);
             let own = || relay.running.iter().filter(|start| *start.slot.plugin == plugin);
             proptest::prop_assert!(relay.running.len() + claimable <= calls_max && own().count() + claimable <= concurrency);
-            proptest::prop_assert!(own().filter(|start| start.slot.facts.is_retry).count() <= outboxd_core::failure::retry_slots(concurrency));
+            proptest::prop_assert!(own().filter(|start| start.slot.info.is_retry).count() <= outboxd_core::failure::retry_slots(concurrency));
         }
     }
 }
@@ -324,11 +331,11 @@ proptest::proptest! {
 fn failing_endpoints_get_half_of_the_slots_and_healthy_ones_the_rest() {
     let mut relay = Relay::new(64, 1, 8);
     let add = |relay: &mut Relay, count: usize, standing| {
-        let facts = Facts { endpoint: Some(standing), ..Facts::default() };
-        let account = relay.capacity.plugin(&"hooks".into(), &relay.limits, relay.now);
-        (0..count).for_each(|message| account.push(Queued { message, facts, since: relay.now }));
+        let info = MessageInfo { endpoint: Some(standing), ..MessageInfo::default() };
+        let account = relay.capacity.upsert_plugin(&"hooks".into(), &relay.limits, relay.now);
+        (0..count).for_each(|message| account.push(Queued { message, info, since: relay.now }));
         relay.start();
-        Vec::from_iter(relay.running.iter().map(|start| start.slot.is_over_share))
+        Vec::from_iter(relay.running.iter().map(|start| start.slot.exceeds_failing_share))
     };
 
     assert_eq!(add(&mut relay, 5, EndpointStanding::Failing), [false, false, false, false, true]);

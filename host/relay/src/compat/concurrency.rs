@@ -1,4 +1,8 @@
-//! Automatic concurrency as a wrapper around [`Handlers`], for programs that embed a relay.
+//! Automatic concurrency for programs that embed a relay through its released API. The binary uses
+//! `capacity/automatic.rs` instead.
+//!
+//! [`ObservedHandlers`] wraps [`Handlers`]. It watches how each call ends, adapts the plugin's
+//! limit, and returns that limit as the concurrency of the plugin's routes.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,15 +21,18 @@ use tokio_util::sync::CancellationToken;
 
 use super::options::RelayOptions;
 
-/// No plugin grows into this many of the relay's slots, which are for those that start to work.
-const RESERVED: usize = 4 * CONCURRENCY_START;
-/// Shorter calls are limited by the CPU, not by their number.
-const WAITING_CALL: Duration = Duration::from_millis(20);
-/// A fixed limit counts as the bottleneck for this long after it was reached.
-const FULL_FOR: Duration = Duration::from_secs(5);
+/// Automatic concurrency leaves this many of the relay's slots unused, for plugins that become busy
+/// later.
+const SLOTS_KEPT_FREE: usize = 4 * CONCURRENCY_START;
+/// A call that takes this long is assumed to wait for I/O. Shorter calls are limited by the CPU, so
+/// more slots would not help them.
+const IO_BOUND_CALL_MIN: Duration = Duration::from_millis(20);
+/// A fixed limit is still shown as the bottleneck for this long after it was last reached.
+const BOTTLENECK_SHOWN_FOR: Duration = Duration::from_secs(5);
 /// A reload may give a plugin a concurrency of its own, which is noticed within this time.
 const RECHECK_EVERY: Duration = Duration::from_secs(1);
 
+/// Handlers whose concurrency adapts to their targets, if [`RelayOptions::is_automatic`].
 pub struct ObservedHandlers(Arc<Shared>);
 
 struct Shared {
@@ -33,8 +40,9 @@ struct Shared {
     is_automatic: bool,
     calls_max: usize,
     memory_budget: u64,
+    /// The calls in flight of all plugins.
     running: AtomicUsize,
-    /// It is locked before a plugin's state.
+    /// To avoid deadlocks, lock this map before any plugin's state.
     plugins: Mutex<BTreeMap<Arc<str>, Arc<Mutex<Plugin>>>>,
 }
 
@@ -42,11 +50,12 @@ struct Plugin {
     concurrency: Concurrency,
     /// The concurrency of its route, unless that is automatic.
     fixed: Option<usize>,
+    /// Whether its concurrency may be automatic, as of `checked_at`.
     may_scale: bool,
     checked_at: Option<Instant>,
     instance_bytes: u64,
-    /// When a call last ended while a fixed limit was reached.
-    full: Option<(Instant, Restraint)>,
+    /// When a call last ended while a fixed limit was reached, and which limit that was.
+    limit_reached: Option<(Instant, Restraint)>,
 }
 
 impl ObservedHandlers {
@@ -70,7 +79,8 @@ impl Handlers for ObservedHandlers {
         if shared.is_automatic && plugin.checked_at.is_none_or(|at| now >= at + RECHECK_EVERY) {
             (plugin.may_scale, plugin.checked_at) = (shared.inner.scaling(&route.plugin).is_some(), Some(now));
         }
-        // A plugin that exhausts its CPU or memory has a lower one.
+        // A plugin that may scale is automatic only while its route has the initial concurrency.
+        // One that exhausts its CPU or memory gets a lower concurrency, which must stay in force.
         plugin.fixed = Some(route.concurrency).filter(|fixed| !plugin.may_scale || *fixed != CONCURRENCY_START);
         let concurrency = plugin.limit(now);
         drop(plugin);
@@ -108,9 +118,9 @@ impl Handlers for ObservedHandlers {
         let status = |(name, state): (&Arc<str>, &Arc<Mutex<Plugin>>)| {
             let mut plugin = state.lock();
             let (limit, is_automatic) = (plugin.limit(now), plugin.fixed.is_none());
-            let full = plugin.full.filter(|(at, _)| now < *at + FULL_FOR).map(|(_, restraint)| restraint);
+            let reached = plugin.limit_reached.filter(|(at, _)| now < *at + BOTTLENECK_SHOWN_FOR).map(|(_, restraint)| restraint);
             let restraint =
-                if is_automatic { plugin.concurrency.restraint() } else { full.unwrap_or(Restraint::Demand) };
+                if is_automatic { plugin.concurrency.restraint() } else { reached.unwrap_or(Restraint::Demand) };
             PluginConcurrency { plugin: name.clone(), limit, is_automatic, restraint }
         };
         self.0.plugins.lock().iter().map(status).collect()
@@ -126,7 +136,7 @@ impl Plugin {
             may_scale: false,
             checked_at: None,
             instance_bytes: 0,
-            full: None,
+            limit_reached: None,
         }))
     }
 
@@ -160,7 +170,7 @@ impl Handler for ObservedHandler {
         let started = self.state.lock().concurrency.start(now(), past.is_retry, claim.lapses > 0);
         let mut call = Call { handler: self, started, end: CallEnd::Other };
         let (handled, details) = self.inner.attempt(claim, past, control).await;
-        call.end = end_of(&handled, &claim.message.topic, started);
+        call.end = call_end(&handled, &claim.message.topic, started);
         (handled, details)
     }
 
@@ -175,15 +185,15 @@ impl Drop for Call<'_> {
         let all_running = shared.running.fetch_sub(1, Relaxed);
         let mut plugin = state.lock();
         let running = plugin.concurrency.running();
-        let is_time = plugin.concurrency.end(now, self.started, self.end);
+        let should_adjust = plugin.concurrency.end(now, self.started, self.end);
         match plugin.fixed {
-            Some(_) if now < self.started.at + WAITING_CALL => {}
-            Some(fixed) if running >= fixed => plugin.full = Some((now, Restraint::PluginSetting)),
-            // Each idle plugin has a slot reserved.
+            Some(_) if now < self.started.at + IO_BOUND_CALL_MIN => {}
+            Some(fixed) if running >= fixed => plugin.limit_reached = Some((now, Restraint::PluginSetting)),
+            // The relay counts as full this early because each idle plugin keeps a slot.
             Some(_) if all_running + shared.inner.plugins() > shared.calls_max => {
-                plugin.full = Some((now, Restraint::RelaySetting))
+                plugin.limit_reached = Some((now, Restraint::RelaySetting))
             }
-            None if is_time => {
+            None if should_adjust => {
                 drop(plugin);
                 shared.adjust(name, state, now);
             }
@@ -193,9 +203,10 @@ impl Drop for Call<'_> {
 }
 
 impl Shared {
+    /// Reconsiders a plugin's limit, within the slots and memory that the other plugins leave.
     fn adjust(&self, name: &str, state: &Mutex<Plugin>, now: Instant) {
         let Some(scaling) = self.inner.scaling(name) else { return };
-        let (plugins, mut slots, mut memory) = (self.plugins.lock(), self.calls_max - RESERVED, self.memory_budget);
+        let (plugins, mut slots, mut memory) = (self.plugins.lock(), self.calls_max - SLOTS_KEPT_FREE, self.memory_budget);
         for (_, other) in plugins.iter().filter(|(other, _)| ***other != *name) {
             let mut other = other.lock();
             let used = if other.concurrency.running() > 0 {
@@ -212,25 +223,26 @@ impl Shared {
     }
 }
 
-fn end_of(handled: &Handled, topic: &str, started: Started) -> CallEnd {
+/// Returns what a call says about the load on its target.
+fn call_end(handled: &Handled, topic: &str, started: Started) -> CallEnd {
     /// A request that got no response after this long has timed out, or was about to.
-    const SILENT: Duration = Duration::from_secs(2);
+    const TIMEOUT_MIN: Duration = Duration::from_secs(2);
     match (&handled.outcome, handled.http_status) {
         (Outcome::Success, _) => CallEnd::Success,
         // One customer's server says nothing about the others, and has a limit of its own.
         (_, Some(429 | 503)) if !CopyTopic::is_for_endpoints(topic) => CallEnd::Refused,
         (Outcome::Fault { reason: Reason::Deadline, .. }, _) => CallEnd::TimedOut,
-        (_, None) if handled.target == Target::Failed && now() >= started.at + SILENT => CallEnd::TimedOut,
+        (_, None) if handled.target == Target::Failed && now() >= started.at + TIMEOUT_MIN => CallEnd::TimedOut,
         _ => CallEnd::Other,
     }
 }
 
-/// It is virtual in a simulation.
+/// Returns the current time, which is virtual in a simulation.
 fn now() -> Instant {
     tokio::time::Instant::now().into_std()
 }
 
-/// Exports each plugin's limit, and what holds it there, until `end` is cancelled.
+/// Exports each plugin's concurrency, and what keeps it from growing, until `end` is cancelled.
 pub async fn export_until(handlers: Arc<dyn Handlers>, end: CancellationToken) {
     crate::metrics::export_limits_until(outboxd_base::handler::adapt(handlers), end).await;
 }

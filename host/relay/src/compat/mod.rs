@@ -10,17 +10,17 @@ use outboxd_core::Jitter;
 use outboxd_store::OutboxStore;
 
 pub use self::options::RelayOptions;
-use crate::delivery::{Concurrency, Relay, Settings, Shared};
+use crate::delivery::{Concurrency, Relay, Settings, SharedState};
 use crate::metrics::{Metered, MeteredHandlers, Recent};
 
-/// What the outboxes of one process share: the plugins' workers, rate limits and failures, and the permit for a crash
-/// suspect.
-pub struct Slots(Shared);
+/// What the outboxes of one process share: the plugins' workers, rate limits and failure counts. It
+/// also ensures that only one message at a time runs that may have crashed a relay.
+pub struct Slots(SharedState);
 
 impl Slots {
     /// `concurrency` is the maximum number of concurrent calls across all outboxes.
     pub fn new(concurrency: usize) -> Self {
-        Slots(Shared::new(Concurrency::Fixed(concurrency)))
+        Slots(SharedState::new(Concurrency::Fixed(concurrency)))
     }
 }
 
@@ -31,13 +31,14 @@ impl Relay {
         draw_jitter: Arc<dyn Fn() -> Jitter + Send + Sync>,
         options: RelayOptions,
     ) -> Self {
-        // Only `ObservedHandlers` makes such a relay's concurrency automatic.
+        // The relay's own limit is always fixed here. With this API, automatic concurrency comes
+        // from wrapping the handlers in `ObservedHandlers`.
         let concurrency = Concurrency::Fixed(options.calls_max());
         let settings = Settings { concurrency, ..options.settings(0) };
         Relay::assemble(
             outboxd_store::adapt(store),
             handler::adapt(handlers),
-            Shared::new(concurrency),
+            SharedState::new(concurrency),
             None,
             draw_jitter,
             settings,
@@ -53,7 +54,7 @@ impl Relay {
 }
 
 impl Metered {
-    /// Counts in `recent` too, for the admin UI.
+    /// Wraps a store. Its results are also counted in `recent`, for the admin UI.
     pub fn new(inner: Arc<dyn OutboxStore>, recent: Arc<Recent>) -> Self {
         Metered::around(outboxd_store::adapt(inner), recent)
     }

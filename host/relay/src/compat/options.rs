@@ -1,4 +1,4 @@
-//! The released form of a relay's settings.
+//! A relay's settings in the form of the released API. The delivery loop itself uses [`Settings`].
 
 use std::time::Duration;
 
@@ -33,7 +33,8 @@ impl RelayOptions {
     /// this struct is released and cannot change.
     pub const AUTOMATIC: usize = 0;
 
-    /// With automatic concurrency, the plugins' instances may fill `memory_budget` bytes.
+    /// Converts these options. With automatic concurrency, the plugin instances may use
+    /// `memory_budget` bytes.
     #[doc(hidden)]
     pub fn settings(&self, memory_budget: u64) -> Settings {
         let RelayOptions { concurrency, poll_interval, lease, grace, max_lapses, .. } = *self;
@@ -42,7 +43,7 @@ impl RelayOptions {
         } else {
             Concurrency::Fixed(concurrency)
         };
-        Settings { concurrency, poll_interval, lease, grace, max_lapses, result_buffer: self.buffer() }
+        Settings { concurrency, poll_interval, lease, grace, max_lapses, result_buffer: self.result_buffer_size() }
     }
 
     pub fn is_automatic(&self) -> bool {
@@ -59,11 +60,13 @@ impl RelayOptions {
         (self.fixed_calls() / 4).max(1)
     }
 
-    /// The buffer bounds the duplicates after a crash, so an automatic slot adds only its own place.
-    fn buffer(&self) -> usize {
+    /// Returns the size of the result buffer. It limits the duplicates after a crash, so each slot
+    /// that automatic concurrency adds gets only one entry, not `places_per_call`.
+    fn result_buffer_size(&self) -> usize {
         self.places_per_call * self.fixed_calls() + self.calls_max() - self.fixed_calls()
     }
 
+    /// Returns the configured concurrency, or the default if it is automatic.
     fn fixed_calls(&self) -> usize {
         if self.is_automatic() { CONCURRENCY_DEFAULT } else { self.concurrency }
     }

@@ -1,4 +1,11 @@
-//! One delivery attempt: admit the message, call its plugin, decide the transition, and submit the result.
+//! Makes one delivery attempt for a message that has a slot.
+//!
+//! [`Attempts::attempt`] checks that the message may be sent, calls its plugin, decides its next
+//! state, and submits the result to [`super::results`] for writing.
+//!
+//! Two buffers limit what is not yet written. Every result needs a *permit* of the result buffer,
+//! and its follow-ups need space in the follow-up buffer. A result that has to wait for either does
+//! so in a separate task, so that it doesn't occupy a worker.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,7 +15,7 @@ use outboxd_base::handler::Checkpoints as _;
 use outboxd_base::plugins::pacing::{CallPacing, Caller, Paced};
 use outboxd_base::plugins::{BatchGate, CallControl, CallResult, Handled, Plugins, Route};
 use outboxd_core::concurrency::CallEnd;
-use outboxd_core::failure::{Carryover, Conclusion, Dependency, Ended, HELD_BACK, Outages, Previous};
+use outboxd_core::failure::{Carryover, Conclusion, Dependency, EndedAttempt, HELD_BACK, Outages, Previous};
 use outboxd_core::pacing::Reply;
 use outboxd_core::{
     AttemptRecord, Blame, Claim, Held, Jitter, Order, Outcome, Reason, RetryPolicy, Settlement, Target, Transition,
@@ -24,24 +31,26 @@ use tokio_util::task::TaskTracker;
 use tokio_util::task::task_tracker::TaskTrackerToken;
 use tracing::{Instrument as _, Span};
 
-use super::batch::{Holds, PendingResult, Slot};
 use super::batch_calls::BatchCalls;
 use super::checkpoints::LeasedCheckpoints;
-use super::conclusion::{conclude, report};
-use super::failing_endpoints::{deferred, would_be_sent};
+use super::conclusion::{conclude, log_transition};
+use super::failing_endpoints::{postpone, would_be_sent};
 use super::leases::{FinalLease, HeldLease, Leases};
 use super::publishing::{FollowUpBuffer, Publishing, dead_letter_events};
+use super::result_batch::{CountedIn, PendingResult, Resources};
 use super::results::{FLUSH_AT, FLUSH_AT_KEYED, FLUSH_IMMEDIATELY, LINGER, Results};
 use super::slots::{OutboxSlots, Worker};
 use super::waker::Waker;
 use crate::capacity::Finished;
 
-pub const STOPPED: &str = "the relay stopped before the attempt started";
+/// The error that is recorded for a message that is released at shutdown.
+pub const STOPPED_ERROR: &str = "the relay stopped before the attempt started";
 
 /// Returns random jitter for a delay. It is injected so that a simulation can derive it from its seed.
 pub type DrawJitter = Arc<dyn Fn() -> Jitter + Send + Sync>;
 
-/// Makes the attempts of one outbox.
+/// Everything that the attempts of one outbox share. Its methods for queueing messages are in
+/// `workers.rs` and `successors.rs`.
 pub struct Attempts {
     /// The outbox's name, if the relay has several.
     pub outbox: Option<Arc<str>>,
@@ -49,18 +58,19 @@ pub struct Attempts {
     pub store: Arc<dyn DeliveryStore>,
     pub endpoints: Arc<dyn Endpoints>,
     pub plugins: Arc<dyn Plugins>,
-    pub slots: OutboxSlots<Leased>,
+    pub slots: OutboxSlots<LeasedMessage>,
     /// Whether a plugin is paced unless its manifest says otherwise.
     pub paces_by_default: bool,
     pub leases: Arc<Leases>,
     pub results: Results,
     pub follow_ups: FollowUpBuffer,
+    /// Counts the failures in a row for each target and plugin, across all outboxes.
     pub outages: Arc<Mutex<Outages>>,
     pub waker: Arc<Waker>,
     /// The relay's runtime, as opposed to the one that runs plugins.
-    pub threads: Handle,
+    pub runtime: Handle,
     pub draw_jitter: DrawJitter,
-    /// How long after its lease expires a result is still retried, if it is unknown whether it was written.
+    /// How long after a lease has expired the relay keeps trying to write its result.
     pub settle_grace: Duration,
     /// Counts the claimed messages that have no result yet.
     pub running: TaskTracker,
@@ -68,7 +78,7 @@ pub struct Attempts {
     pub stopping: CancellationToken,
     /// A message is dead-lettered as `crashed` after this many lease expiries.
     pub max_lapses: u32,
-    /// One permit, held by the crash suspect that is running. See [`Attempts::lapses_max`].
+    /// Has one permit, which the running crash suspect holds. See [`Attempts::lease_expiries_max`].
     pub suspect_gate: Arc<Semaphore>,
 }
 
@@ -77,7 +87,7 @@ impl Attempts {
     ///
     /// A message that is one expiry short of `max_lapses` is a crash suspect: it may be what kills relays. Only one
     /// suspect runs at a time, so that a poison message cannot get an innocent suspect dead-lettered with it.
-    pub fn lapses_max(&self) -> u32 {
+    pub fn lease_expiries_max(&self) -> u32 {
         match self.suspect_gate.available_permits() {
             0 => self.max_lapses.saturating_sub(2),
             _ => u32::MAX,
@@ -86,76 +96,80 @@ impl Attempts {
 
     /// Makes an attempt and submits its result.
     ///
-    /// A message of a batch has no `buffer_slot` until after its call. Otherwise a few hung batches would fill the buffer and
-    /// stop all plugins. Claims still pause while the buffer is full.
-    pub async fn attempt(self: &Arc<Self>, mut leased: Leased, route: &Route, worker: &Worker<Leased>) -> Finished {
-        let mut attempted = self.call(&mut leased, route, worker).await;
-        let finished = attempted.end(route).map_or(Finished::NotCalled, Finished::Called);
-        let CallResult { handled, doubt, paced, .. } = &mut attempted.result;
+    /// A message normally has its buffer permit before the call. A message of a batch takes it only
+    /// afterwards, or a few hung batches would fill the buffer and stop all plugins. Claims still
+    /// pause while the buffer is full.
+    pub async fn attempt(self: &Arc<Self>, mut leased: LeasedMessage, route: &Route, worker: &Worker<LeasedMessage>) -> Finished {
+        let mut report = self.call(&mut leased, route, worker).await;
+        let finished = report.call_end(route).map_or(Finished::NotCalled, Finished::Called);
+        let CallResult { handled, doubt, paced, .. } = &mut report.result;
+        // With `at_most_once`, a failed call whose write may have arrived must not be repeated.
         if let Some(doubt) = doubt.as_ref().filter(|_| handled.outcome != Outcome::Success) {
             handled.outcome = in_doubt::outcome(doubt, handled.outcome.parts().1);
             *paced = Paced::No;
         }
-        if let Paced::HeldBack(line) = attempted.result.paced {
+        if let Paced::HeldBack(line) = report.result.paced {
             metrics::counter!("outboxd_held_back_total", "plugin" => route.plugin.clone()).increment(1);
-            let due_in = self.slots.all.with(|capacity, now| capacity.hold_back(&route.plugin, line, now));
-            let mut held =
-                Attempted::not_called(Handled::new(host_fault(Reason::Overload, HELD_BACK.into())), Some(route));
-            held.result.batch_max = attempted.result.batch_max;
-            held.held_back = Some((line.cause(), due_in));
-            self.finish_when_buffered(leased, held, Some(worker));
+            let due_in = self.slots.pool.with(|capacity, now| capacity.hold_back(&route.plugin, line, now));
+            let outcome = host_fault(Reason::Overload, HELD_BACK.into());
+            let mut not_sent = AttemptReport::not_called(Handled::new(outcome), Some(route));
+            not_sent.result.batch_max = report.result.batch_max;
+            not_sent.held_back = Some((line.cause(), due_in));
+            self.finish_when_buffer_has_space(leased, not_sent, Some(worker));
             return Finished::HeldBack;
         }
-        if !attempted.result.handled.follow_ups.is_empty() {
-            let bytes = self.follow_ups.bytes(&attempted.result.handled.follow_ups, &leased.claim.message);
-            attempted.room = self.follow_ups.try_take(&route.plugin, bytes);
-            if attempted.room.is_none() {
+        if !report.result.handled.follow_ups.is_empty() {
+            let bytes = self.follow_ups.bytes(&report.result.handled.follow_ups, &leased.claim.message);
+            report.follow_up_space = self.follow_ups.try_take(&route.plugin, bytes);
+            if report.follow_up_space.is_none() {
                 let attempts = self.clone();
                 self.spawn(async move {
-                    attempted.room = Some(attempts.follow_ups.take(bytes).await);
-                    attempts.finish_when_buffered(leased, attempted, None);
-                    attempts.slots.room.notify_one();
+                    report.follow_up_space = Some(attempts.follow_ups.take(bytes).await);
+                    attempts.finish_when_buffer_has_space(leased, report, None);
+                    attempts.slots.may_claim.notify_one();
                 });
                 return finished;
             }
         }
-        self.finish_when_buffered(leased, attempted, Some(worker));
+        self.finish_when_buffer_has_space(leased, report, Some(worker));
         finished
     }
 
-    /// Submits an outcome without calling the plugin, once the result buffer has a slot.
-    pub fn skip(self: &Arc<Self>, leased: Leased, outcome: Outcome) {
-        self.finish_when_buffered(leased, Attempted::not_called(Handled::new(outcome), None), None);
+    /// Submits an outcome without calling the plugin, as soon as the result buffer has space.
+    pub fn skip(self: &Arc<Self>, leased: LeasedMessage, outcome: Outcome) {
+        self.finish_when_buffer_has_space(leased, AttemptReport::not_called(Handled::new(outcome), None), None);
     }
 
-    fn finish_when_buffered(
+    /// Calls [`Attempts::finish`] now if the message has or gets a buffer permit, and otherwise in
+    /// a task that waits for one.
+    fn finish_when_buffer_has_space(
         self: &Arc<Self>,
-        mut leased: Leased,
-        attempted: Attempted,
-        worker: Option<&Worker<Leased>>,
+        mut leased: LeasedMessage,
+        report: AttemptReport,
+        worker: Option<&Worker<LeasedMessage>>,
     ) {
-        if let Some(buffer_slot) = leased.buffer_slot.take().or_else(|| self.results.try_buffer_slot()) {
-            return self.finish(leased, attempted, buffer_slot, worker);
+        if let Some(buffer_permit) = leased.buffer_permit.take().or_else(|| self.results.try_buffer_permit()) {
+            return self.finish(leased, report, buffer_permit, worker);
         }
         let attempts = self.clone();
         self.spawn(async move {
-            let buffer_slot = attempts.results.buffer_slot().await;
-            attempts.finish(leased, attempted, buffer_slot, None);
+            let buffer_permit = attempts.results.buffer_permit().await;
+            attempts.finish(leased, report, buffer_permit, None);
         });
     }
 
-    /// Runs a task on the relay's threads, with the outbox's name in its log lines.
+    /// Runs a task on the relay's runtime, with the outbox's name in its log lines.
     pub fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
-        self.threads.spawn(task.instrument(self.span.clone()));
+        self.runtime.spawn(task.instrument(self.span.clone()));
     }
 
-    /// Calls the plugin. Every failure is returned as an outcome.
-    async fn call(&self, leased: &mut Leased, route: &Route, worker: &Worker<Leased>) -> Attempted {
+    /// Calls the plugin, unless a check rules that out. Every failure is returned as an outcome.
+    async fn call(&self, leased: &mut LeasedMessage, route: &Route, worker: &Worker<LeasedMessage>) -> AttemptReport {
         let joining = leased.joining.take();
-        let Leased { claim, previous, lease, .. } = &*leased;
-        let not_called = |outcome| Attempted::not_called(Handled::new(outcome), Some(route));
+        let LeasedMessage { claim, previous, lease, .. } = &*leased;
+        let not_called = |outcome| AttemptReport::not_called(Handled::new(outcome), Some(route));
         if self.stopping.is_cancelled() {
-            return not_called(host_fault(Reason::Interrupted, STOPPED.into()));
+            return not_called(host_fault(Reason::Interrupted, STOPPED_ERROR.into()));
         }
         if route.limits.at_most_once && claim.lapses > 0 {
             return not_called(in_doubt::outcome(in_doubt::LOST_LEASE, None));
@@ -163,46 +177,49 @@ impl Attempts {
         if let Err(refused) = admit(claim, &route.policy, self.max_lapses) {
             return not_called(refused);
         }
-        // The claim's response was slow, or the relay stalled while the message was queued.
+        // The lease may be about to expire, if the claim's response was slow or the relay stalled
+        // while the message was queued.
         if !lease.is_trusted() {
             let error = "its lease was about to expire when a slot became free".into();
             return not_called(host_fault(Reason::Overload, error));
         }
-        if worker.slot.is_over_share && would_be_sent(&*self.endpoints, claim).await {
-            return Attempted::not_called(deferred(route.limits.deadline, (self.draw_jitter)()), Some(route));
+        if worker.slot.exceeds_failing_share && would_be_sent(&*self.endpoints, claim).await {
+            return AttemptReport::not_called(postpone(route.limits.deadline, (self.draw_jitter)()), Some(route));
         }
         let started = Instant::now();
         let checkpoints = Arc::new(LeasedCheckpoints {
             store: self.store.clone(),
             leases: self.leases.clone(),
-            threads: self.threads.clone(),
-            began: Held { id: claim.message.id, lease_id: claim.lease_id },
+            runtime: self.runtime.clone(),
+            original_lease: Held { id: claim.message.id, lease_id: claim.lease_id },
         });
         if route.limits.at_most_once
             && let Err(error) = checkpoints.flush_lease().await
         {
             return not_called(host_fault(Reason::Overload, error));
         }
-        let slots = || self.slots.all.clone();
+        let slots = || self.slots.pool.clone();
         let is_paced = route.limits.pacing.unwrap_or(self.paces_by_default);
         let caller = || Caller {
             plugin: route.plugin.clone(),
-            outbox: self.slots.id,
+            outbox: self.slots.outbox_id,
             number: worker.slot.number,
             is_retry: previous.past.is_retry,
-            is_patient: previous.carryover.held_back,
+            may_wait_long: previous.carryover.held_back,
         };
         let pacing = is_paced.then(|| CallPacing::new(slots(), caller()));
         let batch_gate = route.limits.batch.map(|_| -> Arc<dyn BatchGate> {
             Arc::new(BatchCalls {
                 slots: slots(),
-                outbox: self.slots.id,
+                outbox: self.slots.outbox_id,
                 plugin: route.plugin.clone(),
                 has_shared_limit: route.limits.shared.is_some(),
                 stopping: self.stopping.clone(),
             })
         });
-        // Crash suspects come one at a time. A route without batches may lead to a canary with them.
+        // A batch waits for more messages only if they can come. Crash suspects run one at a time.
+        // And a route without batches may lead to a canary that takes batches, for which the relay
+        // won't claim enough.
         let can_fill_batch = route.limits.batch.is_some() && leased.suspect_permit.is_none();
         let call = CallControl {
             stop: lease.stop.clone(),
@@ -217,40 +234,41 @@ impl Attempts {
         };
         let result = route.handler.attempt(claim, previous, call).await;
         let took = started.elapsed();
-        let may_die = match result.handled.outcome {
+        let may_be_dead_lettered = match result.handled.outcome {
             Outcome::Success => false,
             Outcome::Cancel { .. } => true,
             _ => route.policy.is_final(claim.attempt) || result.doubt.is_some(),
         };
-        let is_cancelled = may_die
+        let is_cancelled = may_be_dead_lettered
             && !self.plugins.dead_letter_topics(&claim.message.topic).is_empty()
             && !checkpoints.cancelled(vec![claim.message.id]).await.is_empty();
-        let called = Some(route.plugin.clone());
-        Attempted {
+        let called_plugin = Some(route.plugin.clone());
+        AttemptReport {
             result,
-            called,
+            called_plugin,
             held_back: None,
             took,
             policy: route.policy.clone(),
             spacing: route.spacing,
-            room: None,
+            follow_up_space: None,
             is_cancelled,
         }
     }
 
-    /// Decides the message's transition and submits it for writing. Submits nothing if the lease was lost.
+    /// Decides the message's next state, and submits the result for writing. Submits nothing if the
+    /// lease was lost.
     fn finish(
         &self,
-        leased: Leased,
-        attempted: Attempted,
-        buffer_slot: OwnedSemaphorePermit,
-        worker: Option<&Worker<Leased>>,
+        leased: LeasedMessage,
+        report: AttemptReport,
+        buffer_permit: OwnedSemaphorePermit,
+        worker: Option<&Worker<LeasedMessage>>,
     ) {
-        let Leased { claim, previous, requested_at, lease, suspect_permit, _running, .. } = leased;
+        let LeasedMessage { claim, previous, requested_at, lease, suspect_permit, _running, .. } = leased;
         let FinalLease::Trusted { until, lease_id, attempt } = lease.stop_renewing() else { return };
-        let Attempted { result, called, held_back, took, policy, spacing, room, is_cancelled } = attempted;
+        let AttemptReport { result, called_plugin, held_back, took, policy, spacing, follow_up_space, is_cancelled } = report;
         let handled = &result.handled;
-        let ended = Ended {
+        let ended = EndedAttempt {
             claim: &claim,
             past: &previous.past,
             attempt,
@@ -267,14 +285,14 @@ impl Attempts {
         let batch_max = result.batch_max.or(previous.carryover.batch_max);
         let mut carryover = Carryover { held_back: held_back.is_some(), batch_max, ..previous.carryover };
         let draw = &*self.draw_jitter;
-        let (Conclusion { transition, rest, wait }, is_noisy) = match (held_back, &called) {
+        let (Conclusion { transition, rest, wait }, is_noisy) = match (held_back, &called_plugin) {
             (Some((cause, due_in)), _) => (ended.conclude_held_back(cause, due_in), true),
             (None, Some(plugin)) => {
                 conclude(&ended, (plugin, &result), &mut carryover, &self.outages, self.waker.wakes_retries(), draw)
             }
             (None, None) => (ended.conclude(None, draw), false),
         };
-        report(&claim, &transition, requested_at, is_noisy);
+        log_transition(&claim, &transition, requested_at, is_noisy);
         let dead_letter_topics = || self.plugins.dead_letter_topics(&claim.message.topic);
         if let Some(wait) = &wait {
             self.waker.add(&claim.message.topic, wait, carryover.held_back);
@@ -299,27 +317,31 @@ impl Attempts {
         let Handled { follow_ups, has_checkpoint, .. } = handled;
         let settlement =
             Settlement { lease_id, rest, record, follow_ups, has_checkpoint, ..Settlement::of(&claim, transition) };
-        let room = room.filter(|_| !settlement.published().is_empty());
+        let follow_up_space = follow_up_space.filter(|_| !settlement.published().is_empty());
+        // If the database rejects the follow-ups, the attempt counts as failed, which may
+        // dead-letter the message.
         let if_dead = || (policy.is_final(attempt) || doubt.is_some()).then(|| (claim.clone(), dead_letter_topics()));
-        let publishing = room.is_some().then(|| Publishing {
-            room,
+        let publishing = follow_up_space.is_some().then(|| Publishing {
+            buffer_space: follow_up_space,
             policy: policy.clone(),
             jitter: (self.draw_jitter)(),
             if_dead: if_dead(),
             doubt: doubt.clone(),
         });
-        let slot = Slot::Buffer { _permit: buffer_slot };
-        let holds = Holds { give_up_at: until + self.settle_grace, slot, _suspect_permit: suspect_permit, publishing };
+        let counted_in = CountedIn::ResultBuffer { _permit: buffer_permit };
+        let resources = Resources { give_up_at: until + self.settle_grace, counted_in, _suspect_permit: suspect_permit, publishing };
         let flush_at = self.flush_at(claim.order, worker);
-        // A quick batch may split, so that one part is delivered while the other's results are written.
+        // The results of a slow batch call are written together. Those of a fast one may be split,
+        // so that one part's keys get their next call while the other part is written.
         let siblings = returning.as_ref().filter(|_| took >= LINGER).map(|returning| returning.task_tracker().clone());
-        self.results.submit(PendingResult { settlement, note, holds, flush_at, siblings });
+        self.results.submit(PendingResult { settlement, note, resources, flush_at, siblings });
     }
 
-    /// Returns the batch size at which a result is written without waiting for more.
-    fn flush_at(&self, order: Order, worker: Option<&Worker<Leased>>) -> usize {
+    /// Returns how many results have to be ready for this one to be written without waiting for
+    /// more.
+    fn flush_at(&self, order: Order, worker: Option<&Worker<LeasedMessage>>) -> usize {
         let account = worker
-            .map(|worker| self.slots.all.with(|capacity, _| capacity.account(self.slots.id, &worker.slot.plugin)));
+            .map(|worker| self.slots.pool.with(|capacity, _| capacity.account(self.slots.outbox_id, &worker.slot.plugin)));
         match order {
             // The plugin has no other result coming that this one could be batched with.
             Order::None if account.is_some_and(|account| account.claimed() <= 1) => FLUSH_IMMEDIATELY,
@@ -333,54 +355,62 @@ impl Attempts {
 }
 
 /// A claimed message, from the claim until its result is submitted.
-pub struct Leased {
-    /// The outbox that it came from.
+pub struct LeasedMessage {
+    /// The shared state of the outbox that it came from.
     pub attempts: Arc<Attempts>,
     pub claim: Arc<Claim>,
+    /// What is known of its earlier attempts.
     pub previous: Previous,
     /// Its route when it was claimed.
     pub route: Option<Arc<Route>>,
+    /// When its claim was sent to the database.
     pub requested_at: Instant,
     pub lease: HeldLease,
+    /// Set if it is a crash suspect. See [`Attempts::lease_expiries_max`].
     pub suspect_permit: Option<OwnedSemaphorePermit>,
-    /// Set if it has already waited for a slot in the result buffer.
-    pub buffer_slot: Option<OwnedSemaphorePermit>,
-    /// See [`CallControl::joining`].
+    /// Its permit for the result buffer, once it has one.
+    pub buffer_permit: Option<OwnedSemaphorePermit>,
+    /// If its plugin takes batches, this lets a batch wait for the other messages of the same
+    /// claim. See [`CallControl`].
     pub joining: Option<TaskTrackerToken>,
+    /// Keeps it counted in [`Attempts::running`].
     pub _running: TaskTrackerToken,
 }
 
 /// The outcome of an attempt, with the policy that turns it into a transition.
-struct Attempted {
+struct AttemptReport {
     result: CallResult,
     /// The plugin that was called, if any.
-    called: Option<Arc<str>>,
-    /// The cause of the line that it waits in, and when it is due.
+    called_plugin: Option<Arc<str>>,
+    /// If the message is held back: what it waits for, and the delay after which it is due.
     held_back: Option<(Dependency, Duration)>,
     took: Duration,
     policy: Arc<RetryPolicy>,
+    /// The per-key rate limit, as the minimum interval between calls.
     spacing: Duration,
     /// The buffer space reserved for its follow-ups, if it has any.
-    room: Option<OwnedSemaphorePermit>,
-    /// A producer has cancelled it, so it gets no dead-letter event. Only looked up if it would get one.
+    follow_up_space: Option<OwnedSemaphorePermit>,
+    /// Whether a producer has cancelled the message, in which case it gets no dead-letter event.
+    /// This is only looked up if it would otherwise get one.
     is_cancelled: bool,
 }
 
-impl Attempted {
+impl AttemptReport {
     /// Returns what the call says about the load on the plugin's target, if there was a call.
-    fn end(&self, route: &Route) -> Option<CallEnd> {
+    fn call_end(&self, route: &Route) -> Option<CallEnd> {
         /// A request that got no response after this long has timed out, or was about to.
-        const SILENT: Duration = Duration::from_secs(2);
-        self.called.as_ref()?;
+        const TIMEOUT_MIN: Duration = Duration::from_secs(2);
+        self.called_plugin.as_ref()?;
         let handled = &self.result.handled;
         Some(match (&handled.outcome, handled.http_status) {
             (Outcome::Success, _) => CallEnd::Success,
             _ if self.result.paced != Paced::No => CallEnd::Refused,
-            // Without pacing, all servers share one limit, and one of them says nothing about the others.
+            // Without pacing, all servers share one limit, and one server's failure says nothing
+            // about the others.
             _ if route.limits.has_several_servers && route.limits.pacing == Some(false) => CallEnd::Other,
             (Outcome::Fault { reason: Reason::Deadline, .. }, _) => CallEnd::TimedOut,
-            (_, None) if handled.target == Target::Failed && self.took >= SILENT => CallEnd::TimedOut,
-            (_, Some(status)) if Reply::of_http(status, false) == Reply::TimedOut && self.took >= SILENT => {
+            (_, None) if handled.target == Target::Failed && self.took >= TIMEOUT_MIN => CallEnd::TimedOut,
+            (_, Some(status)) if Reply::of_http(status, false) == Reply::TimedOut && self.took >= TIMEOUT_MIN => {
                 CallEnd::TimedOut
             }
             _ => CallEnd::Other,
@@ -389,14 +419,14 @@ impl Attempted {
 
     fn not_called(handled: Handled, route: Option<&Route>) -> Self {
         let policy = route.map_or_else(Arc::default, |route| route.policy.clone());
-        Attempted {
+        AttemptReport {
             result: handled.into(),
             held_back: None,
-            called: None,
+            called_plugin: None,
             took: Duration::ZERO,
             policy,
             spacing: Duration::ZERO,
-            room: None,
+            follow_up_space: None,
             is_cancelled: false,
         }
     }

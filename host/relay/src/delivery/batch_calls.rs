@@ -1,4 +1,7 @@
-//! Counts a plugin's batch calls in the relay's capacity, and admits them to its shared limit.
+//! Counts the calls of a plugin that takes batches, and makes them wait for its shared limit.
+//!
+//! The relay starts single messages, and the plugin host collects them into batches. The host
+//! enters this [`BatchGate`] before each batch call, which is how the relay learns of the call.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,19 +12,21 @@ use outboxd_core::{Outcome, Reason};
 use tokio::time::timeout_at;
 use tokio_util::sync::CancellationToken;
 
-use super::attempt::{Leased, host_fault};
-use super::slots::{Slots, now};
+use super::attempt::{LeasedMessage, host_fault};
+use super::slots::{SlotPool, now};
 use crate::capacity::OutboxId;
 
-/// A batch that its shared limit doesn't admit within this time is released.
+/// If a shared limit has no room for a batch within this time, the batch's messages are released.
 const ADMISSION_WAIT_MAX: Duration = Duration::from_secs(2);
 
-/// Under a shared limit, messages are claimed for a start time, which would lapse while their batch waits for more.
+/// How long a batch with a shared limit may wait for more messages. They were claimed for one of
+/// the limit's start times, which would expire during a longer wait.
 const SHARED_FILL_WAIT_MAX: Duration = Duration::from_millis(20);
 
+/// The gate for one plugin's batch calls in one outbox.
 #[derive(Clone)]
 pub struct BatchCalls {
-    pub slots: Arc<Slots<Leased>>,
+    pub slots: Arc<SlotPool<LeasedMessage>>,
     pub outbox: OutboxId,
     pub plugin: Arc<str>,
     pub has_shared_limit: bool,
@@ -44,10 +49,10 @@ impl BatchGate for BatchCalls {
     async fn enter(&self, messages: usize) -> Result<Box<dyn Send>, Outcome> {
         let give_up_at = now() + ADMISSION_WAIT_MAX;
         while now() < give_up_at && !(self.has_shared_limit && self.stopping.is_cancelled()) {
-            let room = self.slots.shared_room.notified();
+            let may_have_room = self.slots.shared_limit_may_have_room.notified();
             match self.slots.with(|capacity, now| capacity.start_batch(&self.plugin, messages, now)) {
                 Ok(()) => return Ok(Box::new(BatchCall { calls: self.clone(), messages })),
-                Err(at) => timeout_at(at.unwrap_or(give_up_at).into(), room).await.ok(),
+                Err(retry_at) => timeout_at(retry_at.unwrap_or(give_up_at).into(), may_have_room).await.ok(),
             };
         }
         Err(host_fault(Reason::Interrupted, "released because its shared limit had no room for its batch".into()))
@@ -58,6 +63,6 @@ impl Drop for BatchCall {
     fn drop(&mut self) {
         let BatchCalls { slots, outbox, plugin, .. } = &self.calls;
         slots.with(|capacity, now| capacity.finish_batch(*outbox, plugin, self.messages, now));
-        slots.shared_room.notify_waiters();
+        slots.shared_limit_may_have_room.notify_waiters();
     }
 }

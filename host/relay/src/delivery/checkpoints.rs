@@ -12,13 +12,14 @@ use tokio::runtime::Handle;
 
 use super::leases::Leases;
 
+/// One call's access to its message's row.
 pub struct LeasedCheckpoints {
     pub store: Arc<dyn DeliveryStore>,
     pub leases: Arc<Leases>,
     /// The relay's runtime, as opposed to the one that runs plugins.
-    pub threads: Handle,
-    /// The lease under which the call started.
-    pub began: Held,
+    pub runtime: Handle,
+    /// The lease under which the call started. [`Leases::current`] finds the one that it has now.
+    pub original_lease: Held,
 }
 
 #[async_trait]
@@ -33,13 +34,14 @@ impl Checkpoints for LeasedCheckpoints {
 
     async fn cancelled(&self, ids: Vec<MessageId>) -> Vec<MessageId> {
         let store = self.store.clone();
-        let read = self.threads.spawn(async move { store.cancelled(&ids).await.unwrap_or_default() });
+        let read = self.runtime.spawn(async move { store.cancelled(&ids).await.unwrap_or_default() });
         read.await.unwrap_or_default()
     }
 }
 
 impl LeasedCheckpoints {
-    /// Makes sure that the lease survives a crash of the database. PostgreSQL doesn't flush a claim, but it flushes a renewal.
+    /// Makes sure that the lease survives a crash of the database, by renewing it. PostgreSQL
+    /// doesn't wait for a claim to reach the disk, but it does for a renewal.
     pub async fn flush_lease(&self) -> Result<(), String> {
         let lease = self.leases.lease;
         let renewed = self.fenced(|store, held| async move { Ok((store.renew(&[held], lease).await?[0], ())) }).await;
@@ -51,8 +53,10 @@ impl LeasedCheckpoints {
         })
     }
 
-    /// Runs a statement in its own task on the relay's runtime, because the call may be dropped midway and the plugin
-    /// threads may be busy.
+    /// Runs a statement under the call's current lease, and fails if that lease is lost.
+    ///
+    /// The statement has its own task on the relay's runtime, because the call may be dropped
+    /// midway and the plugin threads may be busy.
     async fn fenced<T, F>(
         &self,
         statement: impl FnOnce(Arc<dyn DeliveryStore>, Held) -> F,
@@ -61,10 +65,10 @@ impl LeasedCheckpoints {
         T: Send + 'static,
         F: Future<Output = Result<(LeaseStatus, T), StoreError>> + Send + 'static,
     {
-        let held = self.leases.current(self.began).ok_or(CheckpointError::LeaseLost)?;
-        let task = self.threads.spawn(statement(self.store.clone(), held));
+        let held = self.leases.current(self.original_lease).ok_or(CheckpointError::LeaseLost)?;
+        let task = self.runtime.spawn(statement(self.store.clone(), held));
         match task.await.map_err(|error| CheckpointError::Unavailable(error.to_string()))? {
-            Ok((LeaseStatus::Held, answer)) => Ok(answer),
+            Ok((LeaseStatus::Held, value)) => Ok(value),
             Ok((LeaseStatus::Lost, _)) => Err(CheckpointError::LeaseLost),
             Err(StoreError::Refused(error) | StoreError::Broken(error)) => Err(CheckpointError::Refused(error)),
             Err(error) => Err(CheckpointError::Unavailable(error.to_string())),

@@ -1,10 +1,15 @@
 //! Claims messages so that a plugin's retries leave slots for its first attempts.
 //!
-//! A claim takes the oldest messages up to the retries' share, which is usually all that it needs. If more are due, it
-//! then takes only first attempts, and finally any others for the slots that are still spare.
+//! One claim runs up to three steps:
 //!
-//! No index leads to first attempts, because every producer would pay for it. The bounded rate of waking keeps due
-//! retries few.
+//! 1. It takes the oldest due messages, but only as many as retries may have while first attempts
+//!    wait. That is usually all that is due.
+//! 2. If more are due, it *searches* for first attempts only.
+//! 3. If slots are still free, it takes any other messages, up to the larger share that retries
+//!    have while no first attempts wait.
+//!
+//! No index leads to first attempts, because every producer would pay for it. So a search reads
+//! every due retry. Those are normally few, because the waker makes retries due at a limited rate.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -16,11 +21,12 @@ use outboxd_store::delivery::{Claimed, DeliveryStore};
 use outboxd_store::{ClaimTerms, StoreError};
 use tokio::time::Instant;
 
-use crate::capacity::Grant;
+use crate::capacity::Reservation;
 
-/// No index leads to first attempts, so a search for them reads every due retry. If that took this long and found too
-/// few, it is left out for ten times as long, up to the second bound.
-const SLOW_SEARCH: (Duration, Duration) = (Duration::from_millis(20), Duration::from_secs(2));
+/// If a search took this long and left slots empty, searches are skipped for ten times as long, up
+/// to [`SEARCH_PAUSE_MAX`].
+const SLOW_SEARCH: Duration = Duration::from_millis(20);
+const SEARCH_PAUSE_MAX: Duration = Duration::from_secs(2);
 
 /// A search of many topics ends after this time, since no other plugin gets messages meanwhile. The next one resumes it.
 const SEARCH_MAX: Duration = Duration::from_millis(100);
@@ -28,116 +34,131 @@ const SEARCH_MAX: Duration = Duration::from_millis(100);
 /// Makes the claims of one outbox.
 #[derive(Default)]
 pub struct Claimer {
-    /// Whether most of the oldest due messages were retries in the last claim.
-    is_crowded: bool,
-    /// Whether none of them was.
-    is_healthy: bool,
+    /// Whether most of the oldest due messages were retries, in the last claim that found any.
+    found_mostly_retries: bool,
+    /// Whether none of those messages was a retry.
+    found_no_retries: bool,
     no_search_until: Option<Instant>,
-    /// The topics that an unfinished search has passed.
+    /// The topics that an unfinished search has already covered.
     searched: HashSet<Arc<str>>,
 }
 
-/// The messages of a claim so far.
+/// What the statements of one claim have found so far.
 #[derive(Default)]
-struct Taken {
+struct ClaimProgress {
     claimed: Claimed,
+    /// How many messages were claimed from each topic.
     by_topic: HashMap<Arc<str>, usize>,
     /// The topics that have nothing more due.
     drained: HashSet<Arc<str>>,
 }
 
 impl Claimer {
-    /// Also returns the plugins whose slots it could not fill.
+    /// Claims messages for the reserved slots. Also returns the plugins for which it found too few
+    /// messages to fill them.
     pub async fn claim(
         &mut self,
         store: &dyn DeliveryStore,
-        grants: &[Grant],
+        reservations: &[Reservation],
         terms: ClaimTerms,
     ) -> Result<(Claimed, Vec<Arc<str>>), StoreError> {
-        let mut shares: Vec<(&Grant, RetryShare)> = grants.iter().map(|one| (one, self.share(one))).collect();
-        let mut taken = Taken::default();
-        let oldest = shares.iter().flat_map(|(grant, share)| grant.lanes(&grant.topics, share.contended, 0));
-        taken.take(store, oldest.collect(), terms).await?;
-        if !taken.claimed.claims.is_empty() {
-            let retries = taken.claimed.claims.iter().filter(|(_, previous)| previous.past.is_retry).count();
-            self.is_crowded = 2 * retries > taken.claimed.claims.len();
-            self.is_healthy = retries == 0;
+        let mut shares: Vec<(&Reservation, RetryShare)> = reservations.iter().map(|reservation| (reservation, self.retry_share(reservation))).collect();
+        let mut progress = ClaimProgress::default();
+        // Step 1: the oldest messages.
+        let oldest = shares.iter().flat_map(|(reservation, share)| reservation.lanes(&reservation.topics, share.contended, 0));
+        progress.claim_more(store, oldest.collect(), terms).await?;
+        if !progress.claimed.claims.is_empty() {
+            let retries = progress.claimed.claims.iter().filter(|(_, previous)| previous.past.is_retry).count();
+            self.found_mostly_retries = 2 * retries > progress.claimed.claims.len();
+            self.found_no_retries = retries == 0;
         }
 
-        shares.retain(|(grant, share)| share.contended < grant.slots);
-        let before: Vec<usize> = shares.iter().map(|(grant, _)| taken.count(grant)).collect();
+        // Step 2: first attempts, for the plugins that reserved more slots than step 1 could use.
+        shares.retain(|(reservation, share)| share.contended < reservation.slots);
+        let oldest_counts: Vec<usize> = shares.iter().map(|(reservation, _)| progress.count(reservation)).collect();
         if !shares.is_empty() && self.no_search_until.is_none_or(|until| Instant::now() >= until) {
-            let grants: Vec<&Grant> = shares.iter().map(|(grant, _)| *grant).collect();
-            self.search(store, &grants, &mut taken, ClaimTerms { pick: Pick::FirstAttempts, ..terms }).await?;
+            let reservations: Vec<&Reservation> = shares.iter().map(|(reservation, _)| *reservation).collect();
+            self.search_first_attempts(store, &reservations, &mut progress, ClaimTerms { pick: Pick::FirstAttempts, ..terms }).await?;
         }
-        let spare = shares.iter().zip(before).flat_map(|((grant, share), before)| {
-            taken.lanes(grant, share.spare.saturating_sub(before), grant.topics.iter())
+        // Step 3: any other messages.
+        let spare = shares.iter().zip(oldest_counts).flat_map(|((reservation, share), oldest_count)| {
+            progress.lanes(reservation, share.spare.saturating_sub(oldest_count), reservation.topics.iter())
         });
-        taken.take(store, spare.collect(), terms).await?;
-        let drained = grants.iter().filter(|grant| taken.count(grant) < grant.slots);
-        let drained = drained.map(|grant| grant.plugin.clone()).collect();
-        Ok((taken.claimed, drained))
+        progress.claim_more(store, spare.collect(), terms).await?;
+        let drained = reservations.iter().filter(|reservation| progress.count(reservation) < reservation.slots);
+        let drained = drained.map(|reservation| reservation.plugin.clone()).collect();
+        Ok((progress.claimed, drained))
     }
 
-    /// One statement is enough if retries are unlikely, or a plugin soon gets through them.
-    fn share(&self, grant: &Grant) -> RetryShare {
-        let expects_none = self.is_healthy && grant.retries.is_optional;
-        let prefetches = grant.slots > grant.idle;
-        match expects_none || (prefetches && !self.is_crowded) {
-            true => RetryShare { contended: grant.slots, spare: grant.slots },
-            false => grant.retries.share,
+    /// Returns how many of a plugin's messages may be retries. All of them may if retries are
+    /// unlikely, or if the plugin is fast enough to get through a few soon. Step 1 is then the only
+    /// statement.
+    fn retry_share(&self, reservation: &Reservation) -> RetryShare {
+        let expects_no_retries = self.found_no_retries && reservation.retries.is_optional;
+        let prefetches = reservation.slots > reservation.idle;
+        if expects_no_retries || (prefetches && !self.found_mostly_retries) {
+            RetryShare { contended: reservation.slots, spare: reservation.slots }
+        } else {
+            reservation.retries.share
         }
     }
 
-    /// Claims first attempts until the slots are full or all topics are searched. It starts with the topics that became
-    /// due last, since retries keep theirs due for long.
-    async fn search(
+    /// Claims first attempts until the slots are full, all topics are searched, or the time is up.
+    /// It starts with the topics that became due last, since a topic with many retries has usually
+    /// been due for long.
+    async fn search_first_attempts(
         &mut self,
         store: &dyn DeliveryStore,
-        grants: &[&Grant],
-        taken: &mut Taken,
+        reservations: &[&Reservation],
+        progress: &mut ClaimProgress,
         terms: ClaimTerms,
     ) -> Result<(), StoreError> {
         let started = Instant::now();
         while started.elapsed() < SEARCH_MAX {
-            let left = |(topic, _): &&(Arc<str>, Order)| !self.searched.contains(topic);
+            let is_unsearched = |(topic, _): &&(Arc<str>, Order)| !self.searched.contains(topic);
             let lanes =
-                grants.iter().flat_map(|one| taken.lanes(one, usize::MAX, one.topics.iter().rev().filter(left)));
+                reservations.iter().flat_map(|reservation| progress.lanes(reservation, usize::MAX, reservation.topics.iter().rev().filter(is_unsearched)));
             let lanes: Vec<Lane> = lanes.collect();
             if lanes.is_empty() {
                 self.searched.clear();
                 break;
             }
             self.searched.extend(lanes.iter().map(|lane| lane.topic.clone()));
-            taken.take(store, lanes, terms).await?;
+            progress.claim_more(store, lanes, terms).await?;
         }
-        let (took, is_short) = (started.elapsed(), grants.iter().any(|grant| taken.count(grant) < grant.slots));
-        self.no_search_until = (is_short && took >= SLOW_SEARCH.0).then(|| started + (10 * took).min(SLOW_SEARCH.1));
+        let took = started.elapsed();
+        let has_empty_slots = reservations.iter().any(|reservation| progress.count(reservation) < reservation.slots);
+        let is_wasteful = has_empty_slots && took >= SLOW_SEARCH;
+        self.no_search_until = is_wasteful.then(|| started + (10 * took).min(SEARCH_PAUSE_MAX));
         Ok(())
     }
 }
 
-impl Taken {
-    fn count(&self, grant: &Grant) -> usize {
-        grant.topics.iter().filter_map(|(topic, _)| self.by_topic.get(topic)).sum()
+impl ClaimProgress {
+    /// Returns how many messages were claimed for the reservation's plugin.
+    fn count(&self, reservation: &Reservation) -> usize {
+        reservation.topics.iter().filter_map(|(topic, _)| self.by_topic.get(topic)).sum()
     }
 
-    /// Spreads at most so many of the plugin's remaining slots over these topics.
-    fn lanes<'a>(&self, grant: &Grant, most: usize, topics: impl Iterator<Item = &'a (Arc<str>, Order)>) -> Vec<Lane> {
-        let taken = self.count(grant);
-        let slots = grant.slots.saturating_sub(taken).min(most);
+    /// Spreads up to `slots_max` of the plugin's remaining slots over those `topics` that may have
+    /// more due.
+    fn lanes<'a>(&self, reservation: &Reservation, slots_max: usize, topics: impl Iterator<Item = &'a (Arc<str>, Order)>) -> Vec<Lane> {
+        let count = self.count(reservation);
+        let slots = reservation.slots.saturating_sub(count).min(slots_max);
         let topics: Vec<_> = topics.filter(|(topic, _)| !self.drained.contains(topic)).take(slots).cloned().collect();
-        grant.lanes(&topics, slots, taken)
+        reservation.lanes(&topics, slots, count)
     }
 
-    async fn take(&mut self, store: &dyn DeliveryStore, lanes: Vec<Lane>, terms: ClaimTerms) -> Result<(), StoreError> {
+    /// Runs one claim statement, and adds its messages.
+    async fn claim_more(&mut self, store: &dyn DeliveryStore, lanes: Vec<Lane>, terms: ClaimTerms) -> Result<(), StoreError> {
         if lanes.is_empty() {
             return Ok(());
         }
         let Claimed { mut claims, more } = match store.claim(&lanes, terms).await {
             Ok(claimed) => claimed,
             Err(error) if self.claimed.claims.is_empty() => return Err(error),
-            // The messages that are leased already must not be dropped.
+            // Earlier statements have leased messages, which must not be dropped because of this
+            // error.
             Err(_) => Default::default(),
         };
         for Lane { topic, slots, .. } in lanes {

@@ -1,11 +1,15 @@
-//! Decides what follows from an attempt, given what the relay knows of outages, and logs it.
+//! Decides a message's next state after a call, and logs it.
+//!
+//! The core makes the decision. This file adds what the relay knows about *outages*: targets or
+//! plugins for which many messages in a row have failed. The retries of those messages are slowed,
+//! and the waker makes them due again after a recovery.
 
 use std::sync::Arc;
 
 use outboxd_base::plugins::CallResult;
 use outboxd_base::plugins::pacing::Paced;
 use outboxd_core::endpoint_rules::TENANT_HEADER;
-use outboxd_core::failure::{Carryover, Conclusion, Dependency, Ended, Outage, Outages};
+use outboxd_core::failure::{Carryover, Conclusion, Dependency, EndedAttempt, Outage, Outages};
 use outboxd_core::pacing::Reply;
 use outboxd_core::{Claim, Jitter, Outcome, Reason, Transition, one_line};
 use parking_lot::Mutex;
@@ -13,18 +17,20 @@ use tokio::time::Instant;
 
 use super::slots::now;
 
-/// Concludes a call of `plugin`, and returns whether logging it would flood the log. Retries are slowed only if something
-/// `can_wake` them.
+/// Records a call of `plugin` in `outages`, and decides its message's next state. Also returns
+/// whether such failures are so frequent that logging each would flood the log.
+///
+/// `can_wake` says whether the waker can make retries due early. If not, they are never slowed.
 pub fn conclude(
-    ended: &Ended,
+    ended: &EndedAttempt,
     (plugin, result): (&Arc<str>, &CallResult),
     carryover: &mut Carryover,
     outages: &Mutex<Outages>,
     can_wake: bool,
-    draw: &dyn Fn() -> Jitter,
+    draw_jitter: &dyn Fn() -> Jitter,
 ) -> (Conclusion, bool) {
     if result.paced == Paced::Throttled
-        && let Some(conclusion) = ended.conclude_throttled(carryover.throttled, draw)
+        && let Some(conclusion) = ended.conclude_throttled(carryover.throttled, draw_jitter)
     {
         carryover.throttled += 1;
         return (conclusion, true);
@@ -36,15 +42,17 @@ pub fn conclude(
         }
     }
     if !ended.is_failure() || !can_wake {
-        return (ended.conclude(None, draw), false);
+        return (ended.conclude(None, draw_jitter), false);
     }
     let Outage { lasted, is_new, is_noisy } = outages.lock().failed(plugin, ended.cause, !ended.past.is_retry, now());
     if is_new {
         let error = one_line(ended.outcome.parts().1.unwrap_or_default(), 300);
         tracing::warn!(%plugin, "plugin {plugin}: many messages in a row have failed; their retries are slowed until one succeeds: {error}");
     }
-    let mut conclusion = ended.conclude(lasted, draw);
-    // Bad messages pile up for hours. If a recovery or a restart woke them all, they would use up the target's quota.
+    let mut conclusion = ended.conclude(lasted, draw_jitter);
+    // A message that keeps failing while others succeed is recorded as its own cause. Such messages
+    // pile up for hours. If a recovery or a restart woke them all, they would use up the target's
+    // quota.
     if let Some(wait) = conclusion.wait.as_mut().filter(|wait| !wait.awaits_recovery())
         && let Some(last) = &ended.past.last
         && !was_refused(result)
@@ -65,10 +73,10 @@ fn was_refused(CallResult { handled, paced, .. }: &CallResult) -> bool {
 }
 
 /// Logs a transition. Retries are logged only at the debug level while they would flood the log.
-pub fn report(claim: &Claim, transition: &Transition, requested_at: Instant, is_noisy: bool) {
+pub fn log_transition(claim: &Claim, transition: &Transition, requested_at: Instant, is_noisy: bool) {
     let (id, topic, attempt) = (claim.message.id, &*claim.message.topic, claim.attempt.0);
     let tenant = claim.message.header(TENANT_HEADER);
-    let explained = |reason: &Reason, error: &str| match one_line(error, 300) {
+    let describe = |reason: &Reason, error: &str| match one_line(error, 300) {
         error if *reason == Reason::Retry || error.starts_with(reason.as_str()) => error,
         error => format!("{reason}: {error}"),
     };
@@ -77,18 +85,18 @@ pub fn report(claim: &Claim, transition: &Transition, requested_at: Instant, is_
             tracing::debug!(message.id = %id, topic, tenant, attempt, "message {id} was delivered in {} ms", requested_at.elapsed().as_millis());
         }
         Transition::Pending { reason, error, .. } | Transition::Released { reason, error, .. } if is_noisy => {
-            tracing::debug!(message.id = %id, topic, tenant, attempt, reason = %reason, "message {id} failed too: {}", explained(reason, error));
+            tracing::debug!(message.id = %id, topic, tenant, attempt, reason = %reason, "message {id} failed too: {}", describe(reason, error));
         }
         Transition::Pending { after, reason, error } => {
-            let (after, error) = (after.as_secs_f64(), explained(reason, error));
+            let (after, error) = (after.as_secs_f64(), describe(reason, error));
             tracing::info!(message.id = %id, topic, tenant, attempt, reason = %reason, "message {id} will be retried in {after:.1} s: {error}");
         }
         Transition::Released { reason, error, .. } => {
-            let error = explained(reason, error);
+            let error = describe(reason, error);
             tracing::info!(message.id = %id, topic, tenant, attempt, reason = %reason, "message {id} was released without using an attempt: {error}");
         }
         Transition::Dead { reason, error } => {
-            let error = explained(reason, error);
+            let error = describe(reason, error);
             tracing::warn!(message.id = %id, topic, tenant, attempt, reason = %reason, "message {id} is dead: {error}");
         }
     }

@@ -1,4 +1,5 @@
-//! Assembles a relay. The binary, the simulations and the benchmarks all do it here.
+//! Assembles a relay: it creates each outbox's delivery loop, and owns the state that the loops
+//! share. The binary, the simulations and the benchmarks all use it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,15 +11,16 @@ use outboxd_store::delivery::DeliveryStore;
 use tokio_util::sync::CancellationToken;
 
 use super::attempt::DrawJitter;
-use super::relay::{Relay, Shared};
+use super::relay::{Relay, SharedState};
 use super::settings::Settings;
 use super::shared_limits::Renewer;
 use crate::metrics::MeteredHandlers;
 
-/// The plugins and the capacity of one process. As [`Plugins`], it also says what limits each of them.
+/// The plugins and the capacity of one process. It implements [`Plugins`] by wrapping them, and
+/// adds the status of what limits each plugin.
 pub struct Dispatcher {
     plugins: Arc<dyn Plugins>,
-    shared: Shared,
+    shared: SharedState,
     draw_jitter: DrawJitter,
     settings: Settings,
 }
@@ -26,10 +28,10 @@ pub struct Dispatcher {
 impl Dispatcher {
     pub fn new(plugins: Arc<dyn Plugins>, settings: Settings, draw_jitter: DrawJitter) -> Arc<Dispatcher> {
         let plugins = Arc::new(MeteredHandlers::around(plugins));
-        Arc::new(Dispatcher { plugins, shared: Shared::new(settings.concurrency), draw_jitter, settings })
+        Arc::new(Dispatcher { plugins, shared: SharedState::new(settings.concurrency), draw_jitter, settings })
     }
 
-    /// Returns the delivery loop of an outbox, which has a name if it is one of several.
+    /// Returns the delivery loop of an outbox. `outbox` is its name, if the relay has several.
     pub fn relay(&self, store: Arc<dyn DeliveryStore>, outbox: Option<Arc<str>>) -> Relay {
         Relay::assemble(
             store,
@@ -41,13 +43,14 @@ impl Dispatcher {
         )
     }
 
-    /// Replaces the definitions of the shared limits. A plugin that names another one starts nothing.
+    /// Replaces the definitions of the shared limits. A plugin whose limit is not among them starts
+    /// no calls.
     pub fn set_limits(&self, limits: BTreeMap<String, SharedLimit>) {
         self.shared.slots.update(|capacity, now| capacity.define_shared(limits, now));
     }
 
-    /// Keeps this relay's share of a limit while it has work for it. Cancel `end` once the calls have drained; the share is
-    /// then given up.
+    /// Keeps renewing this relay's share of a limit whenever it has messages for it. Cancel `end`
+    /// after the calls have drained; the share is then given up.
     pub async fn share_limit(&self, name: &str, store: Arc<dyn OutboxLimits>, end: CancellationToken) {
         Renewer::new(name, store, self.shared.slots.clone(), self.settings.lease, self.draw_jitter.clone())
             .run(end)

@@ -1,7 +1,8 @@
 //! Gives calls access to the customer endpoints of their outbox.
 //!
-//! Every attempt reads its endpoint, and a cache would send to a deleted one. Instead, the reads that arrive while a
-//! statement runs share the next statement.
+//! Every attempt reads its endpoint from the database, because with a cache it could send to a
+//! deleted endpoint. To keep that cheap, reads are batched: all that arrive while one statement
+//! runs share the next statement.
 
 use std::collections::BTreeSet;
 use std::pin::Pin;
@@ -22,28 +23,29 @@ type Store = Arc<dyn DeliveryStore>;
 pub struct StoredEndpoints {
     store: Store,
     /// The relay's runtime. Statements run in their own tasks there, because a call may be dropped midway.
-    threads: Handle,
-    by_tenant: Arc<Lookup<Endpoint>>,
-    by_id: Arc<Lookup<EndpointTarget>>,
+    runtime: Handle,
+    by_tenant: Arc<BatchedLookup<Endpoint>>,
+    by_id: Arc<BatchedLookup<EndpointTarget>>,
 }
 
 impl StoredEndpoints {
-    pub fn new(store: Store, threads: Handle) -> Self {
+    pub fn new(store: Store, runtime: Handle) -> Self {
         StoredEndpoints {
-            by_tenant: Lookup::new(|store, tenants| {
-                Box::pin(async move { table(&store)?.endpoints_of(&tenants).await })
+            by_tenant: BatchedLookup::new(|store, tenants| {
+                Box::pin(async move { endpoint_table(&store)?.endpoints_of(&tenants).await })
             }),
-            by_id: Lookup::new(|store, ids| Box::pin(async move { table(&store)?.endpoint_targets(&ids).await })),
+            by_id: BatchedLookup::new(|store, ids| Box::pin(async move { endpoint_table(&store)?.endpoint_targets(&ids).await })),
             store,
-            threads,
+            runtime,
         }
     }
 
-    /// Returns the rows for `key`, among those for other keys.
-    async fn read<T: Send + Sync + 'static>(&self, lookup: &Arc<Lookup<T>>, key: &str) -> Rows<T> {
+    /// Returns the rows for `key`, mixed with those of the other keys in its batch. The caller
+    /// filters them.
+    async fn read<T: Send + Sync + 'static>(&self, lookup: &Arc<BatchedLookup<T>>, key: &str) -> Rows<T> {
         let (sender, rows) = oneshot::channel();
         if lookup.add(key, sender) {
-            self.threads.spawn(lookup.clone().run(self.store.clone()));
+            self.runtime.spawn(lookup.clone().run(self.store.clone()));
         }
         rows.await.map_err(|_| "the relay is stopping".to_owned())?
     }
@@ -52,7 +54,7 @@ impl StoredEndpoints {
         &self,
         statement: impl Future<Output = Result<T, StoreError>> + Send + 'static,
     ) -> Result<T, String> {
-        self.threads.spawn(statement).await.map_err(|error| error.to_string())?.map_err(|error| error.to_string())
+        self.runtime.spawn(statement).await.map_err(|error| error.to_string())?.map_err(|error| error.to_string())
     }
 }
 
@@ -72,23 +74,23 @@ impl Endpoints for StoredEndpoints {
     async fn record_failure(&self, endpoint: &Recipient, error: &str) -> Result<(), String> {
         let (store, id, revision, error) =
             (self.store.clone(), endpoint.id.clone(), endpoint.revision, error.to_owned());
-        self.write(async move { table(&store)?.record_endpoint_failure(&id, revision, &error).await }).await
+        self.write(async move { endpoint_table(&store)?.record_endpoint_failure(&id, revision, &error).await }).await
     }
 
     async fn record_success(&self, endpoint: &Recipient) -> Result<(), String> {
         let (store, id, revision) = (self.store.clone(), endpoint.id.clone(), endpoint.revision);
-        self.write(async move { table(&store)?.record_endpoint_success(&id, revision).await }).await
+        self.write(async move { endpoint_table(&store)?.record_endpoint_success(&id, revision).await }).await
     }
 
     async fn disable(&self, endpoint: &Recipient, reason: &str, notification: Draft) -> Result<bool, String> {
         let (store, id, revision, reason) =
             (self.store.clone(), endpoint.id.clone(), endpoint.revision, reason.to_owned());
-        self.write(async move { table(&store)?.disable_failing_endpoint(&id, revision, &reason, &notification).await })
+        self.write(async move { endpoint_table(&store)?.disable_failing_endpoint(&id, revision, &reason, &notification).await })
             .await
     }
 }
 
-fn table(store: &Store) -> Result<&dyn OutboxEndpoints, StoreError> {
+fn endpoint_table(store: &Store) -> Result<&dyn OutboxEndpoints, StoreError> {
     store.endpoints().ok_or_else(|| StoreError::Broken("this outbox has no endpoints".into()))
 }
 
@@ -108,23 +110,26 @@ fn recipient(target: &EndpointTarget) -> Recipient {
     }
 }
 
+/// The result of one statement, which all of its waiters share.
 type Rows<T> = Result<Arc<Vec<T>>, String>;
+/// A key to read, and where to send the result.
 type Waiter<T> = (String, oneshot::Sender<Rows<T>>);
-type Statement<T> = fn(Store, Vec<String>) -> Pin<Box<dyn Future<Output = Result<Vec<T>, StoreError>> + Send>>;
+type ReadStatement<T> = fn(Store, Vec<String>) -> Pin<Box<dyn Future<Output = Result<Vec<T>, StoreError>> + Send>>;
 
 /// A statement that reads the rows of several keys, and the calls that wait for its next run.
-struct Lookup<T> {
-    statement: Statement<T>,
-    /// `None` while no task runs the statement.
+struct BatchedLookup<T> {
+    statement: ReadStatement<T>,
+    /// The reads for the next statement. `None` while no task is running [`BatchedLookup::run`].
     waiting: Mutex<Option<Vec<Waiter<T>>>>,
 }
 
-impl<T> Lookup<T> {
-    fn new(statement: Statement<T>) -> Arc<Self> {
-        Arc::new(Lookup { statement, waiting: Mutex::new(None) })
+impl<T> BatchedLookup<T> {
+    fn new(statement: ReadStatement<T>) -> Arc<Self> {
+        Arc::new(BatchedLookup { statement, waiting: Mutex::new(None) })
     }
 
-    /// Returns whether the caller has to start [`Lookup::run`].
+    /// Adds a read to the next batch. Returns whether the caller has to start
+    /// [`BatchedLookup::run`].
     fn add(&self, key: &str, sender: oneshot::Sender<Rows<T>>) -> bool {
         let mut waiting = self.waiting.lock();
         let was_idle = waiting.is_none();
@@ -132,6 +137,7 @@ impl<T> Lookup<T> {
         was_idle
     }
 
+    /// Takes the waiting reads. If there are none, it marks the lookup as idle.
     fn next_batch(&self) -> Option<Vec<Waiter<T>>> {
         let mut waiting = self.waiting.lock();
         let batch = waiting.take().filter(|batch| !batch.is_empty())?;
@@ -143,15 +149,16 @@ impl<T> Lookup<T> {
         let describe = |error: StoreError| format!("cannot read the endpoints: {error}");
         while let Some(batch) = self.next_batch() {
             let keys: BTreeSet<String> = batch.iter().map(|(key, _)| key.clone()).collect();
-            let is_shared = keys.len() > 1;
-            let together = (self.statement)(store.clone(), keys.into_iter().collect()).await;
+            let has_several_keys = keys.len() > 1;
+            let batch_rows = (self.statement)(store.clone(), keys.into_iter().collect()).await;
             // One tenant's unreadable row must not fail the others.
-            let splits = is_shared && matches!(together, Err(StoreError::Refused(_) | StoreError::Broken(_)));
-            let together = together.map(Arc::new).map_err(describe);
+            let must_read_separately = has_several_keys && matches!(batch_rows, Err(StoreError::Refused(_) | StoreError::Broken(_)));
+            let batch_rows = batch_rows.map(Arc::new).map_err(describe);
             for (key, sender) in batch {
-                let rows = match splits {
-                    true => (self.statement)(store.clone(), vec![key]).await.map(Arc::new).map_err(describe),
-                    false => together.clone(),
+                let rows = if must_read_separately {
+                    (self.statement)(store.clone(), vec![key]).await.map(Arc::new).map_err(describe)
+                } else {
+                    batch_rows.clone()
                 };
                 // The call may have ended.
                 let _ = sender.send(rows);

@@ -1,4 +1,5 @@
-//! Defers an endpoint's copy while failing endpoints have their share of the slots.
+//! Postpones a message for a failing customer endpoint while such endpoints already use their share
+//! of the plugin's slots. That keeps slots free for the healthy endpoints.
 
 use std::time::Duration;
 
@@ -8,10 +9,11 @@ use outboxd_core::{Claim, Jitter, Reason};
 
 use super::attempt::host_fault;
 
-/// The longest average wait of a deferred copy.
-const DEFERRAL_MAX: Duration = Duration::from_secs(10);
+/// The longest average wait of a postponed message.
+const WAIT_MAX: Duration = Duration::from_secs(10);
 
-/// Returns false if the copy's endpoint is deleted or disabled. Its handler then dead-letters it, which needs no share.
+/// Returns false if the message's endpoint is deleted or disabled. Its handler then dead-letters it
+/// without sending anything, so it need not be postponed.
 pub async fn would_be_sent(endpoints: &dyn Endpoints, claim: &Claim) -> bool {
     match endpoints.load(claim.message.key.as_deref().unwrap_or_default()).await {
         Ok(endpoint) => endpoint.is_some_and(|endpoint| endpoint.is_enabled),
@@ -19,10 +21,11 @@ pub async fn would_be_sent(endpoints: &dyn Endpoints, claim: &Claim) -> bool {
     }
 }
 
-/// Releases a copy for about as long as a hanging call takes. Its endpoint is paused meanwhile, so the endpoint's other copies
-/// are not claimed in its place.
-pub fn deferred(deadline: Option<Duration>, jitter: Jitter) -> Handled {
-    let wait = deadline.unwrap_or(DEFERRAL_MAX).min(DEFERRAL_MAX).mul_f64(0.5 + jitter.share());
+/// Returns a result that releases the message for about as long as a hanging call takes. Its
+/// endpoint is paused meanwhile, so that the endpoint's other messages are not claimed in its
+/// place.
+pub fn postpone(deadline: Option<Duration>, jitter: Jitter) -> Handled {
+    let wait = deadline.unwrap_or(WAIT_MAX).min(WAIT_MAX).mul_f64(0.5 + jitter.share());
     let released = host_fault(Reason::Overload, "failing endpoints already hold their share of the slots".into());
     Handled { pause_key: Some(wait), ..Handled::new(released) }
 }

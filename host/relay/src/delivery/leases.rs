@@ -1,10 +1,12 @@
-//! Tracks the leases that this relay holds. It renews them while calls run, and stops a call whose lease is lost.
+//! Tracks the leases that this relay holds. It renews them while calls run, and stops a call whose
+//! lease is lost.
 //!
-//! A lease's duration is counted from when it was requested, on this host's monotonic clock, minus a margin. The
-//! database granted it after that moment, so it cannot expire there first.
+//! The relay *trusts* a lease for nine tenths of its duration, counted on this host's monotonic
+//! clock from when the lease was requested. The database granted it after that moment, so it cannot
+//! expire there first.
 //!
-//! If the database's clock jumps, a relay can claim a message whose call it is still running. The call then continues
-//! under the new lease, because a second call would send a duplicate.
+//! If the database's clock jumps, a relay can claim a message whose call it is still running. The
+//! call then continues under the new lease, because a second call would send a duplicate.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, VecDeque};
@@ -21,23 +23,24 @@ use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
-use super::batch::PARTS;
+use super::result_batch::PARTS;
 
 pub struct Leases {
     store: Arc<dyn DeliveryStore>,
     pub lease: Duration,
     /// A sorted map, so that calls are stopped in the same order each time a simulation is replayed.
     held: Mutex<BTreeMap<MessageId, Lease>>,
-    /// Wakes the timers, which don't run while no lease is held.
+    /// Notified when the first lease is added. The timers of renewal and expiry sleep while there
+    /// is none.
     first_held: Notify,
 }
 
 struct Lease {
     /// The lease under which the call started. It identifies the call, since [`Leases::adopt`] can replace `lease_id`.
-    began_under: LeaseId,
+    original_lease_id: LeaseId,
     lease_id: LeaseId,
     attempt: Attempt,
-    /// The message's lease expiries at the time of this claim.
+    /// How many of the message's leases had expired at the time of this claim.
     lapses: u32,
     trusted_until: Instant,
     stop: CancellationToken,
@@ -68,18 +71,19 @@ impl Leases {
     /// Starts tracking the lease of a claim that was requested at `requested_at`.
     pub fn hold(self: &Arc<Self>, claim: &Claim, requested_at: Instant) -> HeldLease {
         let stop = CancellationToken::new();
-        let of = Held { id: claim.message.id, lease_id: claim.lease_id };
+        let ids = Held { id: claim.message.id, lease_id: claim.lease_id };
         let trusted_until = self.trusted_until(requested_at);
         let Claim { lease_id, attempt, lapses, .. } = *claim;
-        let lease = Lease { began_under: lease_id, lease_id, attempt, lapses, trusted_until, stop: stop.clone() };
+        let lease = Lease { original_lease_id: lease_id, lease_id, attempt, lapses, trusted_until, stop: stop.clone() };
         let mut held = self.held.lock();
-        // An operator revoked the old lease and redrove the message, so the running call may have stale content.
-        self.lose(&mut held, of.id, "it was revoked, and this relay claimed the message again");
+        // If a call for this message is still running, stop it. An operator has revoked its lease
+        // and redriven the message, so the call may have stale content.
+        self.lose(&mut held, ids.id, "it was revoked, and this relay claimed the message again");
         if held.is_empty() {
             self.first_held.notify_waiters();
         }
-        held.insert(of.id, lease);
-        HeldLease { leases: self.clone(), held: of, stop }
+        held.insert(ids.id, lease);
+        HeldLease { leases: self.clone(), held: ids, stop }
     }
 
     /// Moves a running call to a new lease if this relay has claimed its message again, and returns whether it did.
@@ -95,11 +99,12 @@ impl Leases {
         true
     }
 
-    /// Returns the current lease of the call that started under `began`, or `None` if it is lost.
-    pub fn current(&self, began: Held) -> Option<Held> {
+    /// Returns the current lease of the call that started under `original`, or `None` if it is
+    /// lost.
+    pub fn current(&self, original: Held) -> Option<Held> {
         let held = self.held.lock();
-        let lease = held.get(&began.id).filter(|lease| lease.began_under == began.lease_id)?;
-        Some(Held { lease_id: lease.lease_id, ..began })
+        let lease = held.get(&original.id).filter(|lease| lease.original_lease_id == original.lease_id)?;
+        Some(Held { lease_id: lease.lease_id, ..original })
     }
 
     /// Returns when a lease requested at `requested_at` stops being trusted.
@@ -107,8 +112,9 @@ impl Leases {
         requested_at + self.lease - self.lease / 10
     }
 
-    /// Waits until a lease is held, and returns when the one that ends first was requested. Safe to cancel.
-    async fn any_held(&self) -> Instant {
+    /// Waits until at least one lease is held. Returns when the lease that ends first was requested
+    /// or renewed. Safe to cancel.
+    async fn wait_until_any_held(&self) -> Instant {
         loop {
             let first_held = self.first_held.notified();
             let trusted_until = self.held.lock().values().map(|lease| lease.trusted_until).min();
@@ -121,22 +127,23 @@ impl Leases {
 
     /// Renews all leases every third of the lease duration, until `end` is cancelled.
     pub async fn renew_until(&self, mut outage: Outage, end: CancellationToken) {
-        let mut next = Instant::now() + self.lease / 3;
-        while end.run_until_cancelled(sleep_until(next)).await.is_some() {
+        let mut next_renewal = Instant::now() + self.lease / 3;
+        while end.run_until_cancelled(sleep_until(next_renewal)).await.is_some() {
             let requested_at = Instant::now();
-            next = requested_at + self.lease / 3;
+            next_renewal = requested_at + self.lease / 3;
             let held: Vec<Held> =
                 self.held.lock().iter().map(|(id, lease)| Held { id: *id, lease_id: lease.lease_id }).collect();
             if held.is_empty() {
-                let Some(since) = end.run_until_cancelled(self.any_held()).await else { return };
-                next = since + self.lease / 3;
+                let Some(since) = end.run_until_cancelled(self.wait_until_any_held()).await else { return };
+                next_renewal = since + self.lease / 3;
                 continue;
             }
             match self.renew(held).await {
                 Ok(()) => outage.over(),
                 Err(error) => {
                     outage.note(&error);
-                    next = Instant::now() + self.lease / 15;
+                    // Try again soon, so that there are several chances before the leases expire.
+                    next_renewal = Instant::now() + self.lease / 15;
                 }
             }
         }
@@ -145,24 +152,26 @@ impl Leases {
     /// Renews these leases. If a row is locked or the database rejects its update, the batch is split and retried, so
     /// that one row cannot make the other leases expire.
     async fn renew(&self, held: Vec<Held>) -> Result<(), StoreError> {
-        let (mut parts, mut locked) = (VecDeque::from([held]), None);
+        let (mut parts, mut row_error) = (VecDeque::from([held]), None);
         while let Some(part) = parts.pop_front() {
             let requested_at = Instant::now();
             match self.store.renew(&part, self.lease).await {
-                Ok(statuses) => self.note(&part, &statuses, requested_at),
+                Ok(statuses) => self.apply_renewal(&part, &statuses, requested_at),
                 Err(error @ (StoreError::Locked(_) | StoreError::Refused(_))) => {
                     if part.len() > 1 {
                         parts.extend(part.chunks(part.len().div_ceil(PARTS)).map(<[Held]>::to_vec));
                     }
-                    locked = Some(error);
+                    row_error = Some(error);
                 }
                 Err(error) => return Err(error),
             }
         }
-        locked.map_or(Ok(()), Err)
+        row_error.map_or(Ok(()), Err)
     }
 
-    fn note(&self, renewed: &[Held], statuses: &[LeaseStatus], requested_at: Instant) {
+    /// Extends the leases that a renewal has confirmed, and stops the calls of those that it found
+    /// lost.
+    fn apply_renewal(&self, renewed: &[Held], statuses: &[LeaseStatus], requested_at: Instant) {
         let mut held = self.held.lock();
         for (renewed, status) in renewed.iter().zip(statuses) {
             // A missing lease means that the call has ended, and `Lost` may just reflect our own settle.
@@ -179,10 +188,10 @@ impl Leases {
     /// Stops calls whose lease was not renewed in time, until `end` is cancelled. This runs in a separate task so that
     /// a hung renewal cannot keep a call alive.
     pub async fn expire_until(&self, end: CancellationToken) {
-        let pace = self.lease / 30;
+        let check_interval = self.lease / 30;
         let tick = || async {
-            self.any_held().await;
-            tokio::time::sleep(pace).await;
+            self.wait_until_any_held().await;
+            tokio::time::sleep(check_interval).await;
         };
         while end.run_until_cancelled(tick()).await.is_some() {
             let now = Instant::now();
@@ -200,6 +209,7 @@ impl Leases {
         self.held.lock().values().for_each(|lease| lease.stop.cancel());
     }
 
+    /// Forgets a lease and stops its call, if this relay holds one for the message.
     fn lose(&self, held: &mut BTreeMap<MessageId, Lease>, id: MessageId, why: &str) {
         if let Some(lease) = held.remove(&id) {
             lease.stop.cancel();
@@ -213,7 +223,7 @@ impl HeldLease {
     /// Returns whether a call may start under this lease.
     pub fn is_trusted(&self) -> bool {
         let held = self.leases.held.lock();
-        let lease = held.get(&self.held.id).filter(|lease| lease.began_under == self.held.lease_id);
+        let lease = held.get(&self.held.id).filter(|lease| lease.original_lease_id == self.held.lease_id);
         lease.is_some_and(|lease| Instant::now() < lease.trusted_until)
     }
 
@@ -229,7 +239,7 @@ impl HeldLease {
 
     fn remove(&self) -> Option<Lease> {
         match self.leases.held.lock().entry(self.held.id) {
-            Entry::Occupied(lease) if lease.get().began_under == self.held.lease_id => Some(lease.remove()),
+            Entry::Occupied(lease) if lease.get().original_lease_id == self.held.lease_id => Some(lease.remove()),
             _ => None,
         }
     }
@@ -264,7 +274,7 @@ mod tests {
 
         for _ in 0..2 {
             metrics::with_local_recorder(&recorder, || {
-                leases.note(&[lease.held], &[LeaseStatus::Lost], Instant::now())
+                leases.apply_renewal(&[lease.held], &[LeaseStatus::Lost], Instant::now())
             });
         }
 

@@ -1,7 +1,8 @@
 //! Counts the results that wait for a row lock, by topic.
 //!
-//! They leave the result buffer, or a long transaction of the application would stop every topic. Instead, a topic with
-//! too many of them gets no further calls.
+//! Such results move from the result buffer to this backlog. Otherwise one long transaction of the
+//! application would fill the buffer, and stop every topic. Instead, only a topic with too many of
+//! them gets no further calls.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -9,44 +10,48 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
-/// A topic stops when its waiting follow-ups take this much memory. Bytes.
+/// A topic gets no further calls while the follow-ups of its waiting results take more than this.
+/// Bytes.
 const TOPIC_BYTES_MAX: usize = 2 << 20;
 
 pub struct LockedBacklog {
-    /// The size of the result buffer. A topic stops at a quarter of it, and all topics together may have twice as many.
-    capacity: usize,
-    /// The number of results, and the bytes of their follow-ups.
+    /// The size of the result buffer. A topic is blocked if it has more than a quarter of that many
+    /// results here. The whole backlog may have twice that many.
+    result_buffer_size: usize,
+    /// For each topic, the number of results and the bytes of their follow-ups.
     topics: Mutex<HashMap<Arc<str>, (usize, usize)>>,
     total: watch::Sender<usize>,
 }
 
-/// One result in the backlog, until this is dropped.
-pub struct Locked {
+/// Counts one result in the backlog, until it is dropped.
+pub struct BacklogEntry {
     backlog: Arc<LockedBacklog>,
     topic: Arc<str>,
     bytes: usize,
 }
 
 impl LockedBacklog {
-    pub fn new(capacity: usize) -> Arc<Self> {
-        Arc::new(LockedBacklog { capacity, topics: Mutex::default(), total: watch::Sender::new(0) })
+    pub fn new(result_buffer_size: usize) -> Arc<Self> {
+        Arc::new(LockedBacklog { result_buffer_size, topics: Mutex::default(), total: watch::Sender::new(0) })
     }
 
-    /// Returns `None` if the backlog is full. The result then stays in the buffer.
-    pub fn add(self: &Arc<Self>, topic: &Arc<str>, bytes: usize) -> Option<Locked> {
+    /// Counts a result whose follow-ups take `bytes`. Returns `None` if the backlog is full, and
+    /// the result then stays in the buffer.
+    pub fn add(self: &Arc<Self>, topic: &Arc<str>, bytes: usize) -> Option<BacklogEntry> {
         let mut topics = self.topics.lock();
-        if *self.total.borrow() >= 2 * self.capacity {
+        if *self.total.borrow() >= 2 * self.result_buffer_size {
             return None;
         }
         let (count, topic_bytes) = topics.entry(topic.clone()).or_default();
         (*count, *topic_bytes) = (*count + 1, *topic_bytes + bytes);
         self.total.send_modify(|total| *total += 1);
         metrics::gauge!("outboxd_locked_results").increment(1);
-        Some(Locked { backlog: self.clone(), topic: topic.clone(), bytes })
+        Some(BacklogEntry { backlog: self.clone(), topic: topic.clone(), bytes })
     }
 
-    pub fn stops(&self, topic: &str) -> bool {
-        let is_full = |(count, bytes): &(usize, usize)| *count > self.capacity / 4 || *bytes > TOPIC_BYTES_MAX;
+    /// Returns whether the topic has so many waiting results that it must get no further calls.
+    pub fn blocks_topic(&self, topic: &str) -> bool {
+        let is_full = |(count, bytes): &(usize, usize)| *count > self.result_buffer_size / 4 || *bytes > TOPIC_BYTES_MAX;
         self.topics.lock().get(topic).is_some_and(is_full)
     }
 
@@ -55,12 +60,12 @@ impl LockedBacklog {
     }
 
     pub async fn wait_until_empty(&self) {
-        // The sender is a field of `self`.
+        // This can't fail, because the sender is a field of `self`.
         let _ = self.total.subscribe().wait_for(|total| *total == 0).await;
     }
 }
 
-impl Drop for Locked {
+impl Drop for BacklogEntry {
     fn drop(&mut self) {
         let mut topics = self.backlog.topics.lock();
         if let Some((count, bytes)) = topics.remove(&self.topic).filter(|(count, _)| *count > 1) {

@@ -1,40 +1,51 @@
 //! The delivery loop: it claims due messages, calls their plugins, and writes the results.
 //!
-//! `next.rs` decides what to claim, `dispatch.rs` takes a message to a worker, `attempt.rs` delivers it, `results.rs`
-//! batches the results, and `writer.rs` writes them. `waker.rs` makes waiting messages due early. Each outbox has its own
-//! loop (`relay.rs`), and `dispatcher.rs` has what they share.
+//! Each outbox has its own loop (`relay.rs`), and `dispatcher.rs` has what the loops share. A
+//! message passes through these files:
 //!
-//! Waits are cancellable and work is not. A claim that is dropped midway leaves rows leased to nobody, and three such
-//! lease expiries dead-letter a healthy message as `crashed`. So `select!` and timeouts only ever surround waits.
+//! ```text
+//! planner.rs   decides whether to read the due topics, claim or wait
+//! claimer.rs   claims the message
+//! workers.rs   queues it, and runs it on a worker once it has a slot
+//! attempt.rs   calls its plugin, and decides its next state
+//! results.rs   collects results into batches
+//! writer.rs    writes each batch
+//! ```
+//!
+//! Meanwhile, `leases.rs` renews the leases, and `waker.rs` makes waiting messages due early.
+//!
+//! Waits are cancellable and work is not. A claim that is dropped midway leaves rows leased to
+//! nobody, and three such lease expiries dead-letter a healthy message as `crashed`. So `select!`
+//! and timeouts only ever surround waits.
 
 mod attempt;
-mod batch;
 mod batch_calls;
 mod checkpoints;
 mod claimer;
 mod conclusion;
-mod dispatch;
 mod dispatcher;
 mod endpoints;
 mod failing_endpoints;
 #[cfg(test)]
 mod fakes;
-mod held_topic;
+mod held_back;
 mod isolator;
 mod leases;
 mod locked;
-mod next;
+mod planner;
 mod publishing;
 mod relay;
+mod result_batch;
 mod results;
 pub(crate) mod settings;
 mod shared_limits;
 mod slots;
 mod successors;
 mod waker;
+mod workers;
 mod writer;
 
-pub(crate) use self::relay::Shared;
+pub(crate) use self::relay::SharedState;
 pub use self::relay::{Once, Relay, Stopped};
 #[doc(hidden)]
 pub use self::{

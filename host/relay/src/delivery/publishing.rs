@@ -1,4 +1,5 @@
-//! Limits the memory of unwritten follow-ups, and handles follow-ups that the database rejects.
+//! Limits the memory that unwritten follow-ups take, and handles follow-ups that the database
+//! rejects.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -12,7 +13,8 @@ use outboxd_core::{
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-/// The total size of unwritten follow-ups, which also bounds one transaction. A plugin starts no calls beyond it. Bytes.
+/// The most memory that unwritten follow-ups may take, which also limits the size of one
+/// transaction. While it is used up, plugins that publish start no calls. Bytes.
 const WAITING_BYTES_MAX: usize = 8 << 20;
 /// The overhead charged per follow-up, which bounds the number of small ones. Bytes.
 const ROW_BYTES: usize = 2 << 10;
@@ -20,7 +22,8 @@ const ROW_BYTES: usize = 2 << 10;
 /// A byte budget for follow-ups that are not written yet.
 pub struct FollowUpBuffer {
     bytes: Arc<Semaphore>,
-    /// The least that a result is charged, so that a backlog of routing leaves half of the result buffer to deliveries.
+    /// The least that a result is charged. This way, results with follow-ups fill at most half of
+    /// the result buffer, and a backlog of fan-out leaves the other half to deliveries.
     result_bytes_min: usize,
     /// The plugins whose follow-ups have had to wait for space.
     blocked_plugins: Mutex<BTreeSet<Arc<str>>>,
@@ -35,7 +38,8 @@ impl FollowUpBuffer {
         }
     }
 
-    /// Returns the space that the follow-ups of `cause` take. If they exceed the whole budget, they need an empty buffer.
+    /// Returns the space that the follow-ups of the message `cause` take. It is capped at the whole
+    /// budget, so larger follow-ups are written once the buffer is empty.
     pub fn bytes(&self, follow_ups: &[FollowUp], cause: &Message) -> u32 {
         let bytes = follow_ups.iter().map(|follow_up| match follow_up {
             FollowUp::Copy { .. } | FollowUp::EndpointCopy(_) => ROW_BYTES + cause.payload.as_bytes().len(),
@@ -44,11 +48,13 @@ impl FollowUpBuffer {
         bytes.sum::<usize>().clamp(self.result_bytes_min, WAITING_BYTES_MAX) as u32
     }
 
-    /// Waits until `bytes` fit.
+    /// Waits until `bytes` are free, and takes them.
     pub async fn take(&self, bytes: u32) -> OwnedSemaphorePermit {
-        self.bytes.clone().acquire_many_owned(bytes).await.expect("the room is never closed")
+        self.bytes.clone().acquire_many_owned(bytes).await.expect("the semaphore is never closed")
     }
 
+    /// Takes `bytes` if they are free. Otherwise it remembers that the plugin publishes, for
+    /// [`FollowUpBuffer::is_full_for`].
     pub fn try_take(&self, plugin: &Arc<str>, bytes: u32) -> Option<OwnedSemaphorePermit> {
         let space = self.bytes.clone().try_acquire_many_owned(bytes).ok();
         if space.is_none() {
@@ -57,32 +63,35 @@ impl FollowUpBuffer {
         space
     }
 
-    /// Returns whether the plugin is known to publish, and no byte is free. That is also the case while a result waits for space.
+    /// Returns whether the plugin must start no call, because it is known to publish and no space
+    /// is free. No space is free while a result waits for some, either.
     pub fn is_full_for(&self, plugin: &str) -> bool {
         self.bytes.available_permits() == 0 && self.blocked_plugins.lock().contains(plugin)
     }
 }
 
-/// What a result with follow-ups needs until it is written.
+/// What a result with follow-ups keeps until it is written: its buffer space, and what
+/// [`Publishing::fail_attempt`] needs if the database rejects them.
 pub struct Publishing {
-    pub room: Option<OwnedSemaphorePermit>,
+    pub buffer_space: Option<OwnedSemaphorePermit>,
     pub policy: Arc<RetryPolicy>,
     pub jitter: Jitter,
-    /// If it has no further attempt, the message and its dead-letter topics.
+    /// The message and its dead-letter topics, if a failure would dead-letter it.
     pub if_dead: Option<(Arc<Claim>, Vec<String>)>,
-    /// Why the call must not be repeated, if it must not.
+    /// Set if `at_most_once` forbids repeating the call. It says which write may have arrived.
     pub doubt: Option<String>,
 }
 
 impl Publishing {
     /// Returns the space that it takes in the buffer.
     pub fn bytes(&self) -> usize {
-        self.room.as_ref().map_or(0, OwnedSemaphorePermit::num_permits)
+        self.buffer_space.as_ref().map_or(0, OwnedSemaphorePermit::num_permits)
     }
 
-    /// Turns the success into a failed attempt with the database's error. A message must not count as delivered without
-    /// its follow-ups.
-    pub fn refused(self, settlement: &mut Settlement, error: &str) -> Vec<Draft> {
+    /// Turns a success whose follow-ups the database rejected into a failed attempt, because a
+    /// message must not count as delivered without them. Returns the dead-letter events to publish,
+    /// if any.
+    pub fn fail_attempt(self, settlement: &mut Settlement, error: &str) -> Vec<Draft> {
         let (id, error) = (settlement.id, format!("the database refuses its follow-ups: {error}"));
         tracing::warn!(message.id = %id, "message {id} is not delivered: {error}");
         let fault = match &self.doubt {

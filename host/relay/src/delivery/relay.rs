@@ -1,4 +1,9 @@
 //! One outbox's delivery loop, from its start to its shutdown.
+//!
+//! [`Relay::run`] starts the background tasks, which renew leases, write results and wake waiting
+//! messages. It then carries out the steps that the [`Planner`] chooses: read the due topics,
+//! claim, or wait. At shutdown it releases the queued messages, gives the calls in flight a grace
+//! period, and writes their results.
 
 use std::collections::HashSet;
 use std::pin::{Pin, pin};
@@ -11,7 +16,7 @@ use outboxd_base::problems::Reports;
 use outboxd_core::failure::{Outages, Pick};
 use outboxd_core::{Admission, Order};
 use outboxd_store::delivery::{DeliveryStore, Scan};
-use outboxd_store::{ClaimTerms, DueTopic, StoreError};
+use outboxd_store::{ClaimTerms, Due, DueTopic, StoreError};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, Semaphore};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
@@ -19,17 +24,17 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tracing::{Instrument as _, Span, info, warn};
 
-use super::attempt::{Attempts, DrawJitter, Leased};
-use super::batch::Batch;
+use super::attempt::{Attempts, DrawJitter, LeasedMessage};
 use super::claimer::Claimer;
 use super::leases::Leases;
-use super::next::{ClaimRequest, Planner, RelayState, Step, Until, Wait, Woken};
+use super::planner::{ClaimRequest, Planner, RelayState, Step, Until, WaitFor, Woken};
+use super::result_batch::ResultBatch;
 use super::results::Results;
 use super::settings::{Concurrency, Settings};
-use super::slots::Slots;
+use super::slots::SlotPool;
 use super::waker::Waker;
 use super::{endpoints, publishing};
-use crate::capacity::{Capacity, Demand, Plan, Reach};
+use crate::capacity::{Capacity, ClaimMode, ClaimPlan, Demand};
 
 /// The time between two checks of an outbox that has lost a table. A restore drops all tables before it creates any, and a relay
 /// should not create them in between.
@@ -38,9 +43,13 @@ const RECHECK_EVERY: Duration = Duration::from_secs(5);
 /// Extra time after the grace period for interrupted calls to end and for their results to be written.
 const AFTER_GRACE: Duration = Duration::from_secs(2);
 
-/// A claim's slots stay reserved for three times as long as the previous claim took, within these bounds. Then other
-/// outboxes may use them, since the database may be frozen.
-const RESERVED_FOR: (Duration, Duration) = (Duration::from_millis(20), Duration::from_secs(1));
+/// A claim's slots stay reserved for three times as long as the previous claim took, within these
+/// two bounds. After that, other outboxes may use them, since this one's database may hang.
+const RESERVED_FOR_MIN: Duration = Duration::from_millis(20);
+const RESERVED_FOR_MAX: Duration = Duration::from_secs(1);
+
+/// How long a successful check of [`Relay::guarded_by`] stays valid.
+const GUARD_VALID_FOR: Duration = Duration::from_secs(1);
 
 /// How a relay shut down.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -64,47 +73,49 @@ pub struct Once {
 
 /// What the outboxes of one process share.
 #[derive(Clone)]
-pub(crate) struct Shared {
-    pub(super) slots: Arc<Slots<Leased>>,
+pub(crate) struct SharedState {
+    pub(super) slots: Arc<SlotPool<LeasedMessage>>,
+    /// Lets only one message run at a time that may have crashed a relay.
     suspect_gate: Arc<Semaphore>,
     outages: Arc<Mutex<Outages>>,
 }
 
-impl Shared {
-    pub(crate) fn new(concurrency: Concurrency) -> Shared {
+impl SharedState {
+    pub(crate) fn new(concurrency: Concurrency) -> SharedState {
         let capacity = match concurrency {
             Concurrency::Fixed(calls_max) => Capacity::new(calls_max, None),
             Concurrency::Automatic { memory_budget } => {
                 Capacity::new(Concurrency::AUTOMATIC_CALLS_MAX, Some(memory_budget))
             }
         };
-        Shared { slots: Slots::new(capacity), suspect_gate: Arc::new(Semaphore::new(1)), outages: Arc::default() }
+        SharedState { slots: SlotPool::new(capacity), suspect_gate: Arc::new(Semaphore::new(1)), outages: Arc::default() }
     }
 }
 
-/// Checks the schema, and creates the outbox if that is allowed.
-type Recheck = Box<dyn Fn() -> Pin<Box<dyn Future<Output = Result<(), StoreError>> + Send>> + Send + Sync>;
+/// A check of the database that has to succeed before the loop claims. See [`Relay::rechecking`]
+/// and [`Relay::guarded_by`].
+type Check = Box<dyn Fn() -> Pin<Box<dyn Future<Output = Result<(), StoreError>> + Send>> + Send + Sync>;
 
-/// Returns how the relay stopped, and whether it claimed any message.
-type Running<'a> = Pin<Box<dyn Future<Output = (Stopped, Result<bool, StoreError>)> + Send + 'a>>;
+/// A running loop. It returns how the relay stopped, and whether it claimed any message.
+type RunFuture<'a> = Pin<Box<dyn Future<Output = (Stopped, Result<bool, StoreError>)> + Send + 'a>>;
 
 /// Delivers the messages of one outbox. Any number of relays may share a database.
 pub struct Relay {
     pub(crate) outbox: Option<Arc<str>>,
-    pub(crate) shared: Shared,
+    pub(crate) shared: SharedState,
     store: Arc<dyn DeliveryStore>,
     plugins: Arc<dyn Plugins>,
     leases: Arc<Leases>,
     draw_jitter: DrawJitter,
     settings: Settings,
     new_routes: Arc<Notify>,
-    recheck: Option<Recheck>,
-    guard: Option<Recheck>,
+    recheck: Option<Check>,
+    guard: Option<Check>,
     reports: Reports,
 }
 
-/// The tasks that run from startup until shutdown.
-struct Work {
+/// The state and the background tasks of a running loop, from startup until shutdown.
+struct Tasks {
     attempts: Arc<Attempts>,
     /// Stops lease renewal.
     end: CancellationToken,
@@ -113,15 +124,15 @@ struct Work {
 
 /// What the loop keeps from one claim to the next.
 #[derive(Default)]
-struct Claims {
+struct ClaimState {
     claimer: Claimer,
     /// How long the last claim took.
-    took: Duration,
+    last_duration: Duration,
 }
 
-/// When the guard last succeeded, and for which topics.
+/// When the check of [`Relay::guarded_by`] last succeeded, and for which topics.
 #[derive(Default)]
-struct Passed {
+struct GuardState {
     at: Option<Instant>,
     topics: HashSet<Arc<str>>,
 }
@@ -130,7 +141,7 @@ impl Relay {
     pub(crate) fn assemble(
         store: Arc<dyn DeliveryStore>,
         plugins: Arc<dyn Plugins>,
-        shared: Shared,
+        shared: SharedState,
         outbox: Option<Arc<str>>,
         draw_jitter: DrawJitter,
         settings: Settings,
@@ -156,14 +167,16 @@ impl Relay {
         Relay { new_routes, ..self }
     }
 
-    /// Makes the relay's parts report their failures there.
+    /// Makes the relay's tasks add their failures to `reports`, the list of problems that operators
+    /// see.
     #[doc(hidden)]
     pub fn reporting_to(self, reports: Reports) -> Self {
         Relay { reports, ..self }
     }
 
-    /// After the database has reported a missing table or column, the relay claims nothing until `recheck` succeeds. A restore
-    /// may be in progress, or the outbox may have to be created again.
+    /// Sets a check that runs after the database has reported a missing table or column. The relay
+    /// claims nothing until `recheck` succeeds. A restore may be in progress, or the outbox may
+    /// have to be created again.
     pub fn rechecking<F>(self, recheck: impl Fn() -> F + Send + Sync + 'static) -> Self
     where
         F: Future<Output = Result<(), StoreError>> + Send + 'static,
@@ -171,8 +184,10 @@ impl Relay {
         Relay { recheck: Some(Box::new(move || Box::pin(recheck()))), ..self }
     }
 
-    /// The relay claims nothing unless `guard` has succeeded within a second, since the last error, and since the claim's topics
-    /// first appeared. Another database may have been restored in this one's place, or a paused plugin have gained a topic.
+    /// Sets a check that has to succeed before the relay claims. Its success is valid for one
+    /// second, until the next database error, and only for topics that were already claimed from.
+    /// That catches another database that was restored in this one's place, and a paused plugin
+    /// that has gained a topic.
     pub fn guarded_by<F>(self, guard: impl Fn() -> F + Send + Sync + 'static) -> Self
     where
         F: Future<Output = Result<(), StoreError>> + Send + 'static,
@@ -180,17 +195,19 @@ impl Relay {
         Relay { guard: Some(Box::new(move || Box::pin(guard()))), ..self }
     }
 
-    async fn pass_guard(&self, passed: &mut Passed, request: &ClaimRequest) -> Result<(), StoreError> {
+    /// Runs the check of [`Relay::guarded_by`], unless its last success is still valid for this
+    /// claim.
+    async fn check_guard(&self, guard_state: &mut GuardState, request: &ClaimRequest) -> Result<(), StoreError> {
         const TOPICS_MAX: usize = 100_000;
         let Some(guard) = &self.guard else { return Ok(()) };
-        let is_recent = passed.at.is_some_and(|at| at.elapsed() < Duration::from_secs(1));
-        if !is_recent || !request.topics().all(|topic| passed.topics.contains(topic)) {
+        let is_recent = guard_state.at.is_some_and(|at| at.elapsed() < GUARD_VALID_FOR);
+        if !is_recent || !request.topics().all(|topic| guard_state.topics.contains(topic)) {
             guard().await?;
-            passed.at = Some(Instant::now());
-            if passed.topics.len() > TOPICS_MAX {
-                passed.topics.clear();
+            guard_state.at = Some(Instant::now());
+            if guard_state.topics.len() > TOPICS_MAX {
+                guard_state.topics.clear();
             }
-            passed.topics.extend(request.topics().cloned());
+            guard_state.topics.extend(request.topics().cloned());
         }
         Ok(())
     }
@@ -200,8 +217,8 @@ impl Relay {
         self.run_and_drain(shutdown.clone(), shutdown).await
     }
 
-    /// Like [`Relay::run`], but after `stop` the calls in flight have until their deadline. The grace period starts only at
-    /// `shutdown`.
+    /// Like [`Relay::run`], but stops in two stages. After `stop`, it claims nothing more, and the
+    /// calls in flight may run until their deadline. The grace period starts only at `shutdown`.
     pub async fn run_and_drain(&self, stop: CancellationToken, shutdown: CancellationToken) -> Stopped {
         // With `Until::Stopped`, delivery never returns an error.
         let (stopped, _) = self.run_until(Until::Stopped, stop, Some(shutdown)).await;
@@ -215,12 +232,13 @@ impl Relay {
         Ok(Once { stopped, has_claimed: delivered? })
     }
 
-    /// Not an `async fn`, which would be compiled in each crate that awaits it, and optimized only as much as that crate.
-    fn run_until(&self, until: Until, stop: CancellationToken, shutdown: Option<CancellationToken>) -> Running<'_> {
+    /// Starts the loop, delivers, and stops it again. This is not an `async fn`, which would be
+    /// compiled in each crate that awaits it, and optimized only as much as that crate.
+    fn run_until(&self, until: Until, stop: CancellationToken, shutdown: Option<CancellationToken>) -> RunFuture<'_> {
         Box::pin(async move {
-            let work = self.start(until);
-            let delivered = self.deliver(until, &work.attempts, &stop).await;
-            (self.stop(work, shutdown).await, delivered)
+            let tasks = self.start(until);
+            let delivered = self.deliver(until, &tasks.attempts, &stop).await;
+            (self.stop(tasks, shutdown).await, delivered)
         })
     }
 
@@ -232,53 +250,54 @@ impl Relay {
         shutdown: &CancellationToken,
     ) -> Result<bool, StoreError> {
         let mut planner = Planner::new(until, self.settings.poll_interval);
-        planner.is_watched = until == Until::Stopped && self.store.watches();
+        planner.store_reports_work = until == Until::Stopped && self.store.watches();
         let mut outage = Outage::reported(self.reports.add("claims"), "claiming");
-        let mut claims = Claims::default();
-        let mut passed = Passed::default();
+        let mut claim_state = ClaimState::default();
+        let mut guard_state = GuardState::default();
         if until == Until::NothingIsDue {
-            attempts.waker.look_once().await?;
+            attempts.waker.discover_once().await?;
         }
         while !shutdown.is_cancelled() {
             let state = self.relay_state(attempts);
-            let step = planner.step(&state, |due, reach| self.reserve(attempts, due, state.buffer_free, reach));
-            line_up(attempts, &planner.wanted, matches!(step, Step::Wait(Wait::Work(_))));
-            let done = match &step {
+            let step = planner.step(&state, |due, mode| self.reserve(attempts, due, state.buffer_free, mode));
+            let is_ready = matches!(step, Step::Wait(WaitFor::Work(_)));
+            update_wait_list(attempts, &planner.awaited_plugins, is_ready);
+            let result = match &step {
                 Step::ReadDue => self.read_due(&mut planner, attempts).await,
                 Step::Claim(claim_request) => {
                     let claimed = async {
-                        self.pass_guard(&mut passed, claim_request).await?;
-                        self.claim(claim_request, &mut claims, &mut planner, attempts).await
+                        self.check_guard(&mut guard_state, claim_request).await?;
+                        self.claim(claim_request, &mut claim_state, &mut planner, attempts).await
                     };
                     claimed.await.map(|()| outage.over())
                 }
                 Step::Wait(wait) => {
                     // Only this kind of wait implies that the last statement succeeded.
-                    if let Wait::Work(_) = wait {
+                    if let WaitFor::Work(_) = wait {
                         outage.over();
                     }
                     if let Some(by) = shutdown.run_until_cancelled(self.wait(wait, attempts)).await {
-                        planner.woken(by);
+                        planner.record_wakeup(by);
                     }
                     Ok(())
                 }
                 Step::End => {
-                    match self.shared.slots.with(|capacity, _| capacity.unavailable_limit(attempts.slots.id)) {
+                    match self.shared.slots.with(|capacity, _| capacity.unavailable_limit(attempts.slots.outbox_id)) {
                         Some(problem) => Err(StoreError::Broken(format!("a shared limit is unavailable: {problem}"))),
                         None => break,
                     }
                 }
             };
-            match done {
+            match result {
                 Err(error) if until == Until::NothingIsDue => return Err(error),
                 Err(error) => {
-                    planner.failed();
+                    planner.record_failure();
                     attempts.end_reservation();
-                    passed.at = None;
+                    guard_state.at = None;
                     shutdown.run_until_cancelled(sleep(outage.note(&error))).await;
                     if let Some(recheck) = self.recheck.as_ref().filter(|_| error.is_missing_object()) {
-                        line_up(attempts, &[], false);
-                        shutdown.run_until_cancelled(wait_until_complete(recheck)).await;
+                        update_wait_list(attempts, &[], false);
+                        shutdown.run_until_cancelled(wait_until_schema_is_complete(recheck)).await;
                     }
                 }
                 Ok(()) => {}
@@ -287,8 +306,10 @@ impl Relay {
         Ok(planner.has_claimed)
     }
 
-    /// Sets slots aside for the due topics. A plugin that keeps exhausting its CPU gets none while it pauses.
-    fn reserve(&self, attempts: &Attempts, due: &[DueTopic], calls_max: usize, reach: Reach) -> Plan {
+    /// Groups the due topics by plugin, and reserves slots for a claim. It leaves out plugins that
+    /// are paused because they keep exhausting their CPU, and those that wait for space for their
+    /// follow-ups.
+    fn reserve(&self, attempts: &Attempts, due: &[DueTopic], calls_max: usize, mode: ClaimMode) -> ClaimPlan {
         let mut demands: Vec<Demand> = Vec::new();
         for DueTopic { topic, .. } in due {
             let route = self.plugins.route(topic).filter(|route| !matches!(route.admission, Admission::Parked { .. }));
@@ -303,128 +324,135 @@ impl Relay {
         let plugin_count = self.plugins.count();
         let plan = self.shared.slots.with(|capacity, now| {
             capacity.set_plugin_count(plugin_count);
-            capacity.reserve(attempts.slots.id, self.outbox.as_ref(), demands, calls_max, reach, now)
+            capacity.reserve(attempts.slots.outbox_id, self.outbox.as_ref(), demands, calls_max, mode, now)
         });
         if has_shared_limit {
-            self.shared.slots.shared_demand.notify_waiters();
+            self.shared.slots.shared_limit_needed.notify_waiters();
         }
-        for (plugin, problem) in &plan.new_problems {
+        for (plugin, problem) in &plan.new_limit_problems {
             warn!(%plugin, "plugin {plugin} starts nothing, because its shared limit is unavailable: {problem}");
         }
         plan
     }
 
     fn relay_state(&self, attempts: &Attempts) -> RelayState {
-        // Read in this order: a message takes its buffer slot before it stops running, so one of the two counts it.
-        let has_messages = !attempts.running.is_empty() || attempts.waker.has_held_back();
+        // Read in this order: a message takes its buffer permit before it stops counting as
+        // running, so one of the two always includes it.
+        let has_messages = !attempts.running.is_empty() || attempts.waker.must_wait_for_held_back();
         let all_is_written = attempts.results.all_is_written();
         let has_queued = self
             .shared
             .slots
-            .with(|capacity, _| capacity.accounts(attempts.slots.id).any(|account| account.queued > 0));
+            .with(|capacity, _| capacity.accounts(attempts.slots.outbox_id).any(|account| account.queued > 0));
         RelayState {
             now: Instant::now(),
             has_messages,
             has_queued,
             buffer_free: attempts.results.buffer_free(),
             all_is_written,
-            lapses_max: attempts.lapses_max(),
+            lease_expiries_max: attempts.lease_expiries_max(),
             jitter: (self.draw_jitter)(),
         }
     }
 
     async fn read_due(&self, planner: &mut Planner, attempts: &Attempts) -> Result<(), StoreError> {
         let requested_at = Instant::now();
-        let mut due = match planner.may_end() {
-            true => self.store.live_topics(Scan::Full).await?.into_iter().collect(),
-            false => self.store.due_topics().await?,
+        let mut due: Due = if planner.may_end() {
+            self.store.live_topics(Scan::Full).await?.into_iter().collect()
+        } else {
+            self.store.due_topics().await?
         };
-        if due != Default::default() {
+        if due != Due::default() {
             attempts.waker.saw_messages();
         }
-        let topics = due.topics.len();
-        due.topics.retain(|due| !attempts.results.locked.stops(&due.topic));
-        if due.topics.len() < topics {
-            // Nothing announces the end of a lock.
+        let topic_count = due.topics.len();
+        due.topics.retain(|due| !attempts.results.locked.blocks_topic(&due.topic));
+        if due.topics.len() < topic_count {
+            // Nothing notifies the relay when a row lock ends, so it has to poll for the blocked
+            // topics.
             due.next = due.next.into_iter().chain([self.settings.poll_interval]).min();
         }
-        planner.read_due(due, requested_at, Instant::now());
+        planner.record_due(due, requested_at, Instant::now());
         Ok(())
     }
 
     async fn claim(
         &self,
         claim_request: &ClaimRequest,
-        Claims { claimer, took }: &mut Claims,
+        ClaimState { claimer, last_duration }: &mut ClaimState,
         planner: &mut Planner,
         attempts: &Arc<Attempts>,
     ) -> Result<(), StoreError> {
         let requested_at = Instant::now();
-        // By chance, because keys are arranged at intervals that taking turns could fall in step with.
-        let is_retries_turn = (self.draw_jitter)().share() >= 0.5;
-        let mut with_keys = claim_request
-            .grants
+        // A key's retries and first attempts may compete for one slot. A coin toss decides between
+        // them, because the store hands out keys' slots at intervals, and strict alternation could
+        // fall in step with those.
+        let retries_win_toss = (self.draw_jitter)().share() >= 0.5;
+        let mut limited_by_key = claim_request
+            .reservations
             .iter()
-            .filter(|grant| grant.topics.iter().any(|(_, order)| matches!(order, Order::Limited { .. })));
-        let pick = Pick::Any { favors_retries: is_retries_turn && with_keys.all(|grant| grant.retries.gets_odd_slot) };
-        let terms = ClaimTerms { lease: self.settings.lease, lapses_max: claim_request.lapses_max, pick };
-        let mut claim = pin!(claimer.claim(&*self.store, &claim_request.grants, terms));
+            .filter(|reservation| reservation.topics.iter().any(|(_, order)| matches!(order, Order::Limited { .. })));
+        let pick = Pick::Any { favors_retries: retries_win_toss && limited_by_key.all(|reservation| reservation.retries.gets_odd_slot) };
+        let terms = ClaimTerms { lease: self.settings.lease, lapses_max: claim_request.lease_expiries_max, pick };
+        let mut claim = pin!(claimer.claim(&*self.store, &claim_request.reservations, terms));
         // Only the reservation times out. The claim runs to its end.
-        let (claimed, drained) = match timeout((*took * 3).clamp(RESERVED_FOR.0, RESERVED_FOR.1), &mut claim).await {
+        let reserved_for = (*last_duration * 3).clamp(RESERVED_FOR_MIN, RESERVED_FOR_MAX);
+        let (claimed, drained) = match timeout(reserved_for, &mut claim).await {
             Ok(claimed) => claimed?,
             Err(_elapsed) => {
                 attempts.end_reservation();
                 claim.await?
             }
         };
-        *took = requested_at.elapsed();
-        planner.claimed(claim_request, &claimed, Instant::now());
+        *last_duration = requested_at.elapsed();
+        planner.record_claim(claim_request, &claimed, Instant::now());
         attempts.start(claimed.claims, &drained, requested_at).await;
         Ok(())
     }
 
-    async fn wait(&self, wait: &Wait, attempts: &Attempts) -> Woken {
+    async fn wait(&self, wait: &WaitFor, attempts: &Attempts) -> Woken {
         match *wait {
-            Wait::Buffer => drop(attempts.results.buffer_slot().await),
-            Wait::Results => {
+            WaitFor::Buffer => drop(attempts.results.buffer_permit().await),
+            WaitFor::Results => {
                 attempts.results.wait_until_written().await;
                 return Woken::Work;
             }
-            Wait::Work(at_most) => tokio::select! {
+            WaitFor::Work(at_most) => tokio::select! {
                 biased;
                 _ = self.store.wait_for_work(at_most) => return Woken::Work,
                 () = self.new_routes.notified() => return Woken::Work,
-                () = attempts.results.retry.notified() => return Woken::Retry,
-                () = attempts.slots.room.notified() => {}
+                () = attempts.results.due_time_changed.notified() => return Woken::Retry,
+                () = attempts.slots.may_claim.notified() => {}
             },
         }
         Woken::Room
     }
 
-    fn start(&self, until: Until) -> Work {
+    /// Starts the background tasks.
+    fn start(&self, until: Until) -> Tasks {
         let (results, batcher) = Results::new(self.store.clone(), self.settings.result_buffer);
         let (end, background) = (CancellationToken::new(), TaskTracker::new());
         let stopping = CancellationToken::new();
         let slots = self.shared.slots.clone();
-        let room = move |plugin: &str, cause| slots.with(|capacity, now| capacity.line_room(plugin, cause, now));
+        let line_room = move |plugin: &str, cause| slots.with(|capacity, now| capacity.line_room(plugin, cause, now));
         let outages = self.shared.outages.clone();
-        let waker = Arc::new(Waker::new(self.store.clone(), self.plugins.clone(), outages, Box::new(room), until));
+        let waker = Arc::new(Waker::new(self.store.clone(), self.plugins.clone(), outages, Box::new(line_room), until));
         let outage = |kind, doing: &str| Outage::reported(self.reports.add_on_demand(kind), doing);
-        // Shutdown does not wait for it, since it holds no lease.
-        let waking = waker.clone().run(results.retry.clone(), outage("retries", "waking messages"), stopping.clone());
+        // Shutdown does not wait for the waker, since it holds no lease.
+        let waking = waker.clone().run(results.due_time_changed.clone(), outage("retries", "waking messages"), stopping.clone());
         tokio::spawn(waking.in_current_span());
-        let (leases, until) = (self.leases.clone(), end.clone());
+        let (leases, lease_end) = (self.leases.clone(), end.clone());
         let renewing = outage("leases", "renewing leases");
-        background.spawn(async move { leases.renew_until(renewing, until).await }.in_current_span());
-        let (leases, until) = (self.leases.clone(), end.clone());
-        background.spawn(async move { leases.expire_until(until).await }.in_current_span());
+        background.spawn(async move { leases.renew_until(renewing, lease_end).await }.in_current_span());
+        let (leases, lease_end) = (self.leases.clone(), end.clone());
+        background.spawn(async move { leases.expire_until(lease_end).await }.in_current_span());
         let attempts = Arc::new(Attempts {
             outbox: self.outbox.clone(),
             span: Span::current(),
             store: self.store.clone(),
             endpoints: Arc::new(endpoints::StoredEndpoints::new(self.store.clone(), tokio::runtime::Handle::current())),
             plugins: self.plugins.clone(),
-            slots: self.shared.slots.join(),
+            slots: self.shared.slots.add_outbox(),
             paces_by_default: matches!(self.settings.concurrency, Concurrency::Automatic { .. }),
             leases: self.leases.clone(),
             results,
@@ -436,35 +464,35 @@ impl Relay {
             waker,
             max_lapses: self.settings.max_lapses,
             follow_ups: publishing::FollowUpBuffer::new(self.settings.result_buffer),
-            threads: tokio::runtime::Handle::current(),
+            runtime: tokio::runtime::Handle::current(),
             suspect_gate: self.shared.suspect_gate.clone(),
         });
         // The batcher runs until the attempts are dropped, so it must not keep them.
-        let of_outbox = Arc::downgrade(&attempts);
+        let weak_attempts = Arc::downgrade(&attempts);
         let lease = self.settings.lease;
-        let claim_for = move |batch: &Batch| of_outbox.upgrade()?.successor_claim(&batch.settlements, lease);
+        let claim_for = move |batch: &ResultBatch| weak_attempts.upgrade()?.successor_claim(&batch.settlements, lease);
         background.spawn(batcher.run(lease, self.reports.clone(), end.clone(), claim_for).in_current_span());
-        Work { attempts, end, background }
+        Tasks { attempts, end, background }
     }
 
-    /// Waits for calls during the grace period, interrupts the rest, and writes all results. The period starts at
-    /// `grace_starts`, or now.
-    async fn stop(&self, work: Work, grace_starts: Option<CancellationToken>) -> Stopped {
-        let Work { attempts, end, background } = work;
+    /// Waits for calls during the grace period, interrupts those that remain, and writes all
+    /// results. The period starts when `grace_starts` is cancelled, or now if that is `None`.
+    async fn stop(&self, tasks: Tasks, grace_starts: Option<CancellationToken>) -> Stopped {
+        let Tasks { attempts, end, background } = tasks;
         // The process may outlive this outbox, so lease renewal must also end if the wait below times out.
         let _end = end.clone().drop_guard();
         attempts.stopping.cancel();
-        attempts.release_waiting();
+        attempts.release_queued();
         let in_flight: usize = self
             .shared
             .slots
-            .with(|capacity, _| capacity.accounts(attempts.slots.id).map(|account| account.running).sum());
+            .with(|capacity, _| capacity.accounts(attempts.slots.outbox_id).map(|account| account.running).sum());
         let calls = attempts.running.clone();
         calls.close();
         if let Some(grace_starts) = grace_starts {
             grace_starts.run_until_cancelled(calls.wait()).await;
         }
-        let begun = Instant::now();
+        let grace_started_at = Instant::now();
         if in_flight > 0 && !calls.is_empty() {
             info!("stopping: {in_flight} calls are in flight and have {:.0?} to finish", self.settings.grace);
         }
@@ -483,7 +511,7 @@ impl Relay {
             background.wait().await;
         };
         // Only the wait times out. A statement in flight is not dropped midway, and ends with the process.
-        match (timeout_at(begun + self.settings.grace + AFTER_GRACE, written).await, interrupted) {
+        match (timeout_at(grace_started_at + self.settings.grace + AFTER_GRACE, written).await, interrupted) {
             (Err(_), _) => {
                 warn!(
                     "some results could not be written in time; their messages will be redelivered when their leases expire"
@@ -496,18 +524,22 @@ impl Relay {
     }
 }
 
-fn line_up(attempts: &Attempts, wanted: &[Arc<str>], is_ready: bool) {
-    attempts.slots.all.with(|capacity, now| capacity.line_up(attempts.slots.id, wanted, is_ready, now));
+/// Puts the outbox on the wait lists of these plugins, and takes it off all others.
+fn update_wait_list(attempts: &Attempts, awaited_plugins: &[Arc<str>], is_ready: bool) {
+    attempts.slots.pool.with(|capacity, now| capacity.update_wait_list(attempts.slots.outbox_id, awaited_plugins, is_ready, now));
 }
 
-/// It may be dropped, since a migration holds no lease and can run again.
-async fn wait_until_complete(recheck: &Recheck) {
-    let mut logged = None;
+/// Repeats `recheck` until it succeeds, and logs its error whenever that changes. This is safe to
+/// cancel, since a migration holds no lease and can run again.
+async fn wait_until_schema_is_complete(recheck: &Check) {
+    let mut logged: Option<String> = None;
     loop {
         sleep(RECHECK_EVERY).await;
         let Err(error) = recheck().await else { return };
-        if logged.replace(error.to_string()) != logged {
+        let error = error.to_string();
+        if logged.as_ref() != Some(&error) {
             warn!("delivery waits: {error}");
+            logged = Some(error);
         }
     }
 }

@@ -13,7 +13,8 @@ pub struct Settings {
     pub grace: Duration,
     /// A message is dead-lettered as `crashed` after this many lease expiries.
     pub max_lapses: u32,
-    /// The most calls in flight and unwritten results of an outbox. A crash can redeliver that many messages.
+    /// How many of an outbox's messages may be in a call or have an unwritten result. A crash can
+    /// redeliver that many messages.
     pub result_buffer: usize,
 }
 
@@ -21,11 +22,12 @@ pub struct Settings {
 pub enum Concurrency {
     /// The most calls of all plugins together.
     Fixed(usize),
-    /// Each plugin's slots follow its target, as far as all instances fit into this many bytes. Plugins are paced by default.
+    /// Each plugin's concurrency adapts to its target, as long as all plugin instances fit into
+    /// `memory_budget` bytes. Plugins are paced by default.
     Automatic { memory_budget: u64 },
 }
 
 impl Concurrency {
-    /// The most calls of all plugins together with automatic concurrency.
+    /// With automatic concurrency, the most calls of all plugins together.
     pub const AUTOMATIC_CALLS_MAX: usize = 1000;
 }

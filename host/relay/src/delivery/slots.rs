@@ -1,13 +1,14 @@
-//! Keeps the [`Capacity`] behind a lock, and does what it decides: start workers, release messages and wake outboxes.
+//! Keeps the pure [`Capacity`] behind a lock, and carries out its decisions: it starts workers,
+//! releases messages and wakes outboxes.
 //!
-//! A worker is a task that delivers a plugin's messages one after another, which saves about 2 µs per message over spawning
-//! a task for each.
+//! A worker is a task that delivers a plugin's messages one after another, which saves about 2 µs
+//! per message over spawning a task for each.
 
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Instant;
 
-use outboxd_base::plugins::pacing::{Caller, Pacer, Turn, TurnRequest};
+use outboxd_base::plugins::pacing::{Caller, Pacer, PacingDecision, PacingRequest};
 use outboxd_core::pacing::Paces;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -15,64 +16,70 @@ use tokio::time::sleep_until;
 
 use crate::capacity::{Capacity, Finished, OutboxId, Released, Slot, Start};
 
-/// A claimed message.
-pub trait Work: Sized + Send + 'static {
+/// What the pool has to be able to do with a claimed message.
+pub trait Runnable: Sized + Send + 'static {
+    /// Starts a worker task, with this as its first message.
     fn spawn_worker(self, worker: Worker<Self>);
 
+    /// Returns a message to the table without calling its plugin.
     fn release(released: Released<Self>);
 }
 
-pub struct Slots<M> {
+/// The slots of one process, which all of its outboxes and plugins share.
+pub struct SlotPool<M> {
     state: Mutex<State<M>>,
-    /// Notified when messages are due for a shared limit.
-    pub shared_demand: Notify,
+    /// Notified when a plugin with a shared limit has due messages, so that the share gets renewed.
+    pub shared_limit_needed: Notify,
     /// Notified when a shared limit may have room for a batch.
-    pub shared_room: Notify,
+    pub shared_limit_may_have_room: Notify,
 }
 
 struct State<M> {
     capacity: Capacity<M>,
     /// Wakes each outbox's delivery loop.
     outboxes: HashMap<OutboxId, Arc<Notify>>,
-    /// When the next timer fires.
+    /// When the next timer fires. It starts the messages that have waited for a rate limit, and
+    /// releases those that have been queued for too long.
     timer: Option<Instant>,
 }
 
-/// One outbox's access to the slots, until it is dropped.
-pub struct OutboxSlots<M: Work> {
-    pub all: Arc<Slots<M>>,
-    pub id: OutboxId,
-    /// Notified when it may be able to claim.
-    pub room: Arc<Notify>,
+/// One outbox's access to the pool. Dropping it removes the outbox.
+pub struct OutboxSlots<M: Runnable> {
+    pub pool: Arc<SlotPool<M>>,
+    pub outbox_id: OutboxId,
+    /// Notified when the outbox may be able to claim.
+    pub may_claim: Arc<Notify>,
 }
 
-/// The slot of a running message. It is returned when this is dropped, also after a panic.
-pub struct Worker<M: Work> {
-    slots: Arc<Slots<M>>,
+/// A worker's hold on the slot of its current message. The slot is freed when this is dropped, also
+/// after a panic.
+pub struct Worker<M: Runnable> {
+    slots: Arc<SlotPool<M>>,
     pub slot: Slot,
-    /// Whether the message was queued.
+    /// Whether the message has spent any time in the queue.
     pub has_waited: bool,
     has_finished: bool,
 }
 
-/// The time as the pure code takes it. It is virtual in a simulation.
+/// Returns the current time in the type that the pure code takes. It is virtual in a simulation.
 pub fn now() -> Instant {
     tokio::time::Instant::now().into_std()
 }
 
-impl<M: Work> Slots<M> {
+impl<M: Runnable> SlotPool<M> {
     pub fn new(capacity: Capacity<M>) -> Arc<Self> {
         let state = Mutex::new(State { capacity, outboxes: HashMap::new(), timer: None });
-        Arc::new(Slots { state, shared_demand: Notify::new(), shared_room: Notify::new() })
+        Arc::new(SlotPool { state, shared_limit_needed: Notify::new(), shared_limit_may_have_room: Notify::new() })
     }
 
-    pub fn join(self: &Arc<Self>) -> OutboxSlots<M> {
+    pub fn add_outbox(self: &Arc<Self>) -> OutboxSlots<M> {
         let mut state = self.state.lock();
-        let id = state.capacity.join();
-        OutboxSlots { all: self.clone(), id, room: state.outboxes.entry(id).or_default().clone() }
+        let id = state.capacity.add_outbox();
+        OutboxSlots { pool: self.clone(), outbox_id: id, may_claim: state.outboxes.entry(id).or_default().clone() }
     }
 
-    /// Reads the capacity, or makes a change that lets no message start.
+    /// Reads or changes the capacity, and wakes outboxes. It starts no messages, so use
+    /// [`SlotPool::update`] for a change that may let one start.
     pub fn with<T>(&self, change: impl FnOnce(&mut Capacity<M>, Instant) -> T) -> T {
         let mut state = self.state.lock();
         let result = change(&mut state.capacity, now());
@@ -82,11 +89,12 @@ impl<M: Work> Slots<M> {
 
     /// Makes a change, and starts or releases the messages that it affects.
     pub fn update(self: &Arc<Self>, change: impl FnOnce(&mut Capacity<M>, Instant)) {
-        self.update_as(None, change);
+        self.update_for_worker(None, change);
     }
 
-    /// The same for a worker of `plugin`, which gets the first of that plugin's messages that starts.
-    fn update_as(
+    /// Like [`SlotPool::update`]. If the caller is a worker of `plugin`, the first message of that
+    /// plugin that starts is returned to it, instead of getting a new worker.
+    fn update_for_worker(
         self: &Arc<Self>,
         plugin: Option<&str>,
         change: impl FnOnce(&mut Capacity<M>, Instant),
@@ -94,19 +102,21 @@ impl<M: Work> Slots<M> {
         let mut state = self.state.lock();
         let now = now();
         change(&mut state.capacity, now);
-        let mut own = None;
+        let mut for_caller = None;
         let mut others = Vec::new();
         while let Some(start) = state.capacity.start(now) {
-            match own.is_none() && plugin == Some(&start.slot.plugin) {
-                true => own = Some(start),
-                false => others.push(start),
+            if for_caller.is_none() && plugin == Some(&start.slot.plugin) {
+                for_caller = Some(start);
+            } else {
+                others.push(start);
             }
         }
+        // A new timer is needed only if it fires before the current one.
         let timer = state.capacity.next_event(now).filter(|at| state.timer.is_none_or(|timer| *at < timer));
         state.timer = timer.or(state.timer);
         let released = state.capacity.take_released();
         state.wake_outboxes();
-        // Dropping a message can drop its outbox, which takes the lock.
+        // Unlock first: dropping a message can drop its `OutboxSlots`, which takes the lock.
         drop(state);
 
         for Start { message, slot, has_waited } in others {
@@ -114,12 +124,12 @@ impl<M: Work> Slots<M> {
         }
         released.into_iter().for_each(M::release);
         if let Some(at) = timer {
-            tokio::spawn(self.clone().tick_at(at));
+            tokio::spawn(self.clone().run_timer(at));
         }
-        own
+        for_caller
     }
 
-    async fn tick_at(self: Arc<Self>, at: Instant) {
+    async fn run_timer(self: Arc<Self>, at: Instant) {
         sleep_until(at.into()).await;
         // An earlier timer may have replaced this one.
         if self.state.lock().timer.take_if(|timer| *timer == at).is_some() {
@@ -131,25 +141,26 @@ impl<M: Work> Slots<M> {
 impl<M> State<M> {
     fn wake_outboxes(&mut self) {
         while let Some(outbox) = self.capacity.next_to_wake() {
-            self.outboxes.get(&outbox).inspect(|room| room.notify_one());
+            self.outboxes.get(&outbox).inspect(|may_claim| may_claim.notify_one());
         }
     }
 }
 
-impl<M: Work> Drop for OutboxSlots<M> {
+impl<M: Runnable> Drop for OutboxSlots<M> {
     fn drop(&mut self) {
-        let mut state = self.all.state.lock();
-        state.outboxes.remove(&self.id);
-        state.capacity.leave(self.id, now());
+        let mut state = self.pool.state.lock();
+        state.outboxes.remove(&self.outbox_id);
+        state.capacity.remove_outbox(self.outbox_id, now());
         state.wake_outboxes();
     }
 }
 
-impl<M: Work> Worker<M> {
-    /// Finishes a message and returns the plugin's next one, which may be another outbox's.
+impl<M: Runnable> Worker<M> {
+    /// Finishes the current message, and returns the plugin's next one if it can start. That may be
+    /// another outbox's.
     pub fn next(&mut self, finished: Finished) -> Option<M> {
         self.has_finished = true;
-        let Start { message, slot, has_waited } = self.slots.update_as(Some(&self.slot.plugin), |capacity, now| {
+        let Start { message, slot, has_waited } = self.slots.update_for_worker(Some(&self.slot.plugin), |capacity, now| {
             capacity.finish(&self.slot, finished, now);
         })?;
         self.slot = slot;
@@ -159,7 +170,7 @@ impl<M: Work> Worker<M> {
     }
 }
 
-impl<M: Work> Drop for Worker<M> {
+impl<M: Runnable> Drop for Worker<M> {
     /// Starts no other message, since the runtime may be shutting down. The next claim or timer does.
     fn drop(&mut self) {
         if !self.has_finished {
@@ -168,10 +179,11 @@ impl<M: Work> Drop for Worker<M> {
     }
 }
 
-impl<M: Work> Pacer for Slots<M> {
-    fn take_turn(self: Arc<Self>, caller: &Caller, request: TurnRequest) -> Turn {
+impl<M: Runnable> Pacer for SlotPool<M> {
+    fn pace_request(self: Arc<Self>, caller: &Caller, request: PacingRequest) -> PacingDecision {
         let (turn, has_freed_slot) = self.with(|capacity, now| capacity.take_turn(caller, request, now));
         if has_freed_slot {
+            // Start a queued message in the freed slot.
             self.update(|_, _| {});
         }
         turn

@@ -1,4 +1,8 @@
-//! Decides whether a settle also claims its ordered keys' next messages, and starts them.
+//! Lets a settle also claim *successors*, and starts them. A successor is the next message of an
+//! ordered key whose current message is being settled.
+//!
+//! Claiming it in the same transaction saves a round through the delivery loop, which makes a busy
+//! key faster. `capacity/successors.rs` decides whether the plugin has room.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,14 +15,16 @@ use super::attempt::Attempts;
 use super::writer::SuccessorClaim;
 
 impl Attempts {
-    /// Asks for the successors of these results, in the topics in which a claim could take them now.
+    /// Returns a claim for the successors of these results, or `None` if there can be none. It
+    /// covers only topics in which an ordinary claim could take them now.
     pub fn successor_claim(self: Arc<Self>, results: &[Settlement], lease: Duration) -> Option<SuccessorClaim> {
         let mut lanes = Successors::possible(results);
         lanes.retain(|lane| self.admits_successors(lane));
-        if lanes.is_empty() || self.suspects_all() {
+        if lanes.is_empty() || self.all_are_crash_suspects() {
             return None;
         }
-        // It is taken first, so that a shutdown either is seen here or waits for the successors.
+        // Take the token before checking for a shutdown. A shutdown is then either seen here, or
+        // waits for the successors.
         let running = self.running.token();
         if self.stopping.is_cancelled() {
             return None;
@@ -28,23 +34,24 @@ impl Attempts {
             let is_empty = claims.is_empty();
             self.enqueue_claims(claims, requested_at);
             if self.stopping.is_cancelled() {
-                self.release_waiting();
+                self.release_queued();
             }
             drop(running);
             if is_empty {
-                // A single run may be waiting for its last message.
-                self.slots.room.notify_one();
+                // `run --once` may be waiting for the token that was just dropped.
+                self.slots.may_claim.notify_one();
             }
         };
         Some(SuccessorClaim { successors: Successors::new(lanes, lease), start: Box::new(start) })
     }
 
     pub fn may_have_successor(&self, claim: &Claim) -> bool {
-        matches!(claim.order, Order::ByKey { .. }) && claim.message.key.is_some() && !self.suspects_all()
+        matches!(claim.order, Order::ByKey { .. }) && claim.message.key.is_some() && !self.all_are_crash_suspects()
     }
 
-    /// With a limit of one lease expiry, every message is a crash suspect.
-    fn suspects_all(&self) -> bool {
+    /// If a single lease expiry dead-letters a message, every message is a crash suspect. Those run
+    /// one at a time, so they can't be claimed as successors.
+    fn all_are_crash_suspects(&self) -> bool {
         self.max_lapses <= 1
     }
 
@@ -52,10 +59,10 @@ impl Attempts {
         let Some(route) = self.plugins.route(&lane.topic) else { return false };
         route.order == lane.order
             && !matches!(route.admission, Admission::Parked { .. })
-            && !self.results.locked.stops(&lane.topic)
-            && self.slots.all.with(|capacity, now| {
+            && !self.results.locked.blocks_topic(&lane.topic)
+            && self.slots.pool.with(|capacity, now| {
                 capacity.set_limits(&route.plugin, &route.limits, now);
-                capacity.admits_successors(self.slots.id, &route.plugin, lane.slots as usize, now)
+                capacity.admits_successors(self.slots.outbox_id, &route.plugin, lane.slots as usize, now)
             })
     }
 }

@@ -1,5 +1,12 @@
-//! Makes an outbox's waiting messages due early. [`Sleepers`] decides that for retries: when their cause has recovered, when
-//! their plugin has a new version, or as a probe. [`HeldTopic`] decides it for held-back messages.
+//! *Wakes* an outbox's waiting messages, which means making them due before their delay has passed.
+//!
+//! - A retry is woken when the cause of its failure has recovered, when its plugin has a new
+//!   version, or to probe a target that is down. [`EarlyRetries`] decides that.
+//! - A held-back message is woken when its destination has room. [`HeldBackTopic`] decides that.
+//!
+//! Both are pure. This task asks them which pages of waiting messages to read, reads those, and
+//! wakes the messages that they choose. Now and then it also runs a *discovery*: it lists all
+//! topics with unfinished messages, to find waiting ones that another relay has left.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,7 +17,7 @@ use outboxd_base::outage::Outage;
 use outboxd_base::plugins::Plugins;
 use outboxd_core::Backoff;
 use outboxd_core::due_bounds::SWEEP_EVERY_MAX;
-use outboxd_core::failure::{Dependency, HOLD_MAX, Outages, Position, Sleeper, Sleepers, Wait};
+use outboxd_core::failure::{Dependency, HOLD_MAX, Outages, Position, DelayedMessage, EarlyRetries, Wait};
 use outboxd_store::delivery::{DeliveryStore, Scan, Waiting, WaitingPage};
 use outboxd_store::{SleeperPage, StoreError};
 use parking_lot::Mutex;
@@ -18,61 +25,68 @@ use tokio::sync::Notify;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
-use super::held_topic::{HeldTopic, Read};
-use super::next::Until;
+use super::held_back::{HeldBackTopic, PageRequest};
+use super::planner::Until;
 use super::slots::now;
 use crate::capacity::LineRoom;
 
-/// The messages of a topic that are read, and at most woken, at once.
-const PAGE: u32 = 250;
-/// The most topics of which a page is read at once. They take turns.
+/// The most messages in a page, and so the most that one page can wake.
+const PAGE_SIZE: u32 = 250;
+/// The most topics that are read in one round. Those that have waited longest go first.
 const TOPICS_AT_ONCE: usize = 16;
 /// How often pages are read. A slow query stretches this, so reading uses at most a fifth of the time.
 const PAGE_EVERY: Duration = Duration::from_millis(100);
-/// The interval between looks at the causes of retries, which need no statement.
-const LOOK_EVERY: Duration = Duration::from_millis(500);
-/// The interval between searches for topics in which another relay may have left messages. It grows with the
-/// relay's uptime, since a relay that is being replaced leaves its last ones soon after this one starts.
-/// Each search is also a sweep of the due messages, which saves the delivery loop from running slow ones.
-const DISCOVER_EVERY: (Duration, Duration) = (Duration::from_secs(1), SWEEP_EVERY_MAX);
-/// A topic's next page waits for the woken messages to be claimed, but a backlog of new ones holds it up no longer than
-/// this.
+/// How often to check whether the causes of retries have recovered. That needs no statement.
+const CHECK_CAUSES_EVERY: Duration = Duration::from_millis(500);
+/// The shortest interval between discoveries. It grows with the relay's uptime, up to
+/// [`SWEEP_EVERY_MAX`], since a relay that is being replaced leaves its last messages soon after
+/// this one starts. Each discovery is also a full scan for due messages, which saves the delivery
+/// loop from running those slow scans.
+const DISCOVER_EVERY_MIN: Duration = Duration::from_secs(1);
+/// A topic's next page is read only once the woken messages have been claimed. A backlog of new
+/// messages looks the same, so that wait ends after this time.
 const DRAIN_WAIT_MAX: Duration = Duration::from_secs(5);
-/// The same for held-back messages, of which few are woken at once.
-const HELD_DRAIN_WAIT_MAX: Duration = Duration::from_secs(1);
+/// Like [`DRAIN_WAIT_MAX`], for held-back messages, of which few are woken at once.
+const HELD_BACK_DRAIN_WAIT_MAX: Duration = Duration::from_secs(1);
 
-/// Returns the room of one of a plugin's lines.
-type RoomOf = Box<dyn Fn(&str, Dependency) -> LineRoom + Send + Sync>;
+/// Takes a plugin and the cause that some of its held-back messages wait for, and returns how many
+/// of them can be woken.
+type PluginLineRoomFn = Box<dyn Fn(&str, Dependency) -> LineRoom + Send + Sync>;
 
 pub struct Waker {
     store: Arc<dyn DeliveryStore>,
     plugins: Arc<dyn Plugins>,
-    /// Locked before `outages` and the capacity.
+    /// The topics that may have waiting messages. To avoid deadlocks, lock this before `outages`
+    /// and the capacity.
     topics: Mutex<BTreeMap<Arc<str>, Topic>>,
     outages: Arc<Mutex<Outages>>,
-    room: RoomOf,
+    read_line_room: PluginLineRoomFn,
     until: Until,
-    /// Whether the outbox was seen with unfinished messages since the last search. Without any, no timer runs.
+    /// Whether the outbox has had unfinished messages since the last discovery. If not, no
+    /// discovery runs, so an idle outbox needs no timer.
     has_messages: AtomicBool,
+    /// Ends the sleep of an idle waker.
     has_work: Notify,
 }
 
+/// What the waker knows about one topic's waiting messages.
 struct Topic {
-    retries: Sleepers,
-    held_back: HeldTopic,
-    /// When it last had its turn for a page.
+    retries: EarlyRetries,
+    held_back: HeldBackTopic,
+    /// When it was last chosen for reading.
     chosen_at: Instant,
-    /// Until when the next page waits for the last one's messages.
+    /// Until this time, the next page waits for the woken messages to be claimed.
     draining_until: Instant,
 }
 
-/// The pages that a topic needs.
-struct Pages {
+/// The pages to read for one topic: one of retries, one of held-back messages, or both.
+struct TopicPages {
     topic: Arc<str>,
     plugin: Arc<str>,
-    /// Where the page of retries starts, and their longest delay.
+    /// The position after which the page of retries starts, and the longest delay that they can
+    /// have.
     retries: Option<(Option<Position>, Duration)>,
-    held_back: Option<Read>,
+    held_back: Option<PageRequest>,
     chosen_at: Instant,
     draining_until: Instant,
 }
@@ -80,8 +94,8 @@ struct Pages {
 impl Topic {
     fn new() -> Topic {
         Topic {
-            retries: Sleepers::new(now()),
-            held_back: HeldTopic::default(),
+            retries: EarlyRetries::new(now()),
+            held_back: HeldBackTopic::default(),
             chosen_at: now(),
             draining_until: now(),
         }
@@ -93,14 +107,15 @@ impl Waker {
         store: Arc<dyn DeliveryStore>,
         plugins: Arc<dyn Plugins>,
         outages: Arc<Mutex<Outages>>,
-        room: RoomOf,
+        read_line_room: PluginLineRoomFn,
         until: Until,
     ) -> Waker {
         let topics = Mutex::default();
-        Waker { store, plugins, topics, outages, room, until, has_messages: false.into(), has_work: Notify::new() }
+        Waker { store, plugins, topics, outages, read_line_room, until, has_messages: false.into(), has_work: Notify::new() }
     }
 
-    /// Returns whether retries are woken. None may be slowed otherwise.
+    /// Returns whether this waker wakes retries. If it doesn't, no retry may be delayed beyond its
+    /// backoff.
     pub fn wakes_retries(&self) -> bool {
         self.until == Until::Stopped && self.store.can_wake()
     }
@@ -112,33 +127,35 @@ impl Waker {
         }
     }
 
-    /// Notes that a message of the topic was given this wait.
+    /// Records that a message of the topic now waits in the table, and what for.
     pub fn add(&self, topic: &Arc<str>, wait: &Wait, is_held_back: bool) {
         let mut topics = self.topics.lock();
         let topic = topics.entry(topic.clone()).or_insert_with(Topic::new);
-        match is_held_back {
-            true => topic.held_back.add(wait.cause, now() + Duration::from_millis(wait.delay_ms)),
-            false => topic.retries.add(wait, now()),
+        if is_held_back {
+            topic.held_back.add(wait.cause, now() + Duration::from_millis(wait.delay_ms));
+        } else {
+            topic.retries.add(wait, now());
         }
         self.saw_messages();
         self.has_work.notify_one();
     }
 
-    /// Reads the first page of each topic, so that a single run knows what an earlier one has held back.
-    pub async fn look_once(&self) -> Result<(), StoreError> {
+    /// Reads the first page of each topic, so that `run --once` knows which messages an earlier run
+    /// has held back.
+    pub async fn discover_once(&self) -> Result<(), StoreError> {
         let woken = Notify::new();
-        let live = self.read(Vec::new(), Scan::Full, &woken).await?;
+        let live = self.read_and_wake(Vec::new(), Scan::Full, &woken).await?;
         for _ in 0..live.div_ceil(TOPICS_AT_ONCE) {
-            self.read(self.next_pages(), Scan::Quick, &woken).await?;
+            self.read_and_wake(self.next_pages(), Scan::Quick, &woken).await?;
         }
         self.has_work.notify_one();
         Ok(())
     }
 
-    /// Returns whether a single run has to wait for held-back messages.
-    pub fn has_held_back(&self) -> bool {
+    /// Returns whether `run --once` has to keep running for held-back messages.
+    pub fn must_wait_for_held_back(&self) -> bool {
         let is_awaited = |topic: &str, cause| {
-            self.plugins.route(topic).is_some_and(|route| !self.room(&route.plugin, cause).is_refused)
+            self.plugins.route(topic).is_some_and(|route| !self.line_room(&route.plugin, cause).is_refused)
         };
         self.until == Until::NothingIsDue
             && self
@@ -148,9 +165,10 @@ impl Waker {
                 .any(|(name, topic)| topic.held_back.causes().any(|cause| is_awaited(name, cause)))
     }
 
-    /// A single run leaves retries that would only be refused again, or it would last as long as the outage.
-    fn room(&self, plugin: &str, cause: Dependency) -> LineRoom {
-        match (self.room)(plugin, cause) {
+    /// Returns the room for a plugin's held-back messages that wait for `cause`. `run --once` wakes
+    /// no retries that would only be refused again, or it would last as long as the outage.
+    fn line_room(&self, plugin: &str, cause: Dependency) -> LineRoom {
+        match (self.read_line_room)(plugin, cause) {
             room if room.is_refused && self.until == Until::NothingIsDue => LineRoom { calls: Some(0), ..room },
             room => room,
         }
@@ -162,51 +180,54 @@ impl Waker {
         let mut next_discovery = running_since;
         loop {
             let started = now();
-            let discovers = self.has_messages.load(Relaxed) && started >= next_discovery;
+            let is_discovery_due = self.has_messages.load(Relaxed) && started >= next_discovery;
             let pages = self.next_pages();
-            let is_holding = self.topics.lock().values().any(|topic| !topic.held_back.is_idle());
-            let mut pause = if is_holding { PAGE_EVERY } else { LOOK_EVERY };
-            if discovers || !pages.is_empty() {
-                // A quick scan also lists empty topics, each of which would get a survey.
-                let scan = if discovers { Scan::Full } else { Scan::Quick };
-                let read = self.read(pages, scan, &woken).await;
+            let has_held_back = self.topics.lock().values().any(|topic| !topic.held_back.is_idle());
+            let mut delay = if has_held_back { PAGE_EVERY } else { CHECK_CAUSES_EVERY };
+            if is_discovery_due || !pages.is_empty() {
+                // A discovery needs a full scan. A quick one also lists empty topics, and each of
+                // those would then be searched for waiting messages.
+                let scan = if is_discovery_due { Scan::Full } else { Scan::Quick };
+                let result = self.read_and_wake(pages, scan, &woken).await;
                 let took = now() - started;
-                pause = (4 * took).clamp(PAGE_EVERY, DRAIN_WAIT_MAX);
-                match &read {
+                delay = (4 * took).clamp(PAGE_EVERY, DRAIN_WAIT_MAX);
+                match &result {
                     Ok(_) => outage.over(),
-                    Err(error) => pause = pause.max(outage.note(error)),
+                    Err(error) => delay = delay.max(outage.note(error)),
                 }
-                if discovers {
-                    // A search that keeps timing out must leave time for the pages.
-                    let interval = if read.is_ok() { started - running_since } else { 2 * took };
-                    next_discovery = now() + interval.clamp(DISCOVER_EVERY.0, DISCOVER_EVERY.1);
+                if is_discovery_due {
+                    // A discovery that keeps timing out must leave time for reading the pages.
+                    let interval = if result.is_ok() { started - running_since } else { 2 * took };
+                    next_discovery = now() + interval.clamp(DISCOVER_EVERY_MIN, SWEEP_EVERY_MAX);
                 }
             }
             let is_idle = !self.has_messages.load(Relaxed) && self.topics.lock().is_empty();
-            let wait = async { if is_idle { self.has_work.notified().await } else { sleep(pause).await } };
+            let wait = async { if is_idle { self.has_work.notified().await } else { sleep(delay).await } };
             if end.run_until_cancelled(wait).await.is_none() {
                 return;
             }
         }
     }
 
-    fn next_pages(&self) -> Vec<Pages> {
+    /// Returns the pages to read in this round.
+    fn next_pages(&self) -> Vec<TopicPages> {
         let mut topics = self.topics.lock();
         let mut pages = Vec::new();
         for (name, topic) in topics.iter_mut() {
             let Some(route) = self.plugins.route(name) else {
-                topic.held_back = HeldTopic::default();
+                topic.held_back = HeldBackTopic::default();
                 continue;
             };
             topic.retries.serve(&route.plugin, self.plugins.digest(name).as_ref(), now());
             let wants_retries = self.wakes_retries() && topic.retries.wants_page(&mut self.outages.lock(), now());
-            // The version that chose the delay may have allowed a longer one.
+            // The plugin version that chose a retry's delay may have allowed a longer one than this
+            // version does.
             let retries =
                 wants_retries.then(|| (topic.retries.position(), route.policy.backoff.max.max(Backoff::default().max)));
-            let held_back = topic.held_back.next_read(&|cause| self.room(&route.plugin, cause), now());
+            let held_back = topic.held_back.next_request(&|cause| self.line_room(&route.plugin, cause), now());
             if retries.is_some() || held_back.is_some() {
                 let Topic { chosen_at, draining_until, .. } = *topic;
-                pages.push(Pages {
+                pages.push(TopicPages {
                     topic: name.clone(),
                     plugin: route.plugin,
                     retries,
@@ -218,32 +239,37 @@ impl Waker {
         }
         pages.sort_by_key(|pages| pages.chosen_at);
         pages.truncate(TOPICS_AT_ONCE);
-        for Pages { topic, .. } in &pages {
+        for TopicPages { topic, .. } in &pages {
             topics.entry(topic.clone()).and_modify(|topic| topic.chosen_at = now());
         }
         pages
     }
 
-    /// Returns how many topics are live.
-    async fn read(&self, pages: Vec<Pages>, scan: Scan, woken: &Notify) -> Result<usize, StoreError> {
+    /// Reads the pages, and wakes the messages that are chosen from them. With a full scan, it also
+    /// discovers topics. Returns how many topics are *live*: not paused, and with unfinished
+    /// messages.
+    async fn read_and_wake(&self, all_pages: Vec<TopicPages>, scan: Scan, woken: &Notify) -> Result<usize, StoreError> {
         let live = self.store.live_topics(scan).await?;
         let due_ms = BTreeMap::from_iter(live.iter().map(|(due_ms, topic)| (topic.as_str(), *due_ms)));
-        for pages in pages {
+        for pages in all_pages {
             let due_ms = due_ms.get(&*pages.topic);
+            // If the topic has had a due message for a while, the messages that were last woken may
+            // not have been claimed yet.
             let is_behind = due_ms.is_some_and(|due_ms| *due_ms >= PAGE_EVERY.as_millis() as i64 / 2);
             if is_behind && now() < pages.draining_until {
                 continue;
             }
-            let chosen = self.choose(&pages, due_ms.is_some()).await?;
+            let chosen = self.read_pages(&pages, due_ms.is_some()).await?;
             if !chosen.is_empty() {
-                // The sweep of retries starts anew, since it has passed messages that could not be woken.
-                let forget = |_: &_| {
+                // If waking fails, the pass through the retries starts again, since it has gone
+                // past messages that were not woken.
+                let restart_retries = |_: &_| {
                     self.topics
                         .lock()
                         .entry(pages.topic.clone())
-                        .and_modify(|topic| topic.retries = Sleepers::new(now()));
+                        .and_modify(|topic| topic.retries = EarlyRetries::new(now()));
                 };
-                self.store.wake(&pages.topic, &chosen).await.inspect_err(forget)?;
+                self.store.wake(&pages.topic, &chosen).await.inspect_err(restart_retries)?;
                 woken.notify_one();
             }
         }
@@ -261,33 +287,35 @@ impl Waker {
         Ok(live.len())
     }
 
-    /// Reads a topic's pages, and returns the messages to wake. A paused topic isn't live, and its messages stay where they are.
-    async fn choose(&self, pages: &Pages, is_live: bool) -> Result<Vec<Position>, StoreError> {
-        let read = async |kind, after, within| match is_live {
-            true => self.store.waiting(kind, SleeperPage { topic: &pages.topic, after, within, limit: PAGE }).await,
+    /// Reads a topic's pages, and returns the messages to wake. A topic that isn't live, such as a
+    /// paused one, is treated as empty, so its messages stay as they are.
+    async fn read_pages(&self, pages: &TopicPages, is_live: bool) -> Result<Vec<Position>, StoreError> {
+        let read_page = async |kind, after, within| match is_live {
+            true => self.store.waiting(kind, SleeperPage { topic: &pages.topic, after, within, limit: PAGE_SIZE }).await,
             false => Ok(WaitingPage::default()),
         };
         let mut retries = None;
         if let Some((after, within)) = pages.retries {
-            retries = Some(read(Waiting::Failed, after, within).await?);
+            retries = Some(read_page(Waiting::Failed, after, within).await?);
         }
         let mut held_back = None;
-        if let Some(asked) = pages.held_back {
-            held_back = Some((asked, read(Waiting::HeldBack, asked.after, HOLD_MAX).await?));
+        if let Some(request) = pages.held_back {
+            held_back = Some((request, read_page(Waiting::HeldBack, request.after, HOLD_MAX).await?));
         }
 
         let mut topics = self.topics.lock();
         let topic = topics.entry(pages.topic.clone()).or_insert_with(Topic::new);
         let mut chosen = Vec::new();
         if let Some(WaitingPage { mut messages, next }) = retries {
-            // The sweep continues after the last message that it is given.
-            messages.extend(next.map(|position| Sleeper { position, last: None }));
+            // The next page of retries starts after the last message in this list, so add a
+            // placeholder for the end of this page.
+            messages.extend(next.map(|position| DelayedMessage { position, last: None }));
             chosen = topic.retries.choose(&messages, next.is_none(), &mut self.outages.lock(), now());
         }
-        if let Some((asked, page)) = held_back {
-            chosen.extend(topic.held_back.choose(asked, &page, &|cause| self.room(&pages.plugin, cause), now()));
+        if let Some((request, page)) = held_back {
+            chosen.extend(topic.held_back.choose_to_wake(request, &page, &|cause| self.line_room(&pages.plugin, cause), now()));
         }
-        let drain_wait = if pages.held_back.is_some() { HELD_DRAIN_WAIT_MAX } else { DRAIN_WAIT_MAX };
+        let drain_wait = if pages.held_back.is_some() { HELD_BACK_DRAIN_WAIT_MAX } else { DRAIN_WAIT_MAX };
         topic.draining_until = if chosen.len() > 1 { now() + drain_wait } else { now() };
         Ok(chosen)
     }

@@ -14,32 +14,33 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
 
-use super::batch::Batch;
+use super::result_batch::ResultBatch;
 
 type Claims = Vec<(Claim, Previous)>;
 
-/// The claim that goes with a batch of results.
+/// A claim that runs in a settle's transaction. It takes *successors*: the next messages of the
+/// ordered keys that the settle frees.
 pub struct SuccessorClaim {
     pub successors: Successors,
     /// Starts the messages that were claimed.
     pub start: Box<dyn FnOnce(Claims) + Send>,
 }
 
-/// Runs one statement at a time.
+/// Writes batches of results, one statement at a time.
 pub struct Writer {
     pub store: Arc<dyn DeliveryStore>,
     pub outage: Outage,
     /// Notified when a written result makes a message or a key due later.
-    retry: Arc<Notify>,
+    due_time_changed: Arc<Notify>,
 }
 
 impl Writer {
-    pub fn new(outage: Outage, store: Arc<dyn DeliveryStore>, retry: Arc<Notify>) -> Self {
-        Writer { store, outage, retry }
+    pub fn new(outage: Outage, store: Arc<dyn DeliveryStore>, due_time_changed: Arc<Notify>) -> Self {
+        Writer { store, outage, due_time_changed }
     }
 
     /// Retries until every result is written or has expired. Returns the batch if a row is locked or rejected.
-    pub async fn write(&mut self, mut batch: Batch) -> Option<Batch> {
+    pub async fn write(&mut self, mut batch: ResultBatch) -> Option<ResultBatch> {
         while !batch.settlements.is_empty() {
             match self.try_once(&batch).await {
                 Ok(()) => return None,
@@ -55,9 +56,9 @@ impl Writer {
     }
 
     /// Like [`Writer::write`], but its first try also claims successors.
-    pub async fn write_and_claim(&mut self, mut batch: Batch, claim: SuccessorClaim) -> Option<Batch> {
+    pub async fn write_and_claim(&mut self, mut batch: ResultBatch, claim: SuccessorClaim) -> Option<ResultBatch> {
         let SuccessorClaim { successors, start } = claim;
-        let error = match self.try_claiming(&batch, Some(&successors)).await {
+        let error = match self.try_once_with_successors(&batch, Some(&successors)).await {
             Ok(claims) => {
                 start(claims);
                 return None;
@@ -76,7 +77,8 @@ impl Writer {
         unwritten
     }
 
-    /// A try whose result is unknown may have claimed messages, whose keys would wait until those leases expire.
+    /// Undoes the claim of a try whose response was lost. It may have claimed successors, whose
+    /// keys would otherwise wait until those leases expire.
     async fn release_successors(&mut self, successors: &Successors, lease_ends_at: Instant) {
         while Instant::now() < lease_ends_at
             && let Err(error) = self.store.release_successors(successors).await
@@ -88,23 +90,25 @@ impl Writer {
         }
     }
 
-    pub async fn try_once(&mut self, batch: &Batch) -> Result<(), StoreError> {
-        self.try_claiming(batch, None).await.map(drop)
+    pub async fn try_once(&mut self, batch: &ResultBatch) -> Result<(), StoreError> {
+        self.try_once_with_successors(batch, None).await.map(drop)
     }
 
-    async fn try_claiming(&mut self, batch: &Batch, successors: Option<&Successors>) -> Result<Claims, StoreError> {
+    /// Runs the statement once, and returns the successors that it has claimed.
+    async fn try_once_with_successors(&mut self, batch: &ResultBatch, successors: Option<&Successors>) -> Result<Claims, StoreError> {
         let Settled { statuses, successors } = batch.write(&*self.store, successors).await?;
         self.outage.over();
         count_lost(&batch.settlements, &statuses, batch.may_be_written);
         if batch.notes.values().any(|note| !note.events.is_empty()) || batch.settlements.iter().any(schedules_work) {
-            self.retry.notify_one();
+            self.due_time_changed.notify_one();
         }
         Ok(successors)
     }
 }
 
-/// Returns whether the settlement makes something due later. The relay then has to ask when, since due times use the
-/// database's clock.
+/// Returns whether the settlement makes something due: a retry, a key after its pause, or a
+/// follow-up. The delivery loop then has to ask the database for the next due time, since those use
+/// the database's clock.
 fn schedules_work(settlement: &Settlement) -> bool {
     let is_retried = matches!(settlement.transition, Transition::Pending { .. } | Transition::Released { .. });
     is_retried || !settlement.rest.time.is_zero() || !settlement.published().is_empty()

@@ -1,4 +1,7 @@
-//! Decides when a background task runs next. With thousands of outboxes, the tasks of an idle one must cost nothing.
+//! Decides when a periodic background task runs its next pass.
+//!
+//! With thousands of outboxes, the tasks of an idle one must cost nothing. So a task that has
+//! finished its work can skip passes until there is [`Activity`] in its outbox.
 
 use std::time::Duration;
 
@@ -13,11 +16,12 @@ use tokio_util::sync::CancellationToken;
 pub struct Activity(watch::Sender<()>);
 
 impl Activity {
+    /// Records activity, so that the tasks run their next pass.
     pub fn note(&self) {
         self.0.send_replace(());
     }
 
-    /// Returns a cadence that skips passes while nothing is noted.
+    /// Returns a cadence that skips passes while there is no activity.
     pub fn cadence(&self, end: CancellationToken) -> Cadence {
         Cadence { activity: Some(self.0.subscribe()), ..end.into() }
     }
@@ -25,9 +29,10 @@ impl Activity {
 
 /// The waits between the passes of one task.
 pub struct Cadence {
+    /// Cancelled when the task must end.
     pub end: CancellationToken,
     activity: Option<watch::Receiver<()>>,
-    /// Where the task reports that it fails.
+    /// The list of problems to which the task adds its failures.
     #[doc(hidden)]
     pub reports: Reports,
 }
@@ -40,8 +45,8 @@ impl From<CancellationToken> for Cadence {
 }
 
 impl Cadence {
-    /// Waits for `pause`. If the last pass `is_done`, it also waits for activity since that pass started. Returns false
-    /// if the task must end.
+    /// Waits for `pause`. If the last pass left no work (`is_done`), it then also waits until there
+    /// has been activity since that pass started. Returns false if the task must end.
     pub async fn next(&mut self, pause: Duration, is_done: bool) -> bool {
         let Cadence { end, activity, .. } = self;
         let wait = async {
@@ -54,12 +59,14 @@ impl Cadence {
         end.run_until_cancelled(wait).await.unwrap_or(false)
     }
 
-    /// Makes the outage of a periodic task. `kind` is that of its problem.
+    /// Returns an [`Outage`] that logs the task's failures, and lists them as a problem of this
+    /// `kind`. `doing` starts the log lines, for example "purging".
     #[doc(hidden)]
     pub fn outage(&self, kind: &'static str, doing: &str) -> Outage {
         Outage::reported(self.reports.add(kind), doing)
     }
 
+    /// Returns whether the task sleeps while its outbox is idle.
     pub fn skips_passes(&self) -> bool {
         self.activity.is_some()
     }

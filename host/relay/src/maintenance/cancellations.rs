@@ -1,4 +1,8 @@
 //! Completes the cancellations that producers record, and purges old replace keys.
+//!
+//! A producer that cancels messages deletes the waiting ones itself, and records the cancellation.
+//! The relay does the rest: it deletes messages that were in flight, frees their keys, and passes
+//! the cancellation on to their copies.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,8 +22,8 @@ const PAUSE_MIN: Duration = Duration::from_millis(50);
 const REPLACE_KEY_RETENTION: Duration = Duration::from_secs(7 * 24 * 3600);
 const PURGE_EVERY: Duration = Duration::from_secs(600);
 
-/// Completes cancellations until `end` is cancelled, at least once per `poll_interval`. An ordered key waits for this after
-/// its head is cancelled.
+/// Completes cancellations until `end` is cancelled, at least once per `poll_interval`. If the
+/// first message of an ordered key is cancelled, the key's other messages wait for this.
 pub async fn complete_until(store: Arc<dyn OutboxAdmin>, poll_interval: Duration, end: impl Into<Cadence>) {
     let mut cadence: Cadence = end.into();
     let mut outage = cadence.outage("cancellations", "completing cancellations");
@@ -41,7 +45,9 @@ pub async fn complete_until(store: Arc<dyn OutboxAdmin>, poll_interval: Duration
     }
 }
 
-/// A pass may read a large backlog of copies, so passes take at most a fifth of the time unless they fall behind.
+/// Returns the delay before the next pass. It doubles while there is nothing to do, and is zero
+/// after a full batch. Otherwise it keeps passes to a fifth of the time, because each may read a
+/// large backlog of copies.
 fn next_pause(completed: u64, took: Duration, last_pause: Duration) -> Duration {
     match completed {
         0 => last_pause.saturating_mul(2).max(PAUSE_MIN),
@@ -52,14 +58,14 @@ fn next_pause(completed: u64, took: Duration, last_pause: Duration) -> Duration 
 
 /// Completes the cancellations that can be completed now, and returns how many.
 pub async fn complete(store: &dyn OutboxAdmin, end: &CancellationToken) -> Result<u64, StoreError> {
-    let mut all = 0;
+    let mut total = 0;
     while !end.is_cancelled() {
         match store.complete_cancellations(BATCH).await? {
             0 => break,
-            completed => all += completed,
+            completed => total += completed,
         }
     }
-    Ok(all)
+    Ok(total)
 }
 
 /// Purges old replace keys every few minutes until `end` is cancelled.
@@ -67,6 +73,7 @@ pub async fn purge_replace_keys_until(store: Arc<dyn OutboxAdmin>, end: impl Int
     let mut cadence: Cadence = end.into();
     let mut outage = cadence.outage("retention", "purging replace keys");
     let mut pause = PURGE_EVERY;
+    // A shorter pause means that the last pass has left work.
     while cadence.next(pause, pause == PURGE_EVERY).await {
         pause = PURGE_EVERY;
         let purged = match store.schema().await {

@@ -28,32 +28,32 @@ impl Default for Retention {
 /// The most rows in one statement.
 pub(super) const BATCH: u32 = 1000;
 /// The interval between purges.
-pub(super) const EVERY: Duration = Duration::from_secs(60);
+pub(super) const PURGE_EVERY: Duration = Duration::from_secs(60);
 /// The delay after a failure.
 pub(super) const RETRY_AFTER: Duration = Duration::from_secs(10);
 /// The delay between batches, which keeps a purge from starving claims and settles.
-pub(super) const PAUSE: Duration = Duration::from_millis(50);
+pub(super) const BATCH_DELAY: Duration = Duration::from_millis(50);
 
 /// Purges every minute until `end` is cancelled. A change to `retention` applies from the next purge.
 pub async fn purge_until(store: Arc<dyn OutboxAdmin>, retention: Arc<ArcSwap<Retention>>, end: impl Into<Cadence>) {
     let mut cadence: Cadence = end.into();
     let mut outage = cadence.outage("retention", "purging");
     loop {
-        let mut wait = EVERY;
+        let mut wait = PURGE_EVERY;
         let mut result = Ok(());
         let retention = **retention.load();
-        for (state, kept) in [(Finished::Delivered, retention.delivered), (Finished::Dead, retention.dead)] {
-            let Some(older_than) = kept else { continue };
+        for (state, period) in [(Finished::Delivered, retention.delivered), (Finished::Dead, retention.dead)] {
+            let Some(older_than) = period else { continue };
             match store.purge(state, older_than, BATCH).await {
                 Ok(0) => {}
                 Ok(purged) => {
                     info!(
                         "purged {purged} messages that were {} for more than {}",
-                        word(state),
+                        state_name(state),
                         humantime::format_duration(older_than)
                     );
                     if purged >= u64::from(BATCH) {
-                        wait = PAUSE;
+                        wait = BATCH_DELAY;
                     }
                 }
                 Err(error) => {
@@ -63,13 +63,14 @@ pub async fn purge_until(store: Arc<dyn OutboxAdmin>, retention: Arc<ArcSwap<Ret
             }
         }
         outage.track(&result);
-        if !cadence.next(wait, wait == EVERY).await {
+        // A shorter wait means that this pass has left work.
+        if !cadence.next(wait, wait == PURGE_EVERY).await {
             return;
         }
     }
 }
 
-pub(super) fn word(state: Finished) -> &'static str {
+pub(super) fn state_name(state: Finished) -> &'static str {
     match state {
         Finished::Delivered => State::Delivered.as_str(),
         Finished::Dead => State::Dead.as_str(),
@@ -88,7 +89,7 @@ mod tests {
     /// Longer than any wait between two rounds.
     const ROUND: Duration = Duration::from_secs(61);
 
-    async fn delivered() -> Arc<MemoryStore> {
+    async fn store_with_a_delivered_message() -> Arc<MemoryStore> {
         let store = Arc::new(MemoryStore::default());
         store.put(MemoryMessage { topic: "a".into(), payload: b"{}".to_vec(), ..MemoryMessage::default() });
         let lanes = [Lane::new("a", 1, Order::None)];
@@ -99,17 +100,17 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_retention_that_changes_counts_from_the_next_round_on() {
-        let store = delivered().await;
-        let kept = |delivered| Retention { delivered, dead: None };
-        let retention = Arc::new(ArcSwap::from_pointee(kept(None)));
+    async fn a_changed_retention_applies_from_the_next_purge() {
+        let store = store_with_a_delivered_message().await;
+        let retention_of = |delivered| Retention { delivered, dead: None };
+        let retention = Arc::new(ArcSwap::from_pointee(retention_of(None)));
         let end = CancellationToken::new();
         let purger = tokio::spawn(purge_until(store.clone(), retention.clone(), end.clone()));
         let rows = async || store.list(&MessageFilter::default(), None, 10).await.unwrap().len();
 
         sleep(ROUND).await;
-        assert_eq!(rows().await, 1, "for ever");
-        retention.store(Arc::new(kept(Some(Duration::from_secs(1)))));
+        assert_eq!(rows().await, 1, "kept forever");
+        retention.store(Arc::new(retention_of(Some(Duration::from_secs(1)))));
         sleep(ROUND).await;
         assert_eq!(rows().await, 0);
 

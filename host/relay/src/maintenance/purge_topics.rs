@@ -1,8 +1,11 @@
-//! Deletes finished messages by the rules of `[retention.topics]`.
+//! Deletes finished messages by the rules of `[retention.topics]`, which give each topic its own
+//! retention period.
 //!
-//! No index has both the topic and the time, so this pages through the index of the time. Each minute it reads only the
-//! messages that have just reached one of the periods. A slow sweep beside that finds the rest: older ones, and those that
-//! were locked or blocked their key.
+//! No index has both the topic and the time, so this pages through the index of the time, and
+//! checks each message's topic. Two loops do that. One runs every minute, and reads only the
+//! messages whose age has just reached one of the periods. The other is a slow *sweep* that finds
+//! the rest: older messages, and those that couldn't be deleted because they were locked or blocked
+//! their key.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -17,7 +20,7 @@ use tokio::time::{Instant, sleep};
 use tracing::info;
 
 use super::cadence::Cadence;
-use super::purge::{BATCH, EVERY, PAUSE, word};
+use super::purge::{BATCH, BATCH_DELAY, PURGE_EVERY, state_name};
 
 const STATES: [Finished; 2] = [Finished::Delivered, Finished::Dead];
 
@@ -30,7 +33,7 @@ const COMMIT_DELAY_MAX: Duration = Duration::from_secs(15);
 /// Purges until `end` is cancelled. A change of the rules applies from the next page.
 pub async fn purge_until(store: Arc<dyn OutboxAdmin>, rules: Arc<ArcSwap<TopicRetention>>, end: impl Into<Cadence>) {
     let purger = Purger { store, rules, cadence: end.into() };
-    tokio::join!(purger.keep_up(), purger.keep_sweeping());
+    tokio::join!(purger.purge_every_minute(), purger.sweep_periodically());
 }
 
 struct Purger {
@@ -40,10 +43,11 @@ struct Purger {
 }
 
 impl Purger {
-    async fn keep_up(&self) {
+    /// Purges the messages that have expired since the last pass, every minute.
+    async fn purge_every_minute(&self) {
         let mut outage = self.cadence.outage("retention", "purging by topic");
         let mut done_until = Instant::now();
-        while self.wait(EVERY).await {
+        while self.wait(PURGE_EVERY).await {
             let started = Instant::now();
             match self.purge_expired_since(done_until).await {
                 Ok(()) => {
@@ -55,6 +59,7 @@ impl Purger {
         }
     }
 
+    /// Purges the messages whose age has reached one of the periods after `since`.
     async fn purge_expired_since(&self, since: Instant) -> Result<(), StoreError> {
         for state in STATES {
             for period in self.periods(state).distinct() {
@@ -64,26 +69,28 @@ impl Purger {
         Ok(())
     }
 
-    async fn keep_sweeping(&self) {
+    /// Sweeps at the start, whenever the rules are reloaded, and every few hours.
+    async fn sweep_periodically(&self) {
         let mut outage = self.cadence.outage("retention", "purging old messages by topic");
-        let mut swept: Option<(Arc<TopicRetention>, Instant)> = None;
+        let mut last_sweep: Option<(Arc<TopicRetention>, Instant)> = None;
         loop {
             let rules = self.rules.load_full();
-            if swept.as_ref().is_none_or(|(by, at)| !Arc::ptr_eq(by, &rules) || at.elapsed() >= SWEEP_EVERY) {
+            if last_sweep.as_ref().is_none_or(|(swept_rules, at)| !Arc::ptr_eq(swept_rules, &rules) || at.elapsed() >= SWEEP_EVERY) {
                 match self.sweep().await {
                     Ok(()) => {
                         outage.over();
-                        swept = Some((rules, Instant::now()));
+                        last_sweep = Some((rules, Instant::now()));
                     }
                     Err(error) => _ = outage.note(&error),
                 }
             }
-            if !self.wait(EVERY).await {
+            if !self.wait(PURGE_EVERY).await {
                 return;
             }
         }
     }
 
+    /// Checks every finished message that is older than the shortest period.
     async fn sweep(&self) -> Result<(), StoreError> {
         for state in STATES {
             if let Some(shortest) = self.periods(state).distinct().pop_first() {
@@ -93,6 +100,8 @@ impl Purger {
         Ok(())
     }
 
+    /// Reads the messages whose age is within `ages`, and deletes those that are older than their
+    /// topic's period.
     async fn purge(&self, state: Finished, mut ages: RangeInclusive<Duration>) -> Result<(), StoreError> {
         let store = self.store.contents()?;
         let mut last = None;
@@ -102,7 +111,7 @@ impl Purger {
             for (period, ids) in expired(&page, &self.periods(state)) {
                 purged += store.purge_ids(&ids, state, period).await?;
             }
-            if page.len() < BATCH as usize || !self.wait(PAUSE).await {
+            if page.len() < BATCH as usize || !self.wait(BATCH_DELAY).await {
                 break;
             }
             last = page.pop();
@@ -110,7 +119,7 @@ impl Purger {
             ages = *ages.start()..=Duration::MAX;
         }
         if purged > 0 {
-            info!("purged {purged} {} messages by [retention.topics]", word(state));
+            info!("purged {purged} {} messages by [retention.topics]", state_name(state));
         }
         Ok(())
     }
@@ -126,7 +135,7 @@ impl Purger {
     }
 }
 
-/// Groups the messages that have outlived their period by that period.
+/// Returns the messages that are older than their topic's period, grouped by that period.
 fn expired(page: &[FinishedMessage], periods: &Periods) -> BTreeMap<Duration, Vec<MessageId>> {
     let mut expired = BTreeMap::<_, Vec<_>>::new();
     for message in page {

@@ -1,4 +1,5 @@
-//! Releases messages that were held for their key when their topic is no longer ordered or limited by key.
+//! Frees the messages that were held for their key, once their topic is no longer ordered or
+//! limited by key. They would otherwise keep waiting for the key's other messages.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,7 +19,7 @@ const BATCH: u32 = 1000;
 const BATCHES_MAX: u32 = 100;
 const EVERY: Duration = Duration::from_secs(5);
 
-/// Checks for such topics every few seconds until `end` is cancelled.
+/// Runs [`unorder`] every few seconds until `end` is cancelled.
 pub async fn unorder_until(store: Arc<dyn OutboxAdmin>, handlers: Arc<dyn Handlers>, end: impl Into<Cadence>) {
     let mut cadence: Cadence = end.into();
     let mut outage = cadence.outage("keys", "releasing messages that were held for their key");
@@ -32,24 +33,25 @@ pub async fn unorder_until(store: Arc<dyn OutboxAdmin>, handlers: Arc<dyn Handle
     }
 }
 
-/// Runs one pass and returns the number of changed rows. Unrouted topics are skipped: their messages wait anyway, and
-/// their plugin may return with ordering.
+/// Frees the held messages of all topics that are no longer ordered or limited by key, and returns
+/// the number of changed rows. Unrouted topics are skipped: their messages wait anyway, and their
+/// plugin may return with ordering.
 pub async fn unorder(
     store: &dyn OutboxAdmin,
     handlers: &dyn Handlers,
     end: &CancellationToken,
 ) -> Result<u64, StoreError> {
-    let mut all = 0;
-    let unordered = |topic: &String| handlers.route(topic).is_some_and(|route| route.order == Order::None);
-    for topic in store.ordered_topics().await?.into_iter().filter(unordered) {
+    let mut total = 0;
+    let is_unordered = |topic: &String| handlers.route(topic).is_some_and(|route| route.order == Order::None);
+    for topic in store.ordered_topics().await?.into_iter().filter(is_unordered) {
         let mut changed = 0;
         for _ in 0..BATCHES_MAX {
-            match end.is_cancelled() {
-                true => break,
-                false => match store.unorder(&topic, BATCH).await? {
-                    0 => break,
-                    some => changed += some,
-                },
+            if end.is_cancelled() {
+                break;
+            }
+            match store.unorder(&topic, BATCH).await? {
+                0 => break,
+                rows => changed += rows,
             }
         }
         if changed > 0 {
@@ -57,7 +59,7 @@ pub async fn unorder(
                 "topic {topic:?} is no longer ordered or limited by key: the messages that were held for their key are released"
             );
         }
-        all += changed;
+        total += changed;
     }
-    Ok(all)
+    Ok(total)
 }

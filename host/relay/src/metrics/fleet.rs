@@ -1,4 +1,5 @@
-//! The metrics of a relay with several outboxes. One task exports the gauges of all, because some share a label.
+//! The gauges of a relay with several outboxes, which is called a fleet. One task exports the
+//! gauges of all outboxes, because outboxes that share an `outbox` label have to be added up.
 
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
@@ -17,9 +18,10 @@ use super::labels::{OTHER_TOPICS, OutboxLabels};
 use super::recent::Recent;
 use super::waits::{Ages, export_endpoints};
 
-const EVERY: Duration = Duration::from_secs(5);
+const EXPORT_EVERY: Duration = Duration::from_secs(5);
 
-/// The outboxes whose gauges are exported. An outbox that is not open has no figures.
+/// The outboxes whose gauges are exported. An outbox that is not open has no [`Figures`], and
+/// counts as down.
 #[derive(Default)]
 pub struct FleetMetrics {
     pub(super) labels: Arc<OutboxLabels>,
@@ -33,10 +35,12 @@ pub struct Figures {
     pub store: Arc<dyn OutboxAdmin>,
 }
 
-/// The values of the gauges by `outbox` label. Entries are reset and never removed, since a series can't be.
+/// The values of the gauges by `outbox` label. Entries are reset to zero and never removed, since
+/// the recorder cannot drop a series.
 #[derive(Default)]
 struct Sums(BTreeMap<Arc<str>, Sum>);
 
+/// The totals of the outboxes that share one label.
 #[derive(Default)]
 struct Sum {
     up: u32,
@@ -46,7 +50,8 @@ struct Sum {
     snapshot_age_s: f64,
     endpoints: Option<EndpointCounts>,
     topics: BTreeMap<Arc<str>, (TopicStats, Ages)>,
-    /// The topics that have ever been counted. Of the others, only the lag is known.
+    /// The topics whose messages have ever been counted. For the others, only the age of the oldest
+    /// due message is known.
     counted: HashSet<Arc<str>>,
 }
 
@@ -63,14 +68,15 @@ impl FleetMetrics {
     pub async fn export_until(self: Arc<Self>, handlers: Arc<dyn Handlers>, end: CancellationToken) {
         let mut sums = Sums::default();
         // The first export comes early, when most outboxes have just been opened.
-        let mut pause = EVERY / 5;
+        let mut pause = EXPORT_EVERY / 5;
         while end.run_until_cancelled(sleep(pause)).await.is_some() {
             self.add_up(&mut sums);
             sums.export(&*handlers);
-            pause = EVERY;
+            pause = EXPORT_EVERY;
         }
     }
 
+    /// Resets `sums`, and adds the current figures of every outbox.
     fn add_up(&self, sums: &mut Sums) {
         for sum in sums.0.values_mut() {
             let topics = std::mem::take(&mut sum.topics).into_keys().map(|topic| (topic, Default::default()));
@@ -92,6 +98,8 @@ impl FleetMetrics {
             sum.add(&snapshot, recent, store.listening());
             for stats in &snapshot.topics {
                 let topic = self.labels.topics.label(&stats.topic);
+                // Topics beyond the limit on labels have no gauges, unless one is really named
+                // `other`.
                 if *topic != *OTHER_TOPICS || stats.topic == OTHER_TOPICS {
                     let sum = sums.0.entry(self.labels.outbox_in_topic(name, &topic)).or_default();
                     sum.counted.extend(snapshot.counted_at.map(|_| topic.clone()));
@@ -106,9 +114,10 @@ impl FleetMetrics {
 
 impl Sum {
     fn add(&mut self, snapshot: &Snapshot, recent: &Recent, listening: Listening) {
-        match snapshot.answers() && recent.why_stopped().is_none() {
-            true => self.up += 1,
-            false => self.down += 1,
+        if snapshot.answers() && recent.why_stopped().is_none() {
+            self.up += 1;
+        } else {
+            self.down += 1;
         }
         if listening != Listening::Never {
             self.is_listening = Some(self.is_listening != Some(false) && listening == Listening::Yes);

@@ -1,4 +1,8 @@
-//! Gauges that are read from the database: counts by topic, the listener's state and the oldest snapshot.
+//! Polls the database for the values of gauges, and caches them in a [`Snapshot`].
+//!
+//! It reads the message counts by topic, whether the relay gets notifications, and the oldest open
+//! transaction, which can block vacuum. It also reads each topic's *lag*: how long its oldest due
+//! message has waited.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -17,12 +21,13 @@ use super::waits::{LatestWaits, export_endpoints};
 use crate::maintenance::Cadence;
 
 /// The polling interval.
-const EVERY: Duration = Duration::from_secs(5);
+const POLL_EVERY: Duration = Duration::from_secs(5);
 
 /// The database counts as unavailable if it has not responded for this long.
-const FRESH: Duration = Duration::from_secs(30);
+const UNAVAILABLE_AFTER: Duration = Duration::from_secs(30);
 
-const STALE: Duration = Duration::from_secs(120);
+/// Counts that are older than this are stale.
+const STALE_AFTER: Duration = Duration::from_secs(120);
 
 /// The latest figures from the database. They are cached so that health checks and metrics work during an outage.
 #[derive(Clone, Debug, Default)]
@@ -34,8 +39,9 @@ pub struct Snapshot {
     /// When an operator last changed a topic through this relay.
     pub changed_at: Option<Instant>,
     pub topics: Vec<TopicStats>,
-    /// The oldest open transaction.
+    /// The oldest open transaction, or whatever else holds the oldest database snapshot.
     pub holder: Option<SnapshotHolder>,
+    /// Whether the database notifies this relay of new messages.
     pub listening: Listening,
     /// Whether the store reports an outage by itself. An idle outbox is then not pinged, and its last response stays
     /// valid.
@@ -45,9 +51,9 @@ pub struct Snapshot {
 /// Who exports an outbox's gauges.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Gauges {
-    /// The task that counts, because it is the only outbox.
+    /// The task that polls the outbox exports them, because the relay has no other outbox.
     Own,
-    /// [`super::FleetMetrics`], from the snapshot.
+    /// [`super::FleetMetrics`] exports them, from the [`Snapshot`] of each outbox.
     Fleet,
 }
 
@@ -57,26 +63,29 @@ impl Snapshot {
         self.is_recent() || (self.is_watched && self.answered_at.is_some())
     }
 
-    /// Returns whether the counts are unknown, or too old to trust. Those of an idle outbox stay valid, since it is not polled either.
+    /// Returns whether the counts are unknown, or too old to trust. Their age is measured at the
+    /// database's last response, so those of an idle outbox that is not polled stay valid.
     pub fn is_stale(&self) -> bool {
-        let is_old = |counted_at| self.answered_at.unwrap_or_else(Instant::now) > counted_at + STALE;
+        let is_old = |counted_at| self.answered_at.unwrap_or_else(Instant::now) > counted_at + STALE_AFTER;
+        // An idle outbox that has just become active is pinged first, and counted right after that.
         let may_be_counting =
             self.is_watched && self.answered_at.is_some_and(|at| at.elapsed() < Duration::from_secs(1));
         self.counted_at.is_none_or(|counted_at| is_old(counted_at) && !may_be_counting)
     }
 
-    /// Returns the oldest open transaction. An idle outbox is not asked again, so its transaction may have ended long ago.
+    /// Returns the oldest open transaction, if it was read recently. An idle outbox is not polled,
+    /// so the cached transaction may have ended long ago.
     #[doc(hidden)]
     pub fn current_holder(&self) -> Option<&SnapshotHolder> {
         self.holder.as_ref().filter(|_| self.is_recent())
     }
 
     fn is_recent(&self) -> bool {
-        self.answered_at.is_some_and(|at| at.elapsed() < FRESH)
+        self.answered_at.is_some_and(|at| at.elapsed() < UNAVAILABLE_AFTER)
     }
 }
 
-/// [`count_until`] for a caller that doesn't read the waits.
+/// Like [`count_until`], for a caller that doesn't need the [`LatestWaits`].
 pub async fn watch_until(
     store: Arc<dyn OutboxAdmin>,
     outbox: Arc<dyn OutboxStore>,
@@ -88,8 +97,10 @@ pub async fn watch_until(
     count_until(store, outbox, handlers, latest, Arc::default(), gauges, cadence).await;
 }
 
-/// Polls the topics' counts and waits until `cadence` ends. Slow counts run less often, so that counting takes 1% of
-/// the time, or up to 5% to finish once a minute.
+/// Keeps `latest` and `waits` up to date until `cadence` ends.
+///
+/// If counting the messages is slow, it runs less often, so that it takes 1% of the time. It may
+/// take up to 5% if that is needed to count once a minute.
 pub async fn count_until(
     store: Arc<dyn OutboxAdmin>,
     outbox: Arc<dyn OutboxStore>,
@@ -99,7 +110,7 @@ pub async fn count_until(
     gauges: Gauges,
     mut cadence: Cadence,
 ) {
-    let mut counting = Counting {
+    let mut poller = Poller {
         store,
         outbox,
         handlers,
@@ -115,28 +126,29 @@ pub async fn count_until(
         waits_outage: cadence.outage("counts", "reading the waiting messages and the endpoints"),
         holder_outage: cadence.outage("counts", "looking for old transactions"),
     };
-    let mut count_at = Instant::now();
+    let mut next_count_at = Instant::now();
     loop {
         // Outages are not logged here, because the delivery loop already reports them.
-        let answers = counting.poll().await;
+        let is_available = poller.poll().await;
         let started = Instant::now();
-        let is_done = answers && count_at <= started && counting.count(started).await == Count::Current;
+        let is_done = is_available && next_count_at <= started && poller.count(started).await == Count::Current;
         if is_done {
             let took = started.elapsed();
-            count_at = Instant::now() + (100 * took).min(Duration::from_secs(60)).max(20 * took);
-        } else if answers && count_at > started {
-            counting.read_lag().await;
+            next_count_at = Instant::now() + (100 * took).min(Duration::from_secs(60)).max(20 * took);
+        } else if is_available && next_count_at > started {
+            poller.read_lag().await;
         }
         if gauges == Gauges::Own {
-            gauge!("outboxd_counts_stale").set(u8::from(counting.latest.load().is_stale()));
+            gauge!("outboxd_counts_stale").set(u8::from(poller.latest.load().is_stale()));
         }
-        if !cadence.next(EVERY, is_done && !counting.has_failed).await {
+        if !cadence.next(POLL_EVERY, is_done && !poller.has_failed).await {
             return;
         }
     }
 }
 
-struct Counting {
+/// The state of [`count_until`].
+struct Poller {
     store: Arc<dyn OutboxAdmin>,
     outbox: Arc<dyn OutboxStore>,
     handlers: Arc<dyn Handlers>,
@@ -144,9 +156,10 @@ struct Counting {
     waits: Arc<LatestWaits>,
     gauges: Gauges,
     is_watched: bool,
-    /// A holder of a snapshot whose age is unknown, and when it was first seen.
+    /// If the database can't tell the age of its oldest snapshot: who holds it, and when this relay
+    /// first saw that. The age is then counted from that time.
     holder: Option<(String, Instant)>,
-    /// The last count failed, so an idle outbox is counted again too.
+    /// Whether the last count failed. If so, even an idle outbox is counted again.
     has_failed: bool,
     /// Topics that have gauges.
     exported: HashSet<String>,
@@ -157,6 +170,7 @@ struct Counting {
     holder_outage: Outage,
 }
 
+/// Whether a count can be used.
 #[derive(PartialEq, Eq)]
 enum Count {
     Current,
@@ -164,7 +178,7 @@ enum Count {
     Outdated,
 }
 
-impl Counting {
+impl Poller {
     /// Reads the database's state and returns whether it is reachable. It uses a ping, because counting a large table
     /// can be slow or time out.
     async fn poll(&mut self) -> bool {
@@ -199,6 +213,8 @@ impl Counting {
         answered_at.is_some()
     }
 
+    /// Counts the messages by topic. If that fails, it reads only the lag, and the last counts stay
+    /// in use.
     async fn count(&mut self, started: Instant) -> Count {
         let counted = self.store.bounded_stats().await;
         self.has_failed = counted.is_err();
@@ -206,10 +222,10 @@ impl Counting {
             Ok(topics) => {
                 self.outage.over();
                 if self.gauges == Gauges::Own {
-                    export(&topics, &*self.handlers, &mut self.exported);
+                    export_topics(&topics, &*self.handlers, &mut self.exported);
                 }
                 tell_unrouted(&topics, &*self.handlers, &mut self.unrouted);
-                let count = self.keep(&topics, started);
+                let count = self.store_counts(&topics, started);
                 self.read_waits(&topics).await;
                 count
             }
@@ -221,10 +237,12 @@ impl Counting {
         }
     }
 
-    /// The lag comes from an index, so it stays current while counting is slow or fails.
+    /// Updates only each topic's lag. That comes from an index, so it stays current while counting
+    /// is slow or fails.
     async fn read_lag(&mut self) {
-        // The delivery loop runs the same statement, and reports its failure. A long sweep must not delay the next ping.
-        let Ok(Ok(due)) = timeout(FRESH / 3, self.outbox.due_topics()).await else { return };
+        // Errors are ignored, because the delivery loop runs the same statement and reports them.
+        // The timeout keeps a slow scan from delaying the next ping.
+        let Ok(Ok(due)) = timeout(UNAVAILABLE_AFTER / 3, self.outbox.due_topics()).await else { return };
         self.latest.rcu(|last| with_lag(last, &due.topics));
         if self.gauges == Gauges::Own {
             export_lag(&self.latest.load().topics, &mut self.exported);
@@ -245,16 +263,17 @@ impl Counting {
         *self.waits.lock() = waits;
     }
 
-    fn keep(&self, topics: &[TopicStats], started: Instant) -> Count {
+    /// Stores the counts in the snapshot, unless an operator has changed a topic since counting
+    /// `started`.
+    fn store_counts(&self, topics: &[TopicStats], started: Instant) -> Count {
         let mut is_outdated = false;
         self.latest.rcu(|last| {
             is_outdated = last.changed_at.is_some_and(|changed_at| changed_at >= started);
-            match is_outdated {
-                true => last.clone(),
-                false => {
-                    let counted_at = Some(started);
-                    Arc::new(Snapshot { counted_at, topics: topics.to_vec(), ..Snapshot::clone(last) })
-                }
+            if is_outdated {
+                last.clone()
+            } else {
+                let counted_at = Some(started);
+                Arc::new(Snapshot { counted_at, topics: topics.to_vec(), ..Snapshot::clone(last) })
             }
         });
         if is_outdated { Count::Outdated } else { Count::Current }
@@ -285,8 +304,8 @@ fn export_database(listening: Listening, holder: Option<&SnapshotHolder>) {
     gauge!("outboxd_oldest_snapshot_seconds").set(holder.and_then(|holder| holder.age_s).unwrap_or(0.0));
 }
 
-/// Adds topics to those with their own label, up to [`TOPIC_LABELS_MAX`].
-fn add<'a>(topics: impl Iterator<Item = &'a str>, exported: &mut HashSet<String>) {
+/// Adds topics to those that have gauges, up to [`TOPIC_LABELS_MAX`].
+fn add_exported<'a>(topics: impl Iterator<Item = &'a str>, exported: &mut HashSet<String>) {
     for topic in topics {
         if exported.len() < TOPIC_LABELS_MAX {
             exported.insert(topic.into());
@@ -307,15 +326,15 @@ fn with_lag(last: &Snapshot, due: &[DueTopic]) -> Snapshot {
 }
 
 fn export_lag(topics: &[TopicStats], exported: &mut HashSet<String>) {
-    add(topics.iter().map(|stats| &*stats.topic), exported);
+    add_exported(topics.iter().map(|stats| &*stats.topic), exported);
     for name in exported.iter() {
         let oldest_ms = topics.iter().find(|stats| stats.topic == *name).and_then(|stats| stats.oldest_due_ms);
         gauge!("outboxd_oldest_due_seconds", "topic" => name.clone()).set(oldest_ms.unwrap_or(0) as f64 / 1000.0);
     }
 }
 
-fn export(topics: &[TopicStats], handlers: &dyn Handlers, exported: &mut HashSet<String>) {
-    add(topics.iter().map(|topic| &*topic.topic), exported);
+fn export_topics(topics: &[TopicStats], handlers: &dyn Handlers, exported: &mut HashSet<String>) {
+    add_exported(topics.iter().map(|topic| &*topic.topic), exported);
     for name in exported.iter() {
         let empty = TopicStats::default();
         let stats = topics.iter().find(|topic| topic.topic == *name).unwrap_or(&empty);

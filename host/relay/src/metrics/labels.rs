@@ -1,4 +1,8 @@
-//! Limits the number of topics and outboxes that have their own label.
+//! Limits the number of topics and outboxes that have their own label, so that the number of series
+//! stays bounded.
+//!
+//! An outbox is either configured by name, or *discovered* by an entry of `[outboxes]`. A
+//! discovered outbox is named after its entry, as in `tenants/acme`.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -14,8 +18,8 @@ pub(super) const OUTBOX_LABELS_MAX: usize = 100;
 /// The most pairs of such an outbox and a topic. Each pair has about 40 series.
 const PAIRS_MAX: usize = 1000;
 
-/// The values of the label `outbox`. A configured outbox always has its own. The discovered outboxes past the limits
-/// share their entry's, such as `tenants/*`.
+/// Chooses the values of the label `outbox`. A configured outbox always has its own. The discovered
+/// outboxes beyond the limits share one label per entry, such as `tenants/*`.
 #[derive(Default)]
 pub(super) struct OutboxLabels {
     pub(super) topics: Arc<TopicLabels>,
@@ -48,6 +52,8 @@ impl OutboxLabels {
 }
 
 impl Discovered {
+    /// Returns whether the outbox has its own label, in this topic if one is given. It gets one if
+    /// the limits still allow that.
     fn admits(&mut self, name: &Arc<str>, topic: Option<&Arc<str>>) -> bool {
         if self.topics.len() >= OUTBOX_LABELS_MAX && !self.topics.contains_key(name) {
             return false;

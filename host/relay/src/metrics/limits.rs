@@ -9,8 +9,11 @@ use tokio_util::sync::CancellationToken;
 
 const EXPORT_EVERY: Duration = Duration::from_secs(5);
 
+/// Exports the gauges every few seconds, until `end` is cancelled.
 pub async fn export_limits_until(plugins: Arc<dyn Plugins>, end: CancellationToken) {
-    let mut raised: Vec<Gauge> = Vec::new();
+    // The gauges that were last set to 1. A series can't be removed, so they are set to 0 when they
+    // no longer apply.
+    let mut previous: Vec<Gauge> = Vec::new();
     while end.run_until_cancelled(tokio::time::sleep(EXPORT_EVERY)).await.is_some() {
         let mut current = Vec::new();
         for PluginStatus { plugin, concurrency, waits_for, paced_destinations } in plugins.statuses() {
@@ -24,8 +27,8 @@ pub async fn export_limits_until(plugins: Arc<dyn Plugins>, end: CancellationTok
             }
             gauge!("outboxd_paced_destinations", "plugin" => plugin).set(paced_destinations as f64);
         }
-        raised.iter().for_each(|gauge| gauge.set(0));
+        previous.iter().for_each(|gauge| gauge.set(0));
         current.iter().for_each(|gauge| gauge.set(1));
-        raised = current;
+        previous = current;
     }
 }

@@ -7,7 +7,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use async_trait::async_trait;
 use metrics::{Histogram, Label, counter, histogram};
 use outboxd_core::failure::{Position, Previous};
-use outboxd_core::{Checkpoint, Claim, Held, Lane, LeaseStatus, Reason, RestCause, Settlement, Transition, one_line};
+use outboxd_core::{Checkpoint, Claim, Held, Lane, LeaseStatus, Reason, KeyPauseCause, Settlement, Transition, one_line};
 use outboxd_store::delivery::{Claimed, DeliveryStore, Notes, Scan, Settled, Successors, Waiting, WaitingPage};
 use outboxd_store::{ClaimTerms, Due, SleeperPage, StoreError, Wake};
 
@@ -20,7 +20,7 @@ use super::writes::Statement;
 pub struct Metered {
     inner: Arc<dyn DeliveryStore>,
     topics: Arc<TopicLabels>,
-    /// The outbox's name, if the relay has several.
+    /// If the relay has several outboxes: this one's name, and what chooses its label.
     outbox: Option<(Arc<str>, Arc<OutboxLabels>)>,
     recent: Arc<Recent>,
 }
@@ -29,7 +29,7 @@ pub struct Metered {
 const ERROR_CHARS_MAX: usize = 500;
 
 impl Metered {
-    /// Counts in `recent` too, for the page.
+    /// Wraps a store. Its results are also counted in `recent`, for the admin UI.
     #[doc(hidden)]
     pub fn around(inner: Arc<dyn DeliveryStore>, recent: Arc<Recent>) -> Self {
         Metered { inner, topics: Arc::default(), outbox: None, recent }
@@ -40,13 +40,14 @@ impl Metered {
         Metered { topics: fleet.labels.topics.clone(), outbox: Some((outbox, fleet.labels.clone())), ..self }
     }
 
-    fn labels(&self, topic: &Arc<str>, more: Option<(&'static str, &'static str)>) -> Vec<Label> {
+    /// Returns the labels of a topic's series, followed by the `extra` label.
+    fn labels(&self, topic: &Arc<str>, extra: Option<(&'static str, &'static str)>) -> Vec<Label> {
         let outbox = self.outbox.iter().map(|(name, labels)| Label::new("outbox", labels.outbox_in_topic(name, topic)));
-        let more = more.map(|(name, value)| Label::new(name, value));
-        outbox.chain([Label::new("topic", topic.clone())]).chain(more).collect()
+        let extra = extra.map(|(name, value)| Label::new(name, value));
+        outbox.chain([Label::new("topic", topic.clone())]).chain(extra).collect()
     }
 
-    fn note_claims(&self, claims: &[(Claim, Previous)]) {
+    fn record_claims(&self, claims: &[(Claim, Previous)]) {
         let mut counts: HashMap<&str, u64> = HashMap::new();
         for (claim, _) in claims {
             *counts.entry(&claim.message.topic).or_default() += 1;
@@ -59,7 +60,8 @@ impl Metered {
         }
     }
 
-    fn note(&self, settlements: &[Settlement], notes: &Notes, statuses: &[LeaseStatus]) {
+    /// Counts the results that a statement has written. Those whose lease was lost are left out.
+    fn record_results(&self, settlements: &[Settlement], notes: &Notes, statuses: &[LeaseStatus]) {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         let mut topics: HashMap<&Arc<str>, TopicResults> = HashMap::new();
         for (settlement, status) in settlements.iter().zip(statuses) {
@@ -73,12 +75,12 @@ impl Metered {
             if settlement.transition == Transition::Delivered {
                 let new = || histogram!("outboxd_delivery_seconds", self.labels(&settled.label, None));
                 let since_publish = now.saturating_sub(Duration::from_millis(settlement.created_at_ms));
-                settled.times.get_or_insert_with(new).record(since_publish.as_secs_f64());
+                settled.delivery_times.get_or_insert_with(new).record(since_publish.as_secs_f64());
             }
             settled.routed += u64::from(settlement.routed_copies().is_some());
             self.count_pause(settlement, &settled.label);
             if !notes.get(&settlement.id).is_some_and(|note| note.carryover.held_back) {
-                self.note_failure(settlement, &settled.label, now);
+                self.record_failure(settlement, &settled.label, now);
             }
         }
         for (topic, settled) in topics {
@@ -98,16 +100,17 @@ impl Metered {
         self.recent.activity.note();
     }
 
-    /// Counts the pause that a result brings to its key.
+    /// Counts the pause that a result causes for its key, if any.
     fn count_pause(&self, settlement: &Settlement, topic: &Arc<str>) {
-        // The pause of a message that is given back is not written, and `per_key_rate` pauses a key after each call.
+        // Two kinds are not counted. The pause of a released message is not written, and
+        // `per_key_rate` pauses a key after every call.
         let is_written = !matches!(settlement.transition, Transition::Released { .. });
-        if let Some(cause) = settlement.rest.cause.filter(|cause| is_written && *cause != RestCause::Rate) {
+        if let Some(cause) = settlement.rest.cause.filter(|cause| is_written && *cause != KeyPauseCause::Rate) {
             counter!("outboxd_key_rests_total", self.labels(topic, Some(("cause", cause.as_str())))).increment(1);
         }
     }
 
-    fn note_failure(&self, settlement: &Settlement, topic: &Arc<str>, now: Duration) {
+    fn record_failure(&self, settlement: &Settlement, topic: &Arc<str>, now: Duration) {
         let Some((reason, error)) = settlement.transition.cause() else { return };
         let failure = Failure {
             at_ms: i64::try_from(now.as_millis()).unwrap_or(i64::MAX),
@@ -117,7 +120,8 @@ impl Metered {
             error: one_line(error, ERROR_CHARS_MAX),
         };
         let (status, clues) = (settlement.record.http_status, settlement.record.clues.clone().unwrap_or_default());
-        // The row holds the error in its safe form, and must come to the same cause.
+        // The message's row stores the error in this sanitized and shortened form. The cause must
+        // be the same as one that is derived from that row.
         let cause = outboxd_core::cause(reason.as_str(), &outboxd_core::safe_text(error, 1024), status, &clues);
         self.recent.failed(cause, failure);
         counter!("outboxd_failures_total", self.labels(topic, Some(("reason", reason.as_str())))).increment(1);
@@ -127,18 +131,19 @@ impl Metered {
     }
 }
 
-/// Results of one topic in a statement. They are added up first, since finding a metric costs more than counting.
+/// The results of one topic in a statement. They are added up first, since looking up a metric
+/// costs more than counting.
 struct TopicResults {
     label: Arc<str>,
     results: HashMap<&'static str, u64>,
     /// The delivered messages that were only routed.
     routed: u64,
-    times: Option<Histogram>,
+    delivery_times: Option<Histogram>,
 }
 
 impl TopicResults {
     fn of(label: Arc<str>) -> TopicResults {
-        TopicResults { label, results: HashMap::new(), routed: 0, times: None }
+        TopicResults { label, results: HashMap::new(), routed: 0, delivery_times: None }
     }
 }
 
@@ -194,7 +199,7 @@ impl DeliveryStore for Metered {
 
     async fn claim(&self, lanes: &[Lane], terms: ClaimTerms) -> Result<Claimed, StoreError> {
         let claimed = self.inner.claim(lanes, terms).await;
-        self.recent.writes.note(Statement::Claim, claimed).inspect(|claimed| self.note_claims(&claimed.claims))
+        self.recent.writes.note(Statement::Claim, claimed).inspect(|claimed| self.record_claims(&claimed.claims))
     }
 
     async fn settle(
@@ -205,8 +210,8 @@ impl DeliveryStore for Metered {
     ) -> Result<Settled, StoreError> {
         let settled = self.inner.settle(settlements, notes, successors).await;
         self.recent.writes.note(Statement::Settle, settled).inspect(|settled| {
-            self.note(settlements, notes, &settled.statuses);
-            self.note_claims(&settled.successors);
+            self.record_results(settlements, notes, &settled.statuses);
+            self.record_claims(&settled.successors);
         })
     }
 
@@ -215,7 +220,7 @@ impl DeliveryStore for Metered {
     }
 
     async fn release(&self, released: &[Settlement], notes: &Notes) -> Result<Vec<LeaseStatus>, StoreError> {
-        self.inner.release(released, notes).await.inspect(|statuses| self.note(released, notes, statuses))
+        self.inner.release(released, notes).await.inspect(|statuses| self.record_results(released, notes, statuses))
     }
 
     async fn live_topics(&self, scan: Scan) -> Result<Vec<(i64, String)>, StoreError> {
@@ -236,10 +241,10 @@ impl DeliveryStore for Metered {
 #[cfg(test)]
 mod tests {
     use metrics_exporter_prometheus::PrometheusBuilder;
-    use outboxd_core::{Claim, Order, Rest};
+    use outboxd_core::{Claim, Order, KeyPause};
     use outboxd_store::{MemoryMessage, MemoryStore};
 
-    use outboxd_core::{Lane, Reason, RestCause, Settlement, Transition};
+    use outboxd_core::{Lane, Reason, KeyPauseCause, Settlement, Transition};
     use outboxd_store::OutboxStore;
     use std::sync::Arc;
     use std::time::Duration;
@@ -329,36 +334,36 @@ mod tests {
     }
 
     #[test]
-    fn rests_are_counted_by_their_cause_but_neither_spacing_nor_what_is_given_back() {
+    fn key_pauses_are_counted_by_cause_except_for_rate_limits_and_released_messages() {
         let recorder = PrometheusBuilder::new().build_recorder();
         let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
 
-        metrics::with_local_recorder(&recorder, || runtime.block_on(settle_with_each_cause_of_rest()));
+        metrics::with_local_recorder(&recorder, || runtime.block_on(settle_with_each_cause_of_a_pause()));
 
         let rendered = recorder.handle().render();
-        let rests: Vec<_> = rendered.lines().filter(|line| line.starts_with("outboxd_key_rests_total{")).collect();
-        assert_eq!(rests.len(), 3, "{rendered}");
+        let pauses: Vec<_> = rendered.lines().filter(|line| line.starts_with("outboxd_key_rests_total{")).collect();
+        assert_eq!(pauses.len(), 3, "{rendered}");
         for cause in ["failures", "plugin", "retry-after"] {
             let counted = format!("outboxd_key_rests_total{{topic=\"a\",cause=\"{cause}\"}} 1");
-            assert!(rests.contains(&counted.as_str()), "{counted} is not in {rendered}");
+            assert!(pauses.contains(&counted.as_str()), "{counted} is not in {rendered}");
         }
     }
 
-    async fn settle_with_each_cause_of_rest() {
+    async fn settle_with_each_cause_of_a_pause() {
         let memory = Arc::new(MemoryStore::default());
         let store = Metered::new(memory.clone(), Arc::default());
         let lanes = [Lane::new("a", 1, Order::None)];
         let claim = async |cause| {
             memory.put(MemoryMessage { topic: "a".into(), payload: b"{}".to_vec(), ..MemoryMessage::default() });
             let claim = store.claim(&lanes, Duration::from_secs(30), u32::MAX).await.unwrap().claims.remove(0);
-            let rest = Rest { time: Duration::from_secs(1), cause: Some(cause), failures: None };
+            let rest = KeyPause { time: Duration::from_secs(1), cause: Some(cause), failures: None };
             Settlement { rest, ..settlement(&claim, Transition::Delivered) }
         };
-        for cause in [RestCause::Plugin, RestCause::RetryAfter, RestCause::Failures, RestCause::Rate] {
+        for cause in [KeyPauseCause::Plugin, KeyPauseCause::RetryAfter, KeyPauseCause::Failures, KeyPauseCause::Rate] {
             store.settle(&[claim(cause).await]).await.unwrap();
         }
         let transition =
             Transition::Released { after: Duration::ZERO, reason: Reason::Overload, error: "later".into() };
-        store.release(&[Settlement { transition, ..claim(RestCause::Plugin).await }]).await.unwrap();
+        store.release(&[Settlement { transition, ..claim(KeyPauseCause::Plugin).await }]).await.unwrap();
     }
 }

@@ -1,8 +1,10 @@
-//! Prometheus metrics, all listed in `catalog.rs`. Most are recorded by [`Metered`] and [`MeteredHandlers`], which
-//! wrap the relay's store and handlers.
+//! Prometheus metrics, all listed in `catalog.rs`. Most are recorded by [`Metered`] and
+//! [`MeteredHandlers`], which wrap the relay's store and handlers. This module also keeps the
+//! recent figures that the admin UI shows.
 //!
-//! The number of labels is limited: the first `TOPIC_LABELS_MAX` topics have their own, the others are counted as `other`.
-//! `labels.rs` limits the `outbox` label likewise. Ids, hosts and texts are never labels.
+//! The number of series is limited. The first `TOPIC_LABELS_MAX` topics have their own label, and
+//! the others are counted as `other`. `labels.rs` limits the `outbox` label likewise. IDs, hosts
+//! and free text are never labels.
 
 mod catalog;
 mod fleet;
@@ -12,8 +14,8 @@ mod labels;
 mod limits;
 mod metered;
 mod recent;
-mod refusal;
 mod rollups;
+mod stop_reasons;
 mod waits;
 mod writes;
 
@@ -34,21 +36,23 @@ pub use rollups::{SHARE_EVERY, Tallying};
 pub use waits::LatestWaits;
 pub use writes::Writes;
 
-/// Pause between two calls of [`upkeep_until`].
-const UPKEEP: Duration = Duration::from_secs(5);
+/// How often [`upkeep_until`] aggregates the histograms.
+const UPKEEP_EVERY: Duration = Duration::from_secs(5);
 
 /// Upper bounds of the buckets of every histogram, in seconds.
-const SECONDS: &[f64] =
+const BUCKETS_SECONDS: &[f64] =
     &[0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 30.0, 60.0, 300.0, 3600.0];
 
-/// Sums up the histograms every few seconds, until `end`. They would grow for ever if nobody reads the metrics.
+/// Aggregates the histograms' samples every few seconds, until `end` is cancelled. They would
+/// otherwise pile up forever if nobody reads the metrics.
 pub async fn upkeep_until(metrics: PrometheusHandle, end: CancellationToken) {
-    while end.run_until_cancelled(tokio::time::sleep(UPKEEP)).await.is_some() {
+    while end.run_until_cancelled(tokio::time::sleep(UPKEEP_EVERY)).await.is_some() {
         metrics.run_upkeep();
     }
 }
 
-/// Renders what `record` records, and keeps none of it. The process's recorder cannot drop a series.
+/// Renders the metrics that `record` records, with a temporary recorder. This is for series that
+/// have to disappear again, since the process's recorder cannot drop one.
 #[doc(hidden)]
 pub fn render_once(record: impl FnOnce()) -> String {
     let recorder = PrometheusBuilder::new().build_recorder();
@@ -62,7 +66,7 @@ pub fn render_once(record: impl FnOnce()) -> String {
 /// Installs the recorder of this process and describes every metric. Must be called only once.
 pub fn install() -> Result<PrometheusHandle, BuildError> {
     let handle = PrometheusBuilder::new()
-        .set_buckets_for_metric(Matcher::Suffix("_seconds".into()), SECONDS)?
+        .set_buckets_for_metric(Matcher::Suffix("_seconds".into()), BUCKETS_SECONDS)?
         .install_recorder()?;
     catalog::describe();
     // A counter that exists from the start lets alerts see its first increase.

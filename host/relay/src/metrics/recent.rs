@@ -1,4 +1,5 @@
-//! This relay's recent attempts, for the admin UI.
+//! What this relay has recently done in one outbox. It is kept in memory for the admin UI, the
+//! readiness check and the summary of `run --once`.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -8,24 +9,28 @@ use outboxd_store::Tally;
 use parking_lot::Mutex;
 use serde::Serialize;
 
-use super::refusal::Refusal;
 use super::rollups::Tallying;
+use super::stop_reasons::StopReasons;
 use super::waits::LatestWaits;
 use super::writes::Writes;
 use crate::maintenance::Activity;
 
 const FAILURES_MAX: usize = 50;
 
-/// Totals of this relay's attempts, and its latest errors.
+/// The totals of this relay's attempts in one outbox, its latest errors, and its current problems.
 #[derive(Default)]
 pub struct Recent {
+    /// The counts for the admin UI's charts.
     pub tallying: Tallying,
+    /// Whether the database accepts the delivery loop's statements.
     pub writes: Writes,
     #[doc(hidden)]
-    pub refusal: Refusal,
+    pub stop_reasons: StopReasons,
+    /// The current failures of the outbox's tasks.
     #[doc(hidden)]
     pub reports: Reports,
     pub activity: Activity,
+    /// How long failed and held messages have been waiting.
     pub waits: Arc<LatestWaits>,
     state: Mutex<State>,
 }
@@ -37,7 +42,8 @@ struct State {
     results: BTreeMap<&'static str, u64>,
 }
 
-/// Counts the part of the result `delivered` that was only copied for recipients.
+/// The key in `results` for those delivered messages that were only copied for their subscribers or
+/// endpoints.
 const ROUTED: &str = "routed";
 
 /// An attempt that did not deliver.
@@ -55,9 +61,9 @@ impl Recent {
     /// Returns why the relay delivers nothing although the database responds.
     #[doc(hidden)]
     pub fn why_stopped(&self) -> Option<String> {
-        let Refusal { environment, schema } = &self.refusal;
-        let refusal = environment.borrow().clone().or_else(|| schema.borrow().clone());
-        refusal
+        let StopReasons { environment, schema } = &self.stop_reasons;
+        let reason = environment.borrow().clone().or_else(|| schema.borrow().clone());
+        reason
             .or_else(|| self.writes.are_failing().then(|| "the relay cannot write to the database; see its log".into()))
     }
 
@@ -108,13 +114,13 @@ impl Recent {
         let routed = results.get(ROUTED).copied().unwrap_or(0);
         results.entry("delivered").and_modify(|count| *count = count.saturating_sub(routed));
         results.retain(|_, count| *count > 0);
-        let words = [
+        let descriptions = [
             ("delivered", "delivered"),
             ("retry", "waiting for a retry"),
             ("dead", "dead"),
             ("released", "released without an attempt"),
         ];
-        let counts = words.iter().filter_map(|(result, word)| Some(format!("{} {word}", results.get(result)?)));
+        let counts = descriptions.iter().filter_map(|(result, description)| Some(format!("{} {description}", results.get(result)?)));
         let counts: Vec<String> = counts.collect();
         match routed {
             _ if !counts.is_empty() => counts.join(", "),
@@ -134,7 +140,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_latest_failures_are_kept_and_no_more() {
+    fn only_the_latest_failures_are_kept() {
         let recent = Recent::default();
         for n in 0..2 * FAILURES_MAX as i64 {
             let failure = Failure {

@@ -1,4 +1,7 @@
-//! Aggregates this relay's attempts by topic and cause, and adds them to the rollups that all relays share. One
+//! Collects the counts for the admin UI's charts.
+//!
+//! A [`Tally`] has the counts of one topic and failure cause. This relay adds up its tallies in
+//! memory, and then *shares* them: it adds them to the rollup table that all relays write. One
 //! statement is sent per [`SHARE_EVERY`], and none if nothing happened.
 
 use std::collections::BTreeMap;
@@ -16,6 +19,7 @@ use tokio::time::Instant;
 use super::gauges::Snapshot;
 use crate::maintenance::Cadence;
 
+/// How often the counts are written to the database.
 pub const SHARE_EVERY: Duration = Duration::from_secs(10);
 
 /// Shorter lags are not recorded, since they would only add noise to the chart.
@@ -31,26 +35,31 @@ const OTHER_CAUSES: &str = "other causes";
 /// Longer topics, and topics beyond [`TOPIC_LABELS_MAX`], count only in the totals. Bytes.
 const TOPIC_BYTES_MAX: usize = 255;
 
+/// Adds up this relay's counts for one outbox, and writes them to the rollup table.
 #[derive(Default)]
 pub struct Tallying {
     unwritten: Mutex<Unwritten>,
+    /// Held while counts are written.
     writing: tokio::sync::Mutex<()>,
     /// This relay's own rollups, which the admin UI shows while the shared ones are unavailable.
     own: Mutex<TallySheet>,
+    /// The last error that said that the table or a privilege is missing, and when it occurred.
     missing: Mutex<Option<(Instant, StoreError)>>,
 }
 
-/// The released type has this trait, which Tokio's mutex would take away.
+/// Earlier releases of this type were `UnwindSafe`, and Tokio's mutex would take that away.
 impl std::panic::UnwindSafe for Tallying {}
 
 /// The counts since the last write, by topic and cause.
 #[derive(Default)]
 struct Unwritten {
     topics: BTreeMap<String, BTreeMap<String, Tally>>,
+    /// How many pairs of a topic and a failure cause there are, to apply [`CAUSES_MAX`].
     causes: usize,
 }
 
 impl Tallying {
+    /// Adds to the unwritten counts.
     pub fn note(&self, mut tally: Tally) {
         let Unwritten { topics, causes } = &mut *self.unwritten.lock();
         if tally.topic.len() > TOPIC_BYTES_MAX
@@ -76,7 +85,8 @@ impl Tallying {
         self.try_share(store).await;
     }
 
-    /// Returns `None` if there was nothing to write, or the schema is too old for rollups.
+    /// Like [`Tallying::share`], but returns the result. It is `None` if there was nothing to
+    /// write, or the schema is too old for rollups.
     async fn try_share(&self, store: &dyn OutboxAdmin) -> Option<Result<(), StoreError>> {
         let _writing = self.writing.lock().await;
         let unwritten = std::mem::take(&mut *self.unwritten.lock());
@@ -89,7 +99,8 @@ impl Tallying {
         (!written.as_ref().is_err_and(StoreError::is_missing_object)).then_some(written)
     }
 
-    /// Periodically writes the counts and each topic's lag until `cadence` ends, and once more afterwards.
+    /// Periodically writes the counts, and how long each topic's oldest due message has waited. It
+    /// writes once more after `cadence` ends.
     pub async fn share_until(&self, store: &dyn OutboxAdmin, snapshot: Arc<ArcSwap<Snapshot>>, mut cadence: Cadence) {
         let mut outage =
             Outage::reported(cadence.reports.add_on_demand("rollups"), "writing the counts for the charts");
@@ -115,10 +126,13 @@ impl Tallying {
         self.own.lock().rename_causes(rename);
     }
 
+    /// Returns the rollups of this relay alone, from memory.
     pub fn of_this_relay(&self, period: Period) -> Tallies {
         self.own.lock().read(now_ms(), period)
     }
 
+    /// Runs a statement, unless the table or a privilege was recently missing. It then returns that
+    /// error again.
     async fn query<T>(&self, statement: impl Future<Output = Result<T, StoreError>>) -> Result<T, StoreError> {
         let missing = self.missing.lock().clone();
         if let Some((_, error)) = missing.filter(|(since, _)| since.elapsed() < MISSING_FOR) {

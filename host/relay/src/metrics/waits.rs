@@ -1,4 +1,5 @@
-//! Gauges for what the lag does not show: messages that have failed or are held, and failing customer endpoints.
+//! Gauges for messages that wait without being due, because they have failed or are held for their
+//! key, and for failing customer endpoints. The age of the oldest due message shows none of these.
 
 use std::time::Duration;
 
@@ -12,7 +13,8 @@ use tokio::time::Instant;
 /// can show a common cause.
 const NEWLY_FAILING_FOR: Duration = Duration::from_secs(6 * 3600);
 
-/// Passes an outbox's last reading from the task that counts to the one that exports the gauges of several outboxes.
+/// An outbox's latest reading. It is passed from the task that polls the outbox to the task that
+/// exports the gauges of several outboxes.
 #[derive(Default)]
 pub struct LatestWaits(Mutex<Waits>);
 
@@ -45,7 +47,8 @@ pub(super) struct Ages {
 }
 
 impl Waits {
-    /// Runs only the statements that the counts give a reason for. What an error leaves unread keeps its last value.
+    /// Updates the reading. It skips the statements that `counts` show to be unnecessary. After an
+    /// error, whatever was not read keeps its last value.
     pub(super) async fn read(&mut self, store: &dyn OutboxAdmin, counts: &[TopicStats]) -> Result<(), StoreError> {
         let may_wait = |stats: &TopicStats| stats.held > 0 || (stats.live() > 0 && stats.last_error.is_some());
         self.topics = if counts.iter().any(may_wait) { store.waits().await? } else { Vec::new() };
@@ -56,13 +59,14 @@ impl Waits {
         Ok(())
     }
 
-    /// The ages keep growing after the reading, because an idle outbox is not read again for minutes.
+    /// Returns a topic's current ages. They keep growing after the reading, because an idle outbox
+    /// is not read again for minutes.
     pub(super) fn ages(&self, topic: &str) -> Ages {
         let Some((waits, read_at)) = self.topics.iter().find(|waits| waits.topic == topic).zip(self.read_at) else {
             return Ages::default();
         };
-        let now = |age: Option<Duration>| age.map_or(Duration::ZERO, |age| age + read_at.elapsed());
-        Ages { failed: now(waits.failed), held: now(waits.held) }
+        let current_age = |age: Option<Duration>| age.map_or(Duration::ZERO, |age| age + read_at.elapsed());
+        Ages { failed: current_age(waits.failed), held: current_age(waits.held) }
     }
 }
 
@@ -73,7 +77,7 @@ impl Ages {
 
     pub(super) fn export(self, labels: &[Label]) {
         for (cause, age) in [("failure", self.failed), ("key", self.held)] {
-            gauge!("outboxd_oldest_waiting_seconds", with(labels, "cause", cause)).set(age.as_secs_f64());
+            gauge!("outboxd_oldest_waiting_seconds", with_label(labels, "cause", cause)).set(age.as_secs_f64());
         }
     }
 }
@@ -81,10 +85,10 @@ impl Ages {
 pub(super) fn export_endpoints(labels: &[Label], counts: EndpointCounts) {
     let EndpointCounts { healthy, newly_failing, failing, .. } = counts;
     for (state, count) in [("healthy", healthy), ("newly-failing", newly_failing), ("failing", failing)] {
-        gauge!("outboxd_endpoints", with(labels, "state", state)).set(count as f64);
+        gauge!("outboxd_endpoints", with_label(labels, "state", state)).set(count as f64);
     }
 }
 
-fn with(labels: &[Label], name: &'static str, value: &'static str) -> Vec<Label> {
+fn with_label(labels: &[Label], name: &'static str, value: &'static str) -> Vec<Label> {
     labels.iter().cloned().chain([Label::new(name, value)]).collect()
 }

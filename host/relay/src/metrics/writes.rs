@@ -1,5 +1,5 @@
-//! Whether the database accepts this relay's statements. A ping misses a full disk, a revoked privilege, and commits that wait
-//! for a lost synchronous replica.
+//! Tracks whether the database accepts this relay's statements. A ping is not enough: it misses a
+//! full disk, a revoked privilege, and commits that wait for a lost synchronous replica.
 
 use std::time::Duration;
 
@@ -7,8 +7,9 @@ use outboxd_store::StoreError;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-/// How long a failure counts if the statement is not tried again. It outlasts a retry that hangs until its time limit.
-const COUNTS_FOR: Duration = Duration::from_secs(15);
+/// How long a failure is remembered if the statement is not tried again. This is longer than a
+/// retry that hangs until its time limit.
+const FAILURE_REMEMBERED_FOR: Duration = Duration::from_secs(15);
 
 /// Each kind is tracked separately, since one may succeed between the failures of another.
 #[derive(Clone, Copy)]
@@ -23,6 +24,7 @@ pub(super) enum Statement {
 pub struct Writes(Mutex<[Option<Instant>; 3]>);
 
 impl Writes {
+    /// Records whether a statement failed, and passes its result on.
     pub(super) fn note<T>(&self, statement: Statement, result: Result<T, StoreError>) -> Result<T, StoreError> {
         // A locked or rejected row affects only its own message.
         let has_failed = matches!(result, Err(StoreError::Unavailable(_) | StoreError::Broken(_)));
@@ -31,7 +33,7 @@ impl Writes {
     }
 
     pub fn are_failing(&self) -> bool {
-        self.0.lock().iter().flatten().any(|failed_at| failed_at.elapsed() < COUNTS_FOR)
+        self.0.lock().iter().flatten().any(|failed_at| failed_at.elapsed() < FAILURE_REMEMBERED_FOR)
     }
 }
 
@@ -51,7 +53,7 @@ mod tests {
         assert!(!writes.are_failing());
 
         fail(Statement::Claim).unwrap_err();
-        tokio::time::advance(COUNTS_FOR).await;
+        tokio::time::advance(FAILURE_REMEMBERED_FOR).await;
         assert!(!writes.are_failing());
     }
 }

@@ -1,5 +1,6 @@
-//! The HTTP client of the OTLP exporter. It logs outages, which the exporter keeps to itself, and follows the connection
-//! policy: a maximum age, and a new connection after a failure.
+//! The HTTP client of the OTLP exporter. It logs outages, which the exporter itself doesn't report.
+//! Like the relay's other connections, its connection has a maximum age, and is replaced after a
+//! failure.
 
 use std::error::Error;
 use std::io;
@@ -27,7 +28,7 @@ use tokio::time::timeout;
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 const RESPONSE_BYTES_MAX: usize = 64 << 10;
 
-type Pooled = Client<HttpsConnector<HttpConnector>, Full<Bytes>>;
+type PooledClient = Client<HttpsConnector<HttpConnector>, Full<Bytes>>;
 
 /// How to reach a collector over HTTPS.
 #[derive(Clone, Debug)]
@@ -55,7 +56,7 @@ impl CollectorTls {
 pub(super) struct CollectorClient {
     tls: CollectorTls,
     /// The client whose last request succeeded, and the time at which it is replaced.
-    pooled: Mutex<Option<(Pooled, Instant)>>,
+    pooled: Mutex<Option<(PooledClient, Instant)>>,
     /// Runs the requests, since the exporter's thread has no runtime.
     runtime: Handle,
     outage: Mutex<Outage>,
@@ -71,8 +72,10 @@ impl CollectorClient {
         CollectorClient { tls, pooled: Mutex::default(), runtime: Handle::current(), outage }
     }
 
-    fn take_pooled(&self) -> (Pooled, Instant) {
-        self.pooled.lock().take().filter(|(_, retires)| Instant::now() < *retires).unwrap_or_else(|| {
+    /// Takes the cached client, or makes a new one if there is none or it is too old. It is put
+    /// back only after a successful request.
+    fn take_pooled(&self) -> (PooledClient, Instant) {
+        self.pooled.lock().take().filter(|(_, expires_at)| Instant::now() < *expires_at).unwrap_or_else(|| {
             let mut tcp = HttpConnector::new();
             tcp.enforce_http(false);
             let client = Client::builder(TokioExecutor::new()).build((tcp, self.tls.config.clone()).into());
@@ -82,11 +85,11 @@ impl CollectorClient {
     }
 
     async fn send(&self, request: Request<Bytes>) -> Result<Response<Bytes>, String> {
-        let (client, retires) = self.take_pooled();
+        let (client, expires_at) = self.take_pooled();
         let sent = self.runtime.spawn(exchange(client.clone(), request)).await.map_err(|error| error.to_string())?;
         let response = sent.map_err(|error| self.describe(&*error))?;
         if response.status().is_success() {
-            *self.pooled.lock() = Some((client, retires));
+            *self.pooled.lock() = Some((client, expires_at));
         }
         Ok(response)
     }
@@ -105,7 +108,7 @@ impl CollectorClient {
     }
 }
 
-async fn exchange(client: Pooled, request: Request<Bytes>) -> Result<Response<Bytes>, HttpError> {
+async fn exchange(client: PooledClient, request: Request<Bytes>) -> Result<Response<Bytes>, HttpError> {
     let exchange = async {
         let (head, body) = client.request(request.map(Full::new)).await?.into_parts();
         // The status is enough if the body is too large or incomplete.
@@ -116,7 +119,8 @@ async fn exchange(client: Pooled, request: Request<Bytes>) -> Result<Response<By
     timeout(REQUEST_TIMEOUT, exchange).await.map_err(timed_out)?
 }
 
-/// The body is left out, since collectors quote rejected credentials there.
+/// Describes an error response. The body is left out, since collectors quote rejected credentials
+/// there.
 fn describe_status(status: StatusCode) -> String {
     let advice = match status.as_u16() {
         401 | 403 => " (check the credentials in OTEL_EXPORTER_OTLP_HEADERS)",

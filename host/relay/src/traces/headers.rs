@@ -1,5 +1,6 @@
-//! The collector's credentials. The exporter reads them from the environment itself, but it neither redacts them nor
-//! reports an entry that it drops.
+//! Checks the environment variables with the headers for the trace collector, which contain its
+//! credentials. The exporter reads them itself, but it neither redacts their values nor reports an
+//! invalid entry that it drops.
 
 use http::{HeaderName, HeaderValue};
 use outboxd_base::redact;

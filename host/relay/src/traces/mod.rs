@@ -1,5 +1,6 @@
-//! OpenTelemetry traces: each attempt has a span, in the trace that the message's `traceparent` header names. Requests
-//! of the plugin carry the `traceparent` of that span, so that spans of the target appear below it.
+//! OpenTelemetry traces. Each attempt has a span, in the trace that the message's `traceparent`
+//! header names. The plugin's requests carry the `traceparent` of that span, so that the target's
+//! spans appear below it.
 
 mod client;
 mod headers;
@@ -64,7 +65,7 @@ impl Traces {
             .build();
         Ok(Traces(
             SdkTracerProvider::builder()
-                .with_span_processor(queue::in_front_of(exporter))
+                .with_span_processor(queue::counting_processor(exporter))
                 .with_resource(resource)
                 .build(),
         ))
@@ -118,7 +119,7 @@ impl Handler for TracedHandler {
     async fn attempt(&self, claim: &Arc<Claim>, previous: &Previous, call: CallControl) -> CallResult {
         let message = &claim.message;
         let propagator = TraceContextPropagator::new();
-        let producers = propagator.extract_with_context(&Context::new(), &Headers(&message.headers));
+        let producer_context = propagator.extract_with_context(&Context::new(), &Headers(&message.headers));
         let builder = self.tracer.span_builder(format!("deliver {}", message.topic)).with_kind(SpanKind::Consumer);
         let span = builder.with_attributes([
             KeyValue::new("messaging.system", "outboxd"),
@@ -128,15 +129,15 @@ impl Handler for TracedHandler {
             KeyValue::new("outboxd.attempt", i64::from(claim.attempt.0)),
             KeyValue::new("outboxd.plugin", self.plugin.to_string()),
         ]);
-        let mut span = span.start_with_context(&self.tracer, &producers);
+        let mut span = span.start_with_context(&self.tracer, &producer_context);
         if let Some(outbox) = &call.outbox {
             span.set_attribute(KeyValue::new("outboxd.outbox", outbox.clone()));
         }
 
         let mut headers = HashMap::new();
-        let own = Context::new().with_remote_span_context(span.span_context().clone());
-        propagator.inject_context(&own, &mut headers);
-        let traced = Arc::new(carrying(claim, headers.remove(TRACEPARENT)));
+        let attempt_context = Context::new().with_remote_span_context(span.span_context().clone());
+        propagator.inject_context(&attempt_context, &mut headers);
+        let traced = Arc::new(with_traceparent(claim, headers.remove(TRACEPARENT)));
         let mut result = self.inner.attempt(&traced, previous, call).await;
         if result.paced.is_held_back() {
             span.set_attribute(KeyValue::new("outboxd.outcome", "held-back"));
@@ -144,8 +145,8 @@ impl Handler for TracedHandler {
         }
         let handled = &mut result.handled;
 
-        let (word, error) = parts(&handled.outcome);
-        span.set_attribute(KeyValue::new("outboxd.outcome", word));
+        let (outcome, error) = name_and_error(&handled.outcome);
+        span.set_attribute(KeyValue::new("outboxd.outcome", outcome));
         if let Some(status) = handled.http_status {
             span.set_attribute(KeyValue::new("http.response.status_code", i64::from(status)));
         }
@@ -158,8 +159,8 @@ impl Handler for TracedHandler {
     }
 }
 
-/// Replaces the `traceparent` of the message.
-fn carrying(claim: &Claim, traceparent: Option<String>) -> Claim {
+/// Returns a copy of the claim whose message has this `traceparent` header.
+fn with_traceparent(claim: &Claim, traceparent: Option<String>) -> Claim {
     let mut claim = claim.clone();
     if let Some(traceparent) = traceparent {
         claim.message.headers.retain(|(name, _)| !name.eq_ignore_ascii_case(TRACEPARENT));
@@ -169,7 +170,8 @@ fn carrying(claim: &Claim, traceparent: Option<String>) -> Claim {
     claim
 }
 
-fn parts(outcome: &Outcome) -> (&'static str, Option<&str>) {
+/// Returns the name of the outcome, and its error if it has one.
+fn name_and_error(outcome: &Outcome) -> (&'static str, Option<&str>) {
     match outcome {
         Outcome::Success => ("success", None),
         Outcome::Retry { error, .. } => ("retry", Some(error)),
@@ -178,7 +180,7 @@ fn parts(outcome: &Outcome) -> (&'static str, Option<&str>) {
     }
 }
 
-/// Headers of a message. Upper and lower case in names do not matter.
+/// The headers of a message. Their names are compared without regard to case.
 struct Headers<'a>(&'a [(String, String)]);
 
 impl Extractor for Headers<'_> {

@@ -1,4 +1,5 @@
-//! Counts the spans that are dropped. The SDK's queue doesn't report an overflow, so its bound is enforced in front of it.
+//! Counts the spans that are dropped. The SDK's queue doesn't report an overflow, so a semaphore of
+//! the same size in front of it drops the spans instead, and counts them.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,11 +18,14 @@ const SPANS_MAX_DEFAULT: usize = 2048;
 #[derive(Debug)]
 struct Counted<T> {
     inner: T,
+    /// The free space in the queue. The processor takes a permit for each span, and the exporter
+    /// returns it.
     room: Arc<Semaphore>,
     dropped: Counter,
 }
 
-pub(super) fn in_front_of(exporter: impl SpanExporter + 'static) -> impl SpanProcessor {
+/// Returns a span processor that queues spans for `exporter`.
+pub(super) fn counting_processor(exporter: impl SpanExporter + 'static) -> impl SpanProcessor {
     let spans_max = std::env::var("OTEL_BSP_MAX_QUEUE_SIZE").ok().and_then(|text| text.parse::<u32>().ok());
     let spans_max = spans_max.map_or(SPANS_MAX_DEFAULT, |number| number as usize);
     let room = Arc::new(Semaphore::new(spans_max));

@@ -1,4 +1,7 @@
-//! The shop's database: a new SQLite file, or a new schema or new tables in the database that the command line names.
+//! The demo's database, with the shop's `orders` table and the outbox.
+//!
+//! By default it is a new SQLite file. If `--database` names a server, the demo creates its own
+//! schema (PostgreSQL) or its own tables (MySQL) there, and drops them at the end.
 
 use std::path::Path;
 use std::time::Duration;
@@ -16,18 +19,18 @@ use uuid::Uuid;
 
 use super::shop::{Order, TOPIC};
 
-/// End of a transaction after all its rows are written.
+/// How a transaction ends after all its rows have been written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Fate {
+pub(super) enum TransactionEnd {
     Commit,
     RollBack,
 }
 
-/// Numbers of messages in the outbox.
+/// The number of messages in the outbox, by state.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Tally {
+pub(super) struct MessageCounts {
     /// Neither delivered nor dead.
-    pub(super) live: usize,
+    pub(super) waiting: usize,
     pub(super) dead: usize,
     /// Messages that took more than one attempt.
     pub(super) retried: usize,
@@ -48,13 +51,15 @@ enum Pool {
 }
 
 impl Database {
-    /// Uses a schema of its own in a PostgreSQL database, tables of its own in a MySQL one, and otherwise a new SQLite file in `folder`.
-    pub(super) async fn choose(url: Option<&str>, folder: &Path) -> anyhow::Result<Self> {
+    /// Prepares the database: a new schema on PostgreSQL, a new table prefix on MySQL, and
+    /// otherwise a new SQLite file in `folder`.
+    pub(super) async fn prepare(url: Option<&str>, folder: &Path) -> anyhow::Result<Self> {
         let kind = url.map(DatabaseKind::of).transpose().map_err(anyhow::Error::msg)?;
         match (url, kind) {
             (Some(url), Some(DatabaseKind::Postgres)) => Self::postgres(&try_connection(url).await?).await,
             (Some(url), Some(DatabaseKind::MySql)) => Self::mysql(&try_connection(url).await?).await,
-            // A user's own SQLite file is not touched: it has no schemas that would keep the demo's tables apart.
+            // The user's own SQLite file is not used, because it has no schemas to keep the demo's
+            // tables apart.
             _ => Self::sqlite(&folder.join("shop.db")).await,
         }
     }
@@ -102,7 +107,7 @@ impl Database {
     }
 
     /// Creates the shop's own table.
-    pub(super) async fn open_shop(&self) -> anyhow::Result<()> {
+    pub(super) async fn create_orders_table(&self) -> anyhow::Result<()> {
         let columns = "(number integer primary key, customer text not null, cents bigint not null)";
         match &self.pool {
             Pool::Sqlite(pool) => {
@@ -119,9 +124,9 @@ impl Database {
         Ok(())
     }
 
-    /// Writes an order and its message in one transaction, which commits or rolls back according to `fate`. Returns the
-    /// message's ID.
-    pub(super) async fn place(&self, order: &Order, fate: Fate) -> anyhow::Result<Uuid> {
+    /// Writes an order and its message in one transaction, which then commits or rolls back.
+    /// Returns the message's ID.
+    pub(super) async fn place_order(&self, order: &Order, end: TransactionEnd) -> anyhow::Result<Uuid> {
         let message = NewMessage::new(TOPIC, &order.payload());
         match &self.pool {
             Pool::Sqlite(pool) => {
@@ -132,7 +137,7 @@ impl Database {
                     .bind(order.cents)
                     .execute(&mut *tx)
                     .await?;
-                self.conclude(tx, message, fate).await
+                self.publish_and_end(tx, message, end).await
             }
             Pool::Postgres { pool, schema } => {
                 let mut tx = pool.begin().await?;
@@ -143,58 +148,58 @@ impl Database {
                     .bind(order.cents)
                     .execute(&mut *tx)
                     .await?;
-                self.conclude(tx, message, fate).await
+                self.publish_and_end(tx, message, end).await
             }
             Pool::MySql(pool) => {
                 let mut tx = pool.begin().await?;
                 let insert = format!("insert into {}_orders (number, customer, cents) values (?, ?, ?)", self.table);
                 let insert = sqlx::query(AssertSqlSafe(insert)).bind(order.number).bind(&order.customer);
                 insert.bind(order.cents).execute(&mut *tx).await?;
-                self.conclude(tx, message, fate).await
+                self.publish_and_end(tx, message, end).await
             }
         }
     }
 
     /// Publishes an order's message and ends its transaction.
-    async fn conclude<DB: OutboxDatabase>(
+    async fn publish_and_end<DB: OutboxDatabase>(
         &self,
         mut tx: Transaction<'_, DB>,
         message: NewMessage,
-        fate: Fate,
+        end: TransactionEnd,
     ) -> anyhow::Result<Uuid> {
         let id = publish(&mut tx, &self.outbox, message).await?.id;
-        match fate {
-            Fate::Commit => tx.commit().await?,
-            Fate::RollBack => tx.rollback().await?,
+        match end {
+            TransactionEnd::Commit => tx.commit().await?,
+            TransactionEnd::RollBack => tx.rollback().await?,
         }
         Ok(id)
     }
 
-    /// Counts the outbox.
-    pub(super) async fn tally(&self) -> anyhow::Result<Tally> {
+    /// Counts the messages in the outbox.
+    pub(super) async fn count_messages(&self) -> anyhow::Result<MessageCounts> {
         let query = format!("select state, attempts > 1, count(*) from {} group by 1, 2", self.table());
         let rows: Vec<(String, bool, i64)> = match &self.pool {
             Pool::Sqlite(pool) => sqlx::query_as(AssertSqlSafe(query)).fetch_all(pool).await?,
             Pool::Postgres { pool, .. } => sqlx::query_as(AssertSqlSafe(query)).fetch_all(pool).await?,
             Pool::MySql(pool) => sqlx::query_as(AssertSqlSafe(query)).fetch_all(pool).await?,
         };
-        let mut tally = Tally::default();
-        for (state, again, count) in rows {
+        let mut counts = MessageCounts::default();
+        for (state, was_retried, count) in rows {
             let count = usize::try_from(count)?;
             match state.as_str() {
                 "delivered" => {}
-                "dead" => tally.dead += count,
-                _ => tally.live += count,
+                "dead" => counts.dead += count,
+                _ => counts.waiting += count,
             }
-            if again {
-                tally.retried += count;
+            if was_retried {
+                counts.retried += count;
             }
         }
-        Ok(tally)
+        Ok(counts)
     }
 
     /// Removes the demo's schema or tables from a server's database.
-    pub(super) async fn clear(&self) -> anyhow::Result<()> {
+    pub(super) async fn clean_up(&self) -> anyhow::Result<()> {
         match &self.pool {
             Pool::Sqlite(pool) => pool.close().await,
             Pool::Postgres { pool, schema } => {

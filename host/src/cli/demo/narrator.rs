@@ -10,7 +10,7 @@ pub(super) struct Narrator {
 }
 
 impl Narrator {
-    /// Prepares a bar for the messages of `orders` orders.
+    /// Creates a progress bar for the messages that `orders` orders will commit.
     pub(super) fn new(orders: u32) -> Self {
         let expected = super::shop::commits_planned(orders) as u64;
         let bar = ProgressBar::with_draw_target(Some(expected), ProgressDrawTarget::stderr());
@@ -20,13 +20,13 @@ impl Narrator {
     }
 
     /// Prints an event with its time.
-    pub(super) fn say(&self, text: &str) {
+    pub(super) fn event(&self, text: &str) {
         let seconds = self.started.elapsed().as_secs_f64();
-        self.show(&format!("{seconds:>5.1}s  {text}"));
+        self.print(&format!("{seconds:>5.1}s  {text}"));
     }
 
     /// Prints `text` above the bar.
-    pub(super) fn show(&self, text: &str) {
+    pub(super) fn print(&self, text: &str) {
         self.bar.suspend(|| eprintln!("{text}"));
     }
 

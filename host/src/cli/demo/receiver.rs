@@ -18,22 +18,22 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio::runtime::Runtime;
 use uuid::Uuid;
 
-use super::stage::Stage;
+use super::setup::Setup;
 
 /// The receiver's simulated work per message, which keeps some requests in flight at all times.
-const WORK: Duration = Duration::from_millis(10);
+const RESPONSE_DELAY: Duration = Duration::from_millis(10);
 /// The first attempt of every twentieth message gets status 500.
 const REFUSE_EVERY: usize = 20;
 
 /// The requests that the receiver has recorded. It records each one before it responds.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Deliveries {
-    /// Number of times that each message was accepted, by its `webhook-id`. Above one there were duplicates.
+    /// How often each message was accepted, by its `webhook-id`. More than once means duplicates.
     pub(super) accepted: BTreeMap<Uuid, usize>,
-    /// Moments at which a message was accepted for the first time.
+    /// The time at which each message was first accepted.
     pub(super) arrivals: Vec<Instant>,
-    /// Requests with a wrong signature or id.
-    pub(super) forged: usize,
+    /// The number of requests with an invalid signature or ID.
+    pub(super) bad_signatures: usize,
 }
 
 pub(super) struct Receiver {
@@ -55,16 +55,16 @@ struct Records {
 }
 
 impl Receiver {
-    pub(super) fn new(stage: &Stage) -> Self {
+    pub(super) fn new(setup: &Setup) -> Self {
         Receiver {
-            address: ([127, 0, 0, 1], stage.receiver_port).into(),
-            shared: Arc::new(Shared { key: stage.key.clone(), records: Mutex::default() }),
+            address: ([127, 0, 0, 1], setup.receiver_port).into(),
+            shared: Arc::new(Shared { key: setup.key.clone(), records: Mutex::default() }),
             runtime: None,
         }
     }
 
-    /// Listens, on the same port each time. The receiver has its own runtime, so that open connections can be cut with
-    /// it.
+    /// Starts listening, on the same port each time. The receiver has its own runtime, because
+    /// shutting that down also closes its open connections.
     pub(super) fn start(&mut self) -> anyhow::Result<()> {
         let listener = TcpListener::bind(self.address).with_context(|| format!("{} is taken", self.address))?;
         listener.set_nonblocking(true)?;
@@ -85,8 +85,8 @@ impl Receiver {
     /// Closes the port and all connections abruptly, like a killed process. The records are kept.
     pub(super) async fn stop(&mut self) {
         if let Some(runtime) = self.runtime.take() {
-            // The wait blocks, so it has its own thread. An error means that this thread panicked, and the runtime is
-            // gone too.
+            // The shutdown blocks, so it runs on its own thread. An error means that the thread
+            // panicked, which has dropped the runtime too.
             let _ = tokio::task::spawn_blocking(move || runtime.shutdown_timeout(Duration::from_secs(2))).await;
         }
     }
@@ -96,7 +96,7 @@ impl Receiver {
         self.shared.records().deliveries.accepted.len()
     }
 
-    pub(super) fn ledger(&self) -> Deliveries {
+    pub(super) fn deliveries(&self) -> Deliveries {
         self.shared.records().deliveries.clone()
     }
 }
@@ -110,12 +110,12 @@ impl Drop for Receiver {
 }
 
 async fn receive(State(shared): State<Arc<Shared>>, headers: HeaderMap, body: Bytes) -> StatusCode {
-    tokio::time::sleep(WORK).await;
+    tokio::time::sleep(RESPONSE_DELAY).await;
     let Some(id) = verified_id(&shared.key, &headers, &body) else {
-        shared.records().deliveries.forged += 1;
+        shared.records().deliveries.bad_signatures += 1;
         return StatusCode::UNAUTHORIZED;
     };
-    shared.records().enter(id)
+    shared.records().record_attempt(id)
 }
 
 impl Shared {
@@ -125,7 +125,8 @@ impl Shared {
 }
 
 impl Records {
-    fn enter(&mut self, id: Uuid) -> StatusCode {
+    /// Records an attempt to deliver a message, and returns the status to respond with.
+    fn record_attempt(&mut self, id: Uuid) -> StatusCode {
         if self.tried.insert(id) && self.tried.len().is_multiple_of(REFUSE_EVERY) {
             return StatusCode::INTERNAL_SERVER_ERROR;
         }
@@ -154,12 +155,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_twentieth_first_try_is_refused_and_its_second_accepted() {
+    fn every_twentieth_message_fails_once_and_is_then_accepted() {
         let mut records = Records::default();
         let ids: Vec<Uuid> = (0..100).map(Uuid::from_u128).collect();
 
-        let refused: Vec<Uuid> = ids.iter().copied().filter(|id| records.enter(*id).is_server_error()).collect();
-        let again: Vec<StatusCode> = refused.iter().map(|id| records.enter(*id)).collect();
+        let refused: Vec<Uuid> = ids.iter().copied().filter(|id| records.record_attempt(*id).is_server_error()).collect();
+        let again: Vec<StatusCode> = refused.iter().map(|id| records.record_attempt(*id)).collect();
 
         assert_eq!(refused.len(), 5);
         assert!(again.iter().all(StatusCode::is_success));
@@ -169,14 +170,14 @@ mod tests {
     #[test]
     fn a_message_accepted_twice_is_counted_twice() {
         let mut records = Records::default();
-        records.enter(Uuid::from_u128(1));
-        records.enter(Uuid::from_u128(1));
+        records.record_attempt(Uuid::from_u128(1));
+        records.record_attempt(Uuid::from_u128(1));
 
         assert_eq!(records.deliveries.accepted[&Uuid::from_u128(1)], 2);
     }
 
     #[test]
-    fn only_a_request_signed_with_the_key_is_believed() {
+    fn only_a_request_signed_with_the_key_is_accepted() {
         // This is the example of the Standard Webhooks libraries with another id.
         let (key, id, body) = (b"key", "0190a5b0-0000-7000-8000-000000000001", b"{\"order\":1}");
         let mac = Hmac::<sha2::Sha256>::new_from_slice(key).unwrap();

@@ -7,7 +7,7 @@ use std::process::Stdio;
 use anyhow::{Context, bail};
 use tokio::process::{Child, Command};
 
-use super::stage::Stage;
+use super::setup::Setup;
 
 /// How many log lines an error quotes.
 const LOG_TAIL: usize = 5;
@@ -19,8 +19,8 @@ pub(super) struct RelayProcess {
 }
 
 impl RelayProcess {
-    pub(super) fn new(stage: &Stage) -> Self {
-        RelayProcess { config: stage.config_file(), log: stage.relay_log(), child: None }
+    pub(super) fn new(setup: &Setup) -> Self {
+        RelayProcess { config: setup.config_file(), log: setup.relay_log(), child: None }
     }
 
     /// Creates the outbox table.
@@ -38,7 +38,7 @@ impl RelayProcess {
     }
 
     /// Fails if the relay has exited.
-    pub(super) fn check(&mut self) -> anyhow::Result<()> {
+    pub(super) fn check_is_running(&mut self) -> anyhow::Result<()> {
         if let Some(child) = &mut self.child
             && let Some(status) = child.try_wait()?
         {

@@ -6,16 +6,16 @@ use std::time::{Duration, Instant};
 use outboxd_admin::operations::format::number;
 use uuid::Uuid;
 
-use super::database::Tally;
+use super::database::MessageCounts;
 use super::receiver::Deliveries;
 use super::shop::Orders;
 
 /// The most IDs that are listed. The rest are only counted.
 const IDS_SHOWN: usize = 5;
 
-/// Result of the demo.
+/// The result of the demo.
 #[derive(Clone, Debug)]
-pub(super) struct Verdict {
+pub(super) struct Report {
     committed: usize,
     rolled_back: usize,
     /// Committed messages that the receiver accepted, without duplicates.
@@ -29,30 +29,30 @@ pub(super) struct Verdict {
     /// Messages that were accepted although their transaction was rolled back.
     phantom: Vec<Uuid>,
     /// Requests with a wrong signature.
-    forged: usize,
+    bad_signatures: usize,
     /// Messages that are not delivered, according to the outbox.
     unfinished: usize,
     /// Messages per second, from the first order to the last arrival.
     rate: usize,
-    /// Most arrivals within one second.
+    /// The largest number of arrivals within one second.
     best_second: usize,
 }
 
-impl Verdict {
-    pub(super) fn new(orders: &Orders, deliveries: &Deliveries, tally: &Tally, started: Instant) -> Self {
+impl Report {
+    pub(super) fn new(orders: &Orders, deliveries: &Deliveries, counts: &MessageCounts, started: Instant) -> Self {
         let accepted = &deliveries.accepted;
         let took = deliveries.arrivals.last().map_or(Duration::MAX, |last| last.duration_since(started));
         let duplicates = accepted.iter().filter(|(_, times)| **times > 1).map(|(id, _)| *id);
-        Verdict {
+        Report {
             committed: orders.committed.len(),
             rolled_back: orders.rolled_back.len(),
             delivered: orders.committed.iter().filter(|id| accepted.contains_key(id)).count(),
-            retried: tally.retried,
+            retried: counts.retried,
             duplicates: duplicates.collect(),
             lost: orders.committed.iter().filter(|id| !accepted.contains_key(id)).copied().collect(),
             phantom: accepted.keys().filter(|id| !orders.committed.contains(id)).copied().collect(),
-            forged: deliveries.forged,
-            unfinished: tally.live + tally.dead,
+            bad_signatures: deliveries.bad_signatures,
+            unfinished: counts.waiting + counts.dead,
             rate: (accepted.len() as f64 / took.as_secs_f64().max(0.001)) as usize,
             best_second: best_second(&deliveries.arrivals),
         }
@@ -62,13 +62,13 @@ impl Verdict {
     pub(super) fn passed(&self) -> bool {
         self.lost.is_empty()
             && self.phantom.is_empty()
-            && self.forged == 0
+            && self.bad_signatures == 0
             && self.unfinished == 0
             && self.committed > 0
     }
 }
 
-impl fmt::Display for Verdict {
+impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let rate = format!("on average, failures included; {} in the best second", number(self.best_second as u64));
         let rows: [(&str, usize, &str); 10] = [
@@ -79,7 +79,7 @@ impl fmt::Display for Verdict {
             ("duplicates", self.duplicates.len(), "accepted again, and recognised by webhook-id"),
             ("lost", self.lost.len(), "committed, never accepted: must be 0"),
             ("phantom", self.phantom.len(), "accepted, never committed: must be 0"),
-            ("bad signatures", self.forged, "requests that the key did not sign: must be 0"),
+            ("bad signatures", self.bad_signatures, "requests that the key did not sign: must be 0"),
             ("unfinished", self.unfinished, "not delivered, according to the outbox: must be 0"),
             ("messages/s", self.rate, &rate),
         ];
@@ -88,18 +88,19 @@ impl fmt::Display for Verdict {
         }
         for (name, ids) in [("duplicates", &self.duplicates), ("lost", &self.lost), ("phantom", &self.phantom)] {
             if !ids.is_empty() {
-                writeln!(f, "\n  {name}, by webhook-id:\n{}", named(ids))?;
+                writeln!(f, "\n  {name}, by webhook-id:\n{}", list_ids(ids))?;
             }
         }
         writeln!(f)?;
-        match self.passed() {
-            true => write!(f, "Every committed order arrived, no rolled-back one did."),
-            false => write!(f, "A DELIVERY GUARANTEE WAS VIOLATED."),
+        if self.passed() {
+            write!(f, "Every committed order arrived, no rolled-back one did.")
+        } else {
+            write!(f, "A DELIVERY GUARANTEE WAS VIOLATED.")
         }
     }
 }
 
-/// Counts the most arrivals within one second.
+/// Returns the largest number of arrivals in any window of one second. They must be sorted.
 fn best_second(arrivals: &[Instant]) -> usize {
     let within = |first: &Instant| {
         let end = arrivals.partition_point(|at| *at < *first + Duration::from_secs(1));
@@ -108,8 +109,8 @@ fn best_second(arrivals: &[Instant]) -> usize {
     arrivals.iter().map(within).max().unwrap_or(0)
 }
 
-/// Lists some ids, one on each line, and counts the others.
-fn named(ids: &[Uuid]) -> String {
+/// Lists the first few IDs, one per line, and counts the rest.
+fn list_ids(ids: &[Uuid]) -> String {
     let mut lines: Vec<String> = ids.iter().take(IDS_SHOWN).map(|id| format!("    {id}")).collect();
     if ids.len() > lines.len() {
         lines.push(format!("    and {} more", number((ids.len() - lines.len()) as u64)));
@@ -125,59 +126,59 @@ mod tests {
         Uuid::from_u128(number)
     }
 
-    fn verdict(committed: &[u128], rolled_back: &[u128], accepted: &[(u128, usize)]) -> Verdict {
+    fn report(committed: &[u128], rolled_back: &[u128], accepted: &[(u128, usize)]) -> Report {
         let orders = Orders {
             committed: committed.iter().copied().map(id).collect(),
             rolled_back: rolled_back.iter().copied().map(id).collect(),
         };
         let accepted = accepted.iter().map(|(number, times)| (id(*number), *times)).collect();
-        let deliveries = Deliveries { accepted, arrivals: vec![], forged: 0 };
-        Verdict::new(&orders, &deliveries, &Tally::default(), Instant::now())
+        let deliveries = Deliveries { accepted, arrivals: vec![], bad_signatures: 0 };
+        Report::new(&orders, &deliveries, &MessageCounts::default(), Instant::now())
     }
 
     #[test]
-    fn the_promise_is_kept_if_all_committed_messages_arrive_and_no_other() {
-        let verdict = verdict(&[1, 2, 4], &[3], &[(1, 1), (2, 2), (4, 1)]);
+    fn the_demo_passes_if_exactly_the_committed_messages_arrive() {
+        let report = report(&[1, 2, 4], &[3], &[(1, 1), (2, 2), (4, 1)]);
 
-        assert!(verdict.passed());
-        assert_eq!((verdict.committed, verdict.rolled_back, verdict.delivered), (3, 1, 3));
-        assert_eq!(verdict.duplicates, [id(2)]);
+        assert!(report.passed());
+        assert_eq!((report.committed, report.rolled_back, report.delivered), (3, 1, 3));
+        assert_eq!(report.duplicates, [id(2)]);
     }
 
     #[test]
     fn a_committed_message_that_never_arrives_is_lost() {
-        let verdict = verdict(&[1, 2], &[], &[(1, 1)]);
+        let report = report(&[1, 2], &[], &[(1, 1)]);
 
-        assert_eq!(verdict.lost, [id(2)]);
-        assert!(!verdict.passed());
+        assert_eq!(report.lost, [id(2)]);
+        assert!(!report.passed());
     }
 
     #[test]
     fn a_rolled_back_or_unknown_message_that_arrives_is_a_phantom() {
-        let verdict = verdict(&[1], &[2], &[(1, 1), (2, 1), (9, 1)]);
+        let report = report(&[1], &[2], &[(1, 1), (2, 1), (9, 1)]);
 
-        assert_eq!(verdict.phantom, [id(2), id(9)]);
-        assert_eq!(verdict.delivered, 1);
-        assert!(!verdict.passed());
+        assert_eq!(report.phantom, [id(2), id(9)]);
+        assert_eq!(report.delivered, 1);
+        assert!(!report.passed());
     }
 
     #[test]
     fn a_demo_without_orders_fails() {
-        assert!(!verdict(&[], &[], &[]).passed());
+        assert!(!report(&[], &[], &[]).passed());
     }
 
     #[test]
-    fn a_forged_request_or_an_unfinished_message_breaks_the_promise() {
-        let sound = verdict(&[1], &[], &[(1, 1)]);
+    fn a_bad_signature_or_an_unfinished_message_fails_the_demo() {
+        let passing = report(&[1], &[], &[(1, 1)]);
 
-        assert!(!Verdict { forged: 1, ..sound.clone() }.passed());
-        assert!(!Verdict { unfinished: 1, ..sound }.passed());
+        assert!(!Report { bad_signatures: 1, ..passing.clone() }.passed());
+        assert!(!Report { unfinished: 1, ..passing }.passed());
     }
 
     #[test]
     fn the_table_names_some_duplicates_and_counts_the_rest() {
         let accepted: Vec<(u128, usize)> = (1..=7).map(|number| (number, 2)).collect();
-        let text = verdict(&[1, 2, 3, 4, 5, 6, 7], &[], &accepted).to_string();
+        let text = report(&[1, 2, 3, 4, 5, 6, 7], &[], &accepted).to_string();
 
         assert!(text.contains(&format!("duplicates, by webhook-id:\n    {}\n", id(1))), "{text}");
         assert!(text.contains("and 2 more"), "{text}");

@@ -1,4 +1,4 @@
-//! The application: writes each order and its message in one transaction.
+//! The demo's application: a shop that writes each order and its message in one transaction.
 
 use std::collections::BTreeSet;
 
@@ -6,14 +6,14 @@ use parking_lot::{Mutex, MutexGuard};
 use serde_json::json;
 use uuid::Uuid;
 
-use super::database::{Database, Fate};
+use super::database::{Database, TransactionEnd};
 
 /// Every tenth transaction is rolled back, after its rows were written.
 const ROLLBACK_EVERY: u32 = 10;
 
 pub(super) const TOPIC: &str = "orders.created";
 
-/// Ids of messages by the end of their transactions.
+/// The IDs of the orders' messages, by how their transactions ended.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Orders {
     pub(super) committed: BTreeSet<Uuid>,
@@ -21,8 +21,8 @@ pub(super) struct Orders {
 }
 
 pub(super) struct Shop {
-    orders: u32,
-    book: Mutex<Orders>,
+    order_count: u32,
+    placed: Mutex<Orders>,
 }
 
 /// An order, as the shop stores it.
@@ -33,45 +33,45 @@ pub(super) struct Order {
 }
 
 impl Shop {
-    pub(super) fn new(orders: u32) -> Self {
-        Shop { orders, book: Mutex::default() }
+    pub(super) fn new(order_count: u32) -> Self {
+        Shop { order_count, placed: Mutex::default() }
     }
 
     /// Writes all orders, one transaction after the other.
-    pub(super) async fn trade(&self, database: &Database) -> anyhow::Result<()> {
-        for number in 1..=self.orders {
+    pub(super) async fn place_orders(&self, database: &Database) -> anyhow::Result<()> {
+        for number in 1..=self.order_count {
             let order = Order {
                 number,
                 customer: format!("customer-{}", fastrand::u32(1..500)),
                 cents: fastrand::i64(100..50_000),
             };
-            let fate = fate(number);
-            let id = database.place(&order, fate).await?;
-            let mut book = self.book();
-            match fate {
-                Fate::Commit => book.committed.insert(id),
-                Fate::RollBack => book.rolled_back.insert(id),
+            let end = transaction_end(number);
+            let id = database.place_order(&order, end).await?;
+            let mut placed = self.placed();
+            match end {
+                TransactionEnd::Commit => placed.committed.insert(id),
+                TransactionEnd::RollBack => placed.rolled_back.insert(id),
             };
         }
         Ok(())
     }
 
     pub(super) fn commits_planned(&self) -> usize {
-        commits_planned(self.orders)
+        commits_planned(self.order_count)
     }
 
     /// Numbers of committed and rolled back orders so far.
     pub(super) fn counts(&self) -> (usize, usize) {
-        let book = self.book();
-        (book.committed.len(), book.rolled_back.len())
+        let placed = self.placed();
+        (placed.committed.len(), placed.rolled_back.len())
     }
 
-    pub(super) fn ledger(&self) -> Orders {
-        self.book().clone()
+    pub(super) fn orders(&self) -> Orders {
+        self.placed().clone()
     }
 
-    fn book(&self) -> MutexGuard<'_, Orders> {
-        self.book.lock()
+    fn placed(&self) -> MutexGuard<'_, Orders> {
+        self.placed.lock()
     }
 }
 
@@ -86,8 +86,8 @@ pub(super) fn commits_planned(orders: u32) -> usize {
     (orders - orders / ROLLBACK_EVERY) as usize
 }
 
-fn fate(number: u32) -> Fate {
-    if number.is_multiple_of(ROLLBACK_EVERY) { Fate::RollBack } else { Fate::Commit }
+fn transaction_end(number: u32) -> TransactionEnd {
+    if number.is_multiple_of(ROLLBACK_EVERY) { TransactionEnd::RollBack } else { TransactionEnd::Commit }
 }
 
 #[cfg(test)]
@@ -95,12 +95,12 @@ mod tests {
     use outboxd_store::{StoreOptions, migrate};
     use outboxd_test_support::postgres::TestPostgres;
 
-    use super::super::database::Tally;
+    use super::super::database::MessageCounts;
     use super::*;
 
     #[test]
     fn every_tenth_transaction_is_rolled_back() {
-        let rolled_back = (1..=2_000).filter(|number| fate(*number) == Fate::RollBack).count();
+        let rolled_back = (1..=2_000).filter(|number| transaction_end(*number) == TransactionEnd::RollBack).count();
 
         assert_eq!(rolled_back, 200);
         assert_eq!(commits_planned(2_000), 1_800);
@@ -111,7 +111,7 @@ mod tests {
     async fn on_sqlite_only_committed_orders_have_a_message() {
         let folder = tempfile::tempdir().unwrap();
 
-        only_committed_orders_have_a_message(&Database::choose(None, folder.path()).await.unwrap()).await;
+        only_committed_orders_have_a_message(&Database::prepare(None, folder.path()).await.unwrap()).await;
     }
 
     #[tokio::test]
@@ -119,25 +119,25 @@ mod tests {
     async fn on_postgres_only_committed_orders_have_a_message_and_the_schema_is_removed() {
         let folder = tempfile::tempdir().unwrap();
         let url = tokio::task::spawn_blocking(|| TestPostgres::shared().database()).await.unwrap();
-        let database = Database::choose(Some(&url), folder.path()).await.unwrap();
+        let database = Database::prepare(Some(&url), folder.path()).await.unwrap();
 
         only_committed_orders_have_a_message(&database).await;
-        database.clear().await.unwrap();
+        database.clean_up().await.unwrap();
 
-        let error = database.tally().await.unwrap_err().to_string();
+        let error = database.count_messages().await.unwrap_err().to_string();
         assert!(error.contains("does not exist"), "{error}");
     }
 
     async fn only_committed_orders_have_a_message(database: &Database) {
         let table = outboxd_store::TableName::parse(database.table()).unwrap();
         migrate(&StoreOptions { url: database.url().into(), table, ..StoreOptions::default() }).await.unwrap();
-        database.open_shop().await.unwrap();
+        database.create_orders_table().await.unwrap();
         let shop = Shop::new(100);
 
-        shop.trade(database).await.unwrap();
+        shop.place_orders(database).await.unwrap();
 
         assert_eq!(shop.counts(), (90, 10));
-        assert!(shop.ledger().committed.is_disjoint(&shop.ledger().rolled_back));
-        assert_eq!(database.tally().await.unwrap(), Tally { live: 90, dead: 0, retried: 0 });
+        assert!(shop.orders().committed.is_disjoint(&shop.orders().rolled_back));
+        assert_eq!(database.count_messages().await.unwrap(), MessageCounts { waiting: 90, dead: 0, retried: 0 });
     }
 }

@@ -1,5 +1,5 @@
-//! Examines the brokers: whether each can be reached, accepts the credentials, and takes messages. No consumer receives
-//! anything.
+//! Checks that each broker is reachable, accepts the credentials and can take messages. No consumer
+//! receives anything from these checks.
 
 use std::collections::BTreeSet;
 
@@ -7,14 +7,14 @@ use futures::future::join_all;
 use outboxd_brokers::{Route, SendError, connect};
 use outboxd_store::Finding;
 
-use super::manifests::Folder;
+use super::manifests::PluginFolder;
 use crate::config::Config;
 
 const CHECK: &str = "broker";
 
-pub async fn examine(config: &Config, folder: &Folder) -> Vec<Finding> {
+pub async fn examine(config: &Config, folder: &PluginFolder) -> Vec<Finding> {
     let routes = crate::daemon::broker_routes(config, &[]);
-    let mut findings = join_all(routes.iter().map(|(name, route)| reach(name, route))).await;
+    let mut findings = join_all(routes.iter().map(|(name, route)| check_broker(name, route))).await;
     let granted: BTreeSet<&String> =
         folder.plugins.iter().flat_map(|manifest| manifest.grants.brokers.keys()).collect();
     findings.extend(granted.into_iter().filter(|name| !config.brokers.contains_key(*name)).map(|name| {
@@ -24,7 +24,7 @@ pub async fn examine(config: &Config, folder: &Folder) -> Vec<Finding> {
     findings
 }
 
-async fn reach(name: &str, route: &Route) -> Finding {
+async fn check_broker(name: &str, route: &Route) -> Finding {
     let broker = format!("{name} ({})", route.options.url());
     match connect(route).await {
         Ok(connection) => match route.limited(connection.probe()).await {

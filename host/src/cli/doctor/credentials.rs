@@ -8,21 +8,21 @@ use outboxd_egress::Credentials;
 use outboxd_egress::credentials::Examined;
 use outboxd_store::Finding;
 
-use super::manifests::Folder;
+use super::manifests::PluginFolder;
 
 const CHECK: &str = "credential";
 /// A certificate that expires sooner gets a warning.
 const RENEW_WITHIN: Duration = Duration::from_secs(14 * 24 * 3600);
 
-pub async fn examine(credentials: &Credentials, folder: &Folder) -> Vec<Finding> {
-    let mut findings = join_all(credentials.names().into_iter().map(|name| one(credentials, name))).await;
+pub async fn examine(credentials: &Credentials, folder: &PluginFolder) -> Vec<Finding> {
+    let mut findings = join_all(credentials.names().into_iter().map(|name| check_credential(credentials, name))).await;
     let grants = folder.plugins.iter().flat_map(|manifest| &manifest.grants.credentials);
     let unusable: BTreeSet<String> = grants.filter_map(|grant| credentials.check_grant(grant).err()).collect();
     findings.extend(unusable.into_iter().map(|why| Finding::fail(CHECK, why, "fix it: messages that need it wait")));
     findings
 }
 
-async fn one(credentials: &Credentials, name: String) -> Finding {
+async fn check_credential(credentials: &Credentials, name: String) -> Finding {
     let kind = credentials.options(&name).map(|options| options.to_string()).unwrap_or_default();
     let Examined { token_valid_for, certificate_expires } = match credentials.examine(&name).await {
         Ok(examined) => examined,
@@ -38,8 +38,9 @@ async fn one(credentials: &Credentials, name: String) -> Finding {
     };
     let Some(expires) = certificate_expires else { return Finding::ok(CHECK, found) };
     found += &format!("; its certificate expires at {}", humantime::format_rfc3339_seconds(expires));
-    match expires < SystemTime::now() + RENEW_WITHIN {
-        true => Finding::warn(CHECK, found, "renew it, unless that happens automatically"),
-        false => Finding::ok(CHECK, found),
+    if expires < SystemTime::now() + RENEW_WITHIN {
+        Finding::warn(CHECK, found, "renew it, unless that happens automatically")
+    } else {
+        Finding::ok(CHECK, found)
     }
 }

@@ -1,4 +1,4 @@
-//! Examines one outbox: its database, the role's privileges and its messages.
+//! Checks one outbox: its database, the role's privileges, and its messages.
 
 use std::time::Duration;
 
@@ -7,32 +7,38 @@ use outboxd_admin::problems::{self, TopicFacts};
 use outboxd_core::DatabaseKind;
 use outboxd_store::{Feature, Finding, Notify, OutboxAdmin, Store, StoreError, StoreOptions, Verdict};
 
-use super::manifests::Folder;
+use super::manifests::PluginFolder;
 use super::{retention, schedules};
 use crate::config::Config;
 
+/// Runs the store's own checks of the database and its schema, and then checks the outbox's
+/// content. `features` are those that the role needs privileges for.
 pub async fn examine(
     options: StoreOptions,
     config: &Config,
-    folder: &Folder,
+    folder: &PluginFolder,
     features: &[Feature],
     snapshot_max: Duration,
 ) -> Result<Vec<Finding>, StoreError> {
     let mut findings = outboxd_store::examine_for(&options, snapshot_max, features).await?;
-    let fails = |check: &str| findings.iter().any(|finding| finding.check == check && finding.verdict == Verdict::Fail);
-    // Opening an SQLite file as an outbox changes its journal mode.
-    let is_file = DatabaseKind::of(&options.url) == Ok(DatabaseKind::Sqlite);
-    if fails("database") || is_file && findings.iter().any(|finding| fails(finding.check)) {
+    let has_failed_check = |check: &str| findings.iter().any(|finding| finding.check == check && finding.verdict == Verdict::Fail);
+    // Opening an SQLite file as an outbox changes its journal mode, so that is done only if no
+    // check has failed.
+    let is_sqlite = DatabaseKind::of(&options.url) == Ok(DatabaseKind::Sqlite);
+    if has_failed_check("database") || (is_sqlite && findings.iter().any(|finding| has_failed_check(finding.check))) {
         findings.push(Finding::warn("messages", "the outbox's content was not checked", "fix the failure above first"));
         return Ok(findings);
     }
-    let lacks_tables = fails("schema");
-    let unknown = if lacks_tables { Some("the schema is incomplete".into()) } else { folder.why_incomplete(config) };
-    if let Some(why) = unknown
-        && let Some(passed) = findings.iter_mut().find(|one| one.check == "privileges" && one.verdict == Verdict::Ok)
+    let lacks_tables = has_failed_check("schema");
+    // Without the full schema and all manifests, a passed check of privileges proves nothing.
+    let why_unknown = if lacks_tables { Some("the schema is incomplete".into()) } else { folder.why_incomplete(config) };
+    if let Some(why) = why_unknown
+        && let Some(passed) = findings.iter_mut().find(|finding| finding.check == "privileges" && finding.verdict == Verdict::Ok)
     {
         *passed = Finding::unknown("privileges", &why);
     }
+    // A check that can't run is reported as unknown, unless that only repeats the failed check of
+    // the schema.
     let mut add = |check, found: Result<Vec<Finding>, StoreError>| match found {
         Ok(found) => findings.extend(found),
         Err(error) if lacks_tables && error.is_missing_object() => {}
@@ -40,19 +46,20 @@ pub async fn examine(
     };
     let store = Store::connect(&StoreOptions { notify: Notify::PollOnly, ..options.clone() }).await?;
     let admin = &*store.admin;
-    add("follow-ups", follow_ups(&store, folder.inserting_key).await.map(Vec::from_iter));
+    add("follow-ups", check_insert_privilege(&store, folder.inserting_key).await.map(Vec::from_iter));
     if options.shard.is_none() {
         add("schedules", schedules::examine(admin, &options.table, folder).await.map(Vec::from_iter));
     }
-    add("messages", messages(admin, folder).await);
+    add("messages", check_messages(admin, folder).await);
     let foreign = environment::foreign_stamp(admin, config.environment.as_deref()).await;
     add("environment", foreign.map(|stamp| Vec::from_iter(stamp.as_deref().map(other_environment))));
     add("retention", retention::examine(admin, config.retention.delivered).await.map(|finding| vec![finding]));
     Ok(findings)
 }
 
-/// Checks the insert privilege, if the manifest key `key` requires it.
-async fn follow_ups(store: &Store, key: Option<&str>) -> Result<Option<Finding>, StoreError> {
+/// Checks that the role may insert messages. `key` is the manifest key that requires this. Without
+/// one, there is nothing to check.
+async fn check_insert_privilege(store: &Store, key: Option<&str>) -> Result<Option<Finding>, StoreError> {
     const CHECK: &str = "follow-ups";
     let Some(key) = key else { return Ok(None) };
     Ok(Some(match store.outbox.missing_insert().await? {
@@ -64,25 +71,27 @@ async fn follow_ups(store: &Store, key: Option<&str>) -> Result<Option<Finding>,
 }
 
 /// Reports messages that need an operator, by the same rules as a relay.
-async fn messages(store: &dyn OutboxAdmin, folder: &Folder) -> Result<Vec<Finding>, StoreError> {
+async fn check_messages(store: &dyn OutboxAdmin, folder: &PluginFolder) -> Result<Vec<Finding>, StoreError> {
     const CHECK: &str = "messages";
     let topics = store.bounded_stats().await?;
     let waits = store.waits().await?;
     let facts = |topic: &str| TopicFacts {
         is_parked: false,
         has_copies: false,
-        is_unrouted: !folder.routes(topic),
+        is_unrouted: !folder.handles_topic(topic),
         has_failed: waits.iter().any(|waits| waits.topic == topic && waits.failed.is_some()),
     };
     let problems = Vec::from_iter(problems::of_topics(&topics, facts).into_iter().map(|problem| problem.message));
-    let finding = match problems.is_empty() {
-        true => Finding::ok(CHECK, "none needs your attention"),
-        false => Finding::warn(CHECK, problems.join(" "), "look at \"outboxd stats\" or at a relay's admin UI"),
+    let finding = if problems.is_empty() {
+        Finding::ok(CHECK, "none needs your attention")
+    } else {
+        Finding::warn(CHECK, problems.join(" "), "look at \"outboxd stats\" or at a relay's admin UI")
     };
-    let orphans = folder.orphans(store, &topics).await.unwrap_or_else(|error| vec![Finding::unknown("copies", &error)]);
+    let orphans = folder.check_orphaned_copies(store, &topics).await.unwrap_or_else(|error| vec![Finding::unknown("copies", &error)]);
     Ok([vec![finding], orphans].concat())
 }
 
+/// The finding for an outbox that is stamped with another environment's name.
 pub fn other_environment(stamp: &str) -> Finding {
     let advice = format!("set environment = {stamp:?}, or if this is a copy, run \"outboxd environment adopt\"");
     Finding::fail("environment", format!("the outbox belongs to the environment {stamp:?}"), advice)

@@ -1,4 +1,5 @@
-//! Examines this machine: who may write plugins, limits, certificates and the version of the sandbox.
+//! Checks this machine: who can write the plugin folder, whether its manifests are valid and
+//! changes to it are detected, the certificate authorities, and the version of the sandbox.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt as _;
@@ -10,17 +11,20 @@ use outboxd_plugin::{ENGINE_NAME, ENGINE_VERSION, ENGINE_VERSION_MIN, Watch};
 use outboxd_store::Finding;
 use rustix::fs::{StatVfsMountFlags, statvfs};
 
-use crate::cli::output::for_shell;
+use crate::cli::output::shell_quote;
 
-use super::manifests::Folder;
+use super::manifests::PluginFolder;
 use crate::config::Config;
 
-pub fn examine(config: &Config, plugins: &Folder) -> Vec<Finding> {
-    vec![folder(&config.plugins), plugins.validity(), watching(config), authorities(config), sandbox(ENGINE_VERSION)]
+const STICKY_BIT: u32 = 0o1000;
+
+pub fn examine(config: &Config, plugins: &PluginFolder) -> Vec<Finding> {
+    vec![check_permissions(&config.plugins), plugins.check_manifests(), check_watching(config), check_certificate_authorities(config), check_sandbox_version(ENGINE_VERSION)]
 }
 
-/// A plugin decides what is delivered and gets secrets, so only its owner should be able to write it.
-fn folder(dir: &Path) -> Finding {
+/// Checks that only the owner can write the plugin folder and its files, because a plugin decides
+/// what is delivered and gets secrets.
+fn check_permissions(dir: &Path) -> Finding {
     const CHECK: &str = "plugins folder";
     let (entries, resolved) = match fs::read_dir(dir).and_then(|entries| Ok((entries, fs::canonicalize(dir)?))) {
         Ok(found) => found,
@@ -34,14 +38,15 @@ fn folder(dir: &Path) -> Finding {
     };
     let files: Vec<PathBuf> = entries.filter_map(|entry| Some(entry.ok()?.path())).collect();
     let plugins = files.iter().filter(|file| outboxd_plugin::is_plugin(file)).count();
-    // A folder can be replaced by everybody who may write the one above it, unless that one is sticky as /tmp is.
-    let above =
-        resolved.ancestors().skip(1).filter(|path| fs::metadata(path).is_ok_and(|meta| meta.mode() & 0o1000 == 0));
-    let places = above.map(Path::to_path_buf).chain([resolved.clone()]).chain(files);
-    let Some((who, path)) = places.filter_map(|path| Some((writer(&path)?, path))).max() else {
+    // Anyone who can write a parent folder can replace this one, unless the parent has the sticky
+    // bit, as /tmp does.
+    let parents =
+        resolved.ancestors().skip(1).filter(|path| fs::metadata(path).is_ok_and(|meta| meta.mode() & STICKY_BIT == 0));
+    let paths = parents.map(Path::to_path_buf).chain([resolved.clone()]).chain(files);
+    let Some((who, path)) = paths.filter_map(|path| Some((other_writer(&path)?, path))).max() else {
         return Finding::ok(CHECK, format!("{plugins} plugins in {dir:?}, only their owner may write"));
     };
-    let path = for_shell(&path.to_string_lossy());
+    let path = shell_quote(&path.to_string_lossy());
     let found = format!("{path} may be written by {}", who.name());
     match who {
         Writer::Everybody => {
@@ -73,11 +78,12 @@ impl Writer {
 
 /// Returns who besides the owner may write `path`. The mode is irrelevant on a read-only file system such as a
 /// ConfigMap.
-fn writer(path: &Path) -> Option<Writer> {
+fn other_writer(path: &Path) -> Option<Writer> {
     if statvfs(path).is_ok_and(|system| system.f_flag.contains(StatVfsMountFlags::RDONLY)) {
         return None;
     }
     let mode = fs::metadata(path).ok()?.mode();
+    // 0o020 is the write permission of the group, and 0o002 that of everybody.
     match mode & 0o022 {
         0 => None,
         bits if bits & 0o002 != 0 => Some(Writer::Everybody),
@@ -85,7 +91,7 @@ fn writer(path: &Path) -> Option<Writer> {
     }
 }
 
-fn watching(config: &Config) -> Finding {
+fn check_watching(config: &Config) -> Finding {
     const CHECK: &str = "watching";
     if config.watch != Watch::Auto {
         return Finding::ok(CHECK, "not by notifications, as configured");
@@ -101,7 +107,7 @@ fn watching(config: &Config) -> Finding {
     }
 }
 
-fn authorities(config: &Config) -> Finding {
+fn check_certificate_authorities(config: &Config) -> Finding {
     const CHECK: &str = "authorities";
     match config.roots.count() {
         Ok(0) => Finding::fail(
@@ -120,7 +126,7 @@ fn authorities(config: &Config) -> Finding {
     }
 }
 
-fn sandbox(version: &str) -> Finding {
+fn check_sandbox_version(version: &str) -> Finding {
     const CHECK: &str = "sandbox";
     let numbers = |version: &str| version.split('.').map(|part| part.parse().unwrap_or(0)).collect::<Vec<u32>>();
     if numbers(version) < numbers(ENGINE_VERSION_MIN) {
@@ -144,33 +150,33 @@ mod tests {
     }
 
     #[test]
-    fn a_plugin_that_everybody_may_write_is_not_hidden_by_a_folder_that_only_the_group_may() {
+    fn a_world_writable_plugin_fails_even_if_its_folder_only_gets_a_warning() {
         let dir = TempDir::new().unwrap();
         let file = dir.path().join("shop.wasm");
         fs::write(&file, "").unwrap();
         chmod(&file, 0o666);
         chmod(dir.path(), 0o775);
 
-        let finding = folder(dir.path());
+        let finding = check_permissions(dir.path());
 
         assert_eq!(finding.verdict, Verdict::Fail);
         assert!(finding.found.contains("shop.wasm may be written by everybody"), "{finding:?}");
     }
 
     #[test]
-    fn a_folder_that_everybody_may_replace_is_not_hidden_by_a_plugin_that_only_the_group_may_write() {
-        let above = TempDir::new().unwrap();
-        let dir = above.path().join("plugins");
+    fn a_world_writable_parent_folder_fails_unless_it_is_sticky() {
+        let parent = TempDir::new().unwrap();
+        let dir = parent.path().join("plugins");
         fs::create_dir(&dir).unwrap();
         let file = dir.join("shop.wasm");
         fs::write(&file, "").unwrap();
         chmod(&file, 0o664);
         chmod(&dir, 0o755);
-        chmod(above.path(), 0o777);
+        chmod(parent.path(), 0o777);
 
-        let open = folder(&dir);
-        chmod(above.path(), 0o1777);
-        let sticky = folder(&dir);
+        let open = check_permissions(&dir);
+        chmod(parent.path(), 0o1777);
+        let sticky = check_permissions(&dir);
 
         assert_eq!(open.verdict, Verdict::Fail, "{open:?}");
         assert_eq!(sticky.verdict, Verdict::Warn, "{sticky:?}");
@@ -178,10 +184,10 @@ mod tests {
     }
 
     #[test]
-    fn a_sandbox_with_known_holes_fails_and_the_one_built_in_does_not() {
-        assert_eq!(sandbox("48.0.7").verdict, Verdict::Fail);
-        assert_eq!(sandbox("unknown").verdict, Verdict::Fail);
-        assert_eq!(sandbox("48.0.12").verdict, Verdict::Ok);
-        assert_eq!(sandbox(ENGINE_VERSION).verdict, Verdict::Ok);
+    fn a_vulnerable_sandbox_version_fails_and_the_built_in_one_passes() {
+        assert_eq!(check_sandbox_version("48.0.7").verdict, Verdict::Fail);
+        assert_eq!(check_sandbox_version("unknown").verdict, Verdict::Fail);
+        assert_eq!(check_sandbox_version("48.0.12").verdict, Verdict::Ok);
+        assert_eq!(check_sandbox_version(ENGINE_VERSION).verdict, Verdict::Ok);
     }
 }

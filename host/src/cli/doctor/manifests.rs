@@ -1,4 +1,7 @@
-//! Examines the manifests in the plugins folder, and the topics that they leave without a plugin.
+//! Reads the manifests in the plugin folder without loading any component.
+//!
+//! `doctor` uses them to report invalid manifests and messages that no plugin handles. Other
+//! commands use them to find out which plugin gets which topics.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -17,27 +20,29 @@ use outboxd_store::{Feature, Finding, OutboxAdmin, StoreError, TopicStats, Verdi
 
 use crate::config::{Config, LimitConfig, OutboxConfig};
 
-/// At most this many topics of copies get a finding of their own.
+/// The most findings about orphaned copies, with one for each topic.
 const ORPHANS_MAX: usize = 20;
 
-/// The plugins folder as a relay without a cache would load it.
-pub struct Folder {
+/// The plugins that a relay would find in the folder, if it had no earlier versions in its cache.
+pub struct PluginFolder {
     /// The valid manifests that have a component.
     pub plugins: Vec<Manifest>,
-    /// Which messages each of those gets.
+    /// Which messages each plugin gets, in the same order as `plugins`.
     pub routing: Vec<outboxd_core::Routing>,
+    /// The event types that each plugin handles.
     pub types: PluginTypes,
-    /// A key of one of those that requires the insert privilege.
+    /// The first manifest key that requires the privilege to insert messages, if there is one.
     pub inserting_key: Option<&'static str>,
-    /// The names of the shared limits that those join.
+    /// The names of the shared limits that the plugins use.
     shared_limits: Vec<Arc<str>>,
+    /// All manifest files, including invalid ones.
     files: Vec<ManifestFile>,
-    /// Without a folder, the relay runs elsewhere.
+    /// Whether the folder exists. If it doesn't, the relay probably runs on another machine.
     exists: bool,
 }
 
-impl Folder {
-    pub fn read(config: &Config) -> Folder {
+impl PluginFolder {
+    pub fn read(config: &Config) -> PluginFolder {
         let rules = ManifestRules { ceiling: config.ceiling.clone(), default_retry: config.retry.clone() };
         let entries = fs::read_dir(&config.plugins).into_iter().flatten();
         let mut paths: Vec<PathBuf> = entries.filter_map(|entry| Some(entry.ok()?.path())).collect();
@@ -49,15 +54,15 @@ impl Folder {
             let manifest = rules.parse_for(name, &text, &config.secrets).ok()?;
             Some((manifest.routing(name), inserting_key(&manifest, &text), (name, ManifestExtras::of(&text)), manifest))
         });
-        let (routing, keys, extras, plugins): (Vec<_>, Vec<_>, BTreeMap<_, _>, _) = plugins.collect();
+        let (routing, inserting_keys, extras, plugins): (Vec<_>, Vec<_>, BTreeMap<_, _>, _) = plugins.collect();
         let types = PluginTypes::new(routing.clone(), |name| extras.get(name)?.event_types.clone());
         let shared_limits = extras.into_values().filter_map(|extras| extras.shared_limit).collect();
-        let inserting_key = keys.into_iter().flatten().next();
+        let inserting_key = inserting_keys.into_iter().flatten().next();
         let files = paths
             .iter()
             .filter_map(|path| rules.read_for(path, &config.secrets))
             .filter(|file| file.flaw != Some(Flaw::Foreign));
-        Folder {
+        PluginFolder {
             plugins,
             routing,
             types,
@@ -72,7 +77,8 @@ impl Folder {
         self.files.iter().any(|file| file.path.file_stem().is_some_and(|stem| stem == plugin))
     }
 
-    /// Returns what the plugins use in this outbox, beyond delivery.
+    /// Returns the features that the plugins use in this outbox besides delivery. Each needs its
+    /// own database privileges.
     pub fn features(&self, outbox: &OutboxConfig, limits: &BTreeMap<String, LimitConfig>) -> Vec<Feature> {
         let is_scheduled_here = |schedule: &Schedule| schedule.outbox.is_none() || schedule.names(&outbox.name);
         let is_stored_here = |limit: &LimitConfig| limit.outbox.as_ref().is_none_or(|other| other.name == outbox.name);
@@ -88,17 +94,20 @@ impl Folder {
         uses.into_iter().filter_map(|(feature, is_used)| is_used.then_some(feature)).collect()
     }
 
-    /// Returns why [`Folder::features`] may miss some.
+    /// Returns why [`PluginFolder::features`] may be incomplete: the folder is missing, or a
+    /// manifest is invalid.
     pub fn why_incomplete(&self, config: &Config) -> Option<String> {
-        let validity = self.validity();
-        match self.exists {
-            true => (validity.verdict == Verdict::Fail).then_some(validity.found),
-            false => Some(format!("the plugin directory {:?} does not exist; name it with --plugins", config.plugins)),
+        let validity = self.check_manifests();
+        if self.exists {
+            (validity.verdict == Verdict::Fail).then_some(validity.found)
+        } else {
+            Some(format!("the plugin directory {:?} does not exist; name it with --plugins", config.plugins))
         }
     }
 
-    /// Returns whether a plugin owns the topic or subscribes to it.
-    pub fn routes(&self, topic: &str) -> bool {
+    /// Returns whether a plugin owns the topic or subscribes to it. Without a folder that is
+    /// unknown, and every topic counts as handled.
+    pub fn handles_topic(&self, topic: &str) -> bool {
         let handles = |manifest: &Manifest| {
             manifest.topics.iter().any(|pattern| pattern.matches(topic))
                 || manifest.subscriptions.iter().any(|subscription| subscription.matches(topic))
@@ -107,10 +116,13 @@ impl Folder {
         !self.exists || self.plugins.iter().any(handles)
     }
 
-    /// A manifest is rejected if it has a mistake or asks for more than `[sandbox]` allows.
-    pub fn validity(&self) -> Finding {
+    /// Reports invalid and empty manifests. A manifest is invalid if it has an error or asks for
+    /// more than `[sandbox]` allows.
+    pub fn check_manifests(&self) -> Finding {
         const CHECK: &str = "manifests";
-        const SURPLUS: &str = "gets a copy of every event that has subscribers";
+        // A relay can't tell what such a plugin subscribes to, so it keeps a copy of everything for
+        // it.
+        const GETS_ALL_COPIES: &str = "gets a copy of every event that has subscribers";
         let has_fan_out = self.plugins.iter().any(|manifest| !manifest.subscriptions.is_empty());
         let (mut invalid, mut empty) = (vec![], vec![]);
         for file in &self.files {
@@ -121,23 +133,24 @@ impl Folder {
             }
         }
         if !invalid.is_empty() {
-            let surplus = if has_fan_out { format!(", and until then it {SURPLUS}") } else { String::new() };
-            let advice = format!("fix it: a relay does not load that plugin{surplus}");
+            let consequence = if has_fan_out { format!(", and until then it {GETS_ALL_COPIES}") } else { String::new() };
+            let advice = format!("fix it: a relay does not load that plugin{consequence}");
             return Finding::fail(CHECK, [invalid, empty].concat().join("; "), advice);
         }
-        match empty.is_empty() {
-            true => Finding::ok(CHECK, "all are valid"),
-            false => Finding::warn(CHECK, empty.join("; "), format!("complete or remove it: until then it {SURPLUS}")),
+        if empty.is_empty() {
+            Finding::ok(CHECK, "all are valid")
+        } else {
+            Finding::warn(CHECK, empty.join("; "), format!("complete or remove it: until then it {GETS_ALL_COPIES}"))
         }
     }
 
-    /// Reports the subscribers' copies that no plugin handles.
-    pub async fn orphans(&self, store: &dyn OutboxAdmin, topics: &[TopicStats]) -> Result<Vec<Finding>, StoreError> {
+    /// Reports orphaned copies: those that were made for a subscriber which no longer handles them.
+    pub async fn check_orphaned_copies(&self, store: &dyn OutboxAdmin, topics: &[TopicStats]) -> Result<Vec<Finding>, StoreError> {
         let lacks_component =
             |file: &ManifestFile| !outboxd_plugin::is_plugin(&file.path) && !outboxd_files::has_code(&file.path);
         let broken = self.files.iter().filter(|file| file.flaw.is_some() || lacks_component(file));
         let broken: Vec<String> = broken.map(|file| file.name().to_owned()).collect();
-        let found = orphans::find(topics, |topic| self.routes(topic), &broken);
+        let found = orphans::find(topics, |topic| self.handles_topic(topic), &broken);
         let found = copies::confirmed(store, found, Orphans::topic).await?;
         let findings = found.iter().take(ORPHANS_MAX).map(|orphans| {
             let advice =

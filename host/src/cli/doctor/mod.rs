@@ -1,4 +1,8 @@
-//! `outboxd doctor`: finds what is wrong and says what to do about it. It changes nothing.
+//! `outboxd doctor`: checks the configuration, the database and the host, and suggests fixes. It
+//! changes nothing.
+//!
+//! Each submodule has a function `examine` that returns *findings*. A finding has the name of its
+//! check, a verdict (ok, warn or fail), what was found, and advice if something is wrong.
 
 mod brokers;
 mod credentials;
@@ -17,7 +21,7 @@ use outboxd_admin::operations::across::Named;
 use outboxd_core::one_line;
 use outboxd_store::{Finding, Verdict};
 
-use self::manifests::Folder;
+use self::manifests::PluginFolder;
 use super::args::DoctorArgs;
 use super::options::Global;
 use super::output;
@@ -29,8 +33,10 @@ use crate::config::{Overrides, Purpose, Settings};
 pub async fn doctor(global: &Global, args: DoctorArgs) -> anyhow::Result<ExitCode> {
     let overrides = || Overrides { plugins: args.plugins.clone(), admin: args.admin.clone(), ..Overrides::default() };
     let Settings { config, limits, .. } = settings::load_all(global, overrides(), Purpose::Outbox)?;
-    let (folder, unnamed) = (Folder::read(&config), |item| Named { outbox: String::new(), item });
-    let mut all = vec![unnamed(configuration(settings::load(global, overrides(), Purpose::Plugins).err()))];
+    let folder = PluginFolder::read(&config);
+    // Most findings are not about a particular one of several outboxes.
+    let unnamed = |item| Named { outbox: String::new(), item };
+    let mut all = vec![unnamed(check_configuration(settings::load(global, overrides(), Purpose::Plugins).err()))];
     let mut findings = Vec::new();
     if config.outboxes.is_empty() {
         let options = crate::daemon::store_options(&config)?;
@@ -44,9 +50,9 @@ pub async fn doctor(global: &Global, args: DoctorArgs) -> anyhow::Result<ExitCod
     findings.extend(credentials::examine(&config.credentials, &folder).await);
     findings.extend(brokers::examine(&config, &folder).await);
     all.extend(findings.into_iter().map(unnamed));
-    let of_relay =
+    let relay_findings =
         relay::examine(&config, args.admin.is_some(), &Vec::from_iter(all.iter().map(|finding| &finding.item))).await;
-    all.extend(of_relay.into_iter().map(unnamed));
+    all.extend(relay_findings.into_iter().map(unnamed));
     all.iter_mut().for_each(|Named { item, .. }| item.found = outboxd_base::redact::text(&item.found).into_owned());
     let worst = all.iter().map(|finding| finding.item.verdict).max();
     if args.json {
@@ -56,13 +62,13 @@ pub async fn doctor(global: &Global, args: DoctorArgs) -> anyhow::Result<ExitCod
             all.iter().map(|finding| &finding.outbox).filter(|name| !name.is_empty()).collect();
         names.dedup();
         let lines = if names.len() > 1 { outboxes::condensed(&all) } else { all };
-        output::line(lines.iter().map(shown).collect::<Vec<_>>().join("\n"));
+        output::line(lines.iter().map(format_finding).collect::<Vec<_>>().join("\n"));
     }
     Ok(if worst == Some(Verdict::Fail) { ExitCode::FAILURE } else { ExitCode::SUCCESS })
 }
 
 /// Reports errors that stop `outboxd run` but not this command, such as secrets without a value.
-fn configuration(error: Option<anyhow::Error>) -> Finding {
+fn check_configuration(error: Option<anyhow::Error>) -> Finding {
     match error.map(|error| error.downcast::<WrongSettings>()) {
         None => Finding::ok("configuration", "complete"),
         Some(Ok(wrong)) => Finding::fail(
@@ -76,7 +82,8 @@ fn configuration(error: Option<anyhow::Error>) -> Finding {
     }
 }
 
-fn shown(Named { outbox, item: finding }: &Named<Finding>) -> String {
+/// Formats a finding as one line, with its advice on a second line.
+fn format_finding(Named { outbox, item: finding }: &Named<Finding>) -> String {
     let outbox = if outbox.is_empty() { String::new() } else { format!("{outbox}: ") };
     let verdict = match finding.verdict {
         Verdict::Ok => output::green("ok  "),

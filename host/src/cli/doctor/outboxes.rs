@@ -1,4 +1,4 @@
-//! Examines every outbox of `[outboxes]`.
+//! Checks every outbox of `[outboxes]`, and the queries and Citus clusters that list them.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -7,7 +7,7 @@ use outboxd_admin::operations::across::{Across, Named, Unavailable};
 use outboxd_store::{Finding, StoreError, Verdict, citus};
 
 use super::database;
-use super::manifests::Folder;
+use super::manifests::PluginFolder;
 use crate::cli::change::ChangeGuard;
 use crate::cli::options::Global;
 use crate::cli::outbox;
@@ -20,25 +20,25 @@ pub async fn examine(
     global: &Global,
     config: &Config,
     limits: &BTreeMap<String, LimitConfig>,
-    folder: &Folder,
+    folder: &PluginFolder,
     snapshot_max: Duration,
 ) -> anyhow::Result<Vec<Named<Finding>>> {
     let (listed, warnings) = outbox::list_with_warnings(config).await?;
-    let mut across = outbox::responding(config, listed).await;
+    let mut across = outbox::keep_writable(config, listed).await;
     let examine = |outbox: OutboxConfig| async move {
         let options = outbox_options(config, &outbox).map_err(|error| StoreError::Broken(error.to_string()))?;
         database::examine(options, config, folder, &folder.features(&outbox, limits), snapshot_max).await
     };
     let examined = across.all(examine).await.unwrap_or_default();
-    let found_in = |name: &str| {
+    let findings_of = |name: &str| {
         let index = examined.binary_search_by(|outbox| outbox.name.as_str().cmp(name));
         index.map_or(&[][..], |index| &examined[index].handle[..])
     };
     let mut findings = inherited_stamps(global, &across).await?;
-    // A tenant with a stamp of its own has this finding already.
-    findings.retain(|inherited| found_in(&inherited.outbox).iter().all(|own| own.check != inherited.item.check));
-    // Opening the others finds two names for one table.
-    across.targets.retain(|outbox| found_in(&outbox.name).iter().all(|finding| finding.verdict != Verdict::Fail));
+    // An outbox that is itself stamped with another environment already has this finding.
+    findings.retain(|inherited| findings_of(&inherited.outbox).iter().all(|finding| finding.check != inherited.item.check));
+    // The outboxes without a failure are opened below, which detects two names for the same table.
+    across.targets.retain(|outbox| findings_of(&outbox.name).iter().all(|finding| finding.verdict != Verdict::Fail));
     for (entry, found) in warnings {
         let item = match config.outboxes.iter().find(|source| source.name() == entry) {
             Some(OutboxSource::Citus(_)) => Finding::fail("shards", found, "relays deliver from the other shards only"),
@@ -65,20 +65,21 @@ pub async fn examine(
     Ok(findings)
 }
 
-/// Reports the tenants that a relay refuses because of their siblings' stamps.
+/// Reports the discovered outboxes that a relay would refuse because other outboxes from the same
+/// query are stamped with another environment.
 async fn inherited_stamps(global: &Global, tenants: &Across<OutboxConfig>) -> anyhow::Result<Vec<Named<Finding>>> {
     let guard = ChangeGuard::new(global)?;
     let mut findings = Vec::new();
     for tenant in tenants.targets.iter().filter(|_| guard.config.environment.is_some()) {
-        if let Some(stamp) = guard.inherited(&tenant.handle).await?.other() {
+        if let Some(stamp) = guard.inherited_owner(&tenant.handle).await?.other() {
             findings.push(Named { outbox: tenant.name.clone(), item: database::other_environment(&stamp) });
         }
     }
     Ok(findings)
 }
 
-/// Examines what concerns all shards.
-async fn examine_cluster(config: &Config, cluster: &Cluster, folder: &Folder) -> anyhow::Result<Vec<Finding>> {
+/// Checks what applies to a whole Citus cluster: co-location, and that no schedule publishes to it.
+async fn examine_cluster(config: &Config, cluster: &Cluster, folder: &PluginFolder) -> anyhow::Result<Vec<Finding>> {
     let options = outbox_options(config, &cluster.coordinator)?;
     let colocation = citus::examine_cluster(&options, &cluster.colocate_with).await;
     let mut findings = vec![colocation.unwrap_or_else(|error| Finding::unknown("co-location", &error))];
@@ -96,13 +97,13 @@ async fn examine_cluster(config: &Config, cluster: &Cluster, folder: &Folder) ->
 /// Shortens the findings of each outbox to its warnings and failures, or to one line if it has none.
 pub fn condensed(findings: &[Named<Finding>]) -> Vec<Named<Finding>> {
     let mut shown = Vec::new();
-    for own in findings.chunk_by(|a, b| a.outbox == b.outbox) {
-        let (outbox, before) = (&own[0].outbox, shown.len());
-        shown.extend(own.iter().filter(|finding| outbox.is_empty() || finding.item.verdict != Verdict::Ok).cloned());
+    for group in findings.chunk_by(|a, b| a.outbox == b.outbox) {
+        let (outbox, before) = (&group[0].outbox, shown.len());
+        shown.extend(group.iter().filter(|finding| outbox.is_empty() || finding.item.verdict != Verdict::Ok).cloned());
         if shown.len() == before {
             shown.push(Named {
                 outbox: outbox.clone(),
-                item: Finding::ok(CHECK, format!("passes all {} checks", own.len())),
+                item: Finding::ok(CHECK, format!("passes all {} checks", group.len())),
             });
         }
     }

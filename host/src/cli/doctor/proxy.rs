@@ -7,15 +7,15 @@ use outboxd_egress::{AddressGuard, Connector, Destination, Lookups, Proxy, Syste
 use outboxd_plugin::Manifest;
 use outboxd_store::Finding;
 
-use super::manifests::Folder;
+use super::manifests::PluginFolder;
 use crate::config::Config;
 use crate::process::proxy;
 
 const CHECK: &str = "proxy";
-const LIMIT: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 
-pub async fn examine(config: &Config, folder: &Folder) -> Option<Finding> {
-    let Some(any) = config.proxies.https.as_ref().or(config.proxies.http.as_ref()) else {
+pub async fn examine(config: &Config, folder: &PluginFolder) -> Option<Finding> {
+    let Some(first_proxy) = config.proxies.https.as_ref().or(config.proxies.http.as_ref()) else {
         return proxy::ignored(&config.proxies).map(|found| Finding::warn(CHECK, found, proxy::ADVICE));
     };
     let mut connector = Connector {
@@ -27,12 +27,12 @@ pub async fn examine(config: &Config, folder: &Folder) -> Option<Finding> {
     let checked = match folder.plugins.iter().find_map(|manifest| proxied_target(config, manifest)) {
         Some((guard, proxy, target)) => {
             connector.guard = Arc::new(guard);
-            let opened = connector.check_route(&target, LIMIT).await;
+            let opened = connector.check_route(&target, TIMEOUT).await;
             opened.map(|()| format!("{target} is reachable with proxy {proxy}"))
         }
         None => {
-            let opened = connector.check_proxy(any, LIMIT).await;
-            opened.map(|()| format!("{any} accepts connections; no granted host is available to test a tunnel"))
+            let opened = connector.check_proxy(first_proxy, TIMEOUT).await;
+            opened.map(|()| format!("{first_proxy} accepts connections; no granted host is available to test a tunnel"))
         }
     };
     Some(match checked {
@@ -41,7 +41,8 @@ pub async fn examine(config: &Config, folder: &Folder) -> Option<Finding> {
     })
 }
 
-/// The first granted host without a wildcard that uses a proxy.
+/// Finds the plugin's first granted host that has no wildcard and is reached through a proxy.
+/// Returns the plugin's SSRF protection, the proxy and the host.
 fn proxied_target<'a>(config: &'a Config, manifest: &Manifest) -> Option<(AddressGuard, &'a Proxy, Destination)> {
     let grants = &manifest.grants;
     let mut targets = grants.hosts.iter().filter_map(|host| Destination::of(&host.to_string().parse().ok()?).ok());

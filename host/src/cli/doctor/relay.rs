@@ -1,4 +1,5 @@
-//! Shows the problems of the relay that runs at the admin address. Only it knows which of its tasks fail.
+//! Reports the problems of the relay that runs at the admin address. Only a running relay knows
+//! which of its tasks are failing.
 
 use outboxd_store::Finding;
 use serde_json::Value;
@@ -11,16 +12,18 @@ const CHECK: &str = "relay";
 /// The most problems that get a finding of their own.
 const PROBLEMS_MAX: usize = 20;
 
-/// The address `is_named` if a flag gave it, and otherwise no relay has to run. `known` are the findings so far, whose problems are not repeated.
-pub async fn examine(config: &Config, is_named: bool, known: &[&Finding]) -> Vec<Finding> {
+/// Asks the relay for its problems, and leaves out those that the `known` findings already mention.
+/// It is a warning that no relay runs only if the user passed its address.
+pub async fn examine(config: &Config, has_admin_flag: bool, known: &[&Finding]) -> Vec<Finding> {
     let Some(address) = config.admin else { return Vec::new() };
-    let problems = match relay_api::of_this_outbox(config, "/api/problems").await {
+    let problems = match relay_api::get_if_same_outbox(config, "/api/problems").await {
         Ok(Some(problems)) => problems,
         Ok(None) => {
             let found = format!("none with this database URL runs at {address}");
-            return vec![match is_named {
-                true => Finding::warn(CHECK, found, "check the address, and pass the relay's own URL"),
-                false => Finding::ok(CHECK, found + "; to see a running relay's problems, pass --admin"),
+            return vec![if has_admin_flag {
+                Finding::warn(CHECK, found, "check the address, and pass the relay's own URL")
+            } else {
+                Finding::ok(CHECK, found + "; to see a running relay's problems, pass --admin")
             }];
         }
         Err(error) => return vec![Finding::unknown(CHECK, &format!("{error:#}"))],

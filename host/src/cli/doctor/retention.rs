@@ -13,32 +13,34 @@ const DAY: Duration = Duration::from_secs(24 * 3600);
 const PURGED_WITHIN: Duration = Duration::from_secs(3600);
 
 pub async fn examine(store: &dyn OutboxAdmin, retention: Option<Duration>) -> Result<Finding, StoreError> {
-    let kept = store.kept().await?;
+    let delivered = store.kept().await?;
     // Schema 4 has no rollups, and a role may lack the privilege to read them.
     let rollups = store.tallies(Period::Day).await.unwrap_or_default().rows;
     let per_day = rollups.iter().fold(0_u64, |sum, (_, tally)| sum.saturating_add(tally.delivered.unsigned_abs()));
-    Ok(judge(retention, kept, per_day))
+    Ok(assess(retention, delivered, per_day))
 }
 
-fn judge(retention: Option<Duration>, kept: Option<Kept>, per_day: u64) -> Finding {
-    let shown = |time: Duration| span(time.as_millis().try_into().unwrap_or(u64::MAX));
+/// Builds the finding from the retention period, the age and size of the stored messages, and the
+/// number of deliveries in the last day.
+fn assess(retention: Option<Duration>, delivered: Option<Kept>, per_day: u64) -> Finding {
+    let format_span = |time: Duration| span(time.as_millis().try_into().unwrap_or(u64::MAX));
     let mut found = match retention {
         Some(Duration::ZERO) => "messages are deleted on delivery".to_owned(),
-        Some(retention) => format!("delivered messages are kept for {}", shown(retention)),
+        Some(retention) => format!("delivered messages are kept for {}", format_span(retention)),
         None => "delivered messages are kept forever".to_owned(),
     };
-    let Some(kept) = kept else { return Finding::ok(CHECK, found) };
+    let Some(delivered) = delivered else { return Finding::ok(CHECK, found) };
     if per_day > 0 && retention != Some(Duration::ZERO) {
-        let bytes_per_day = per_day as f64 * stored_bytes(kept.content_bytes);
+        let bytes_per_day = per_day as f64 * stored_bytes(delivered.content_bytes);
         let bytes = DecimalBytes((bytes_per_day * retention.unwrap_or(DAY).div_duration_f64(DAY)) as u64);
         let period = if retention.is_none() { " more each day" } else { "" };
         let rate = counted(per_day, "message");
         found += &format!("; at the last 24 hours' rate of {rate}, they take about {bytes}{period}");
     }
     match retention {
-        Some(retention) if kept.oldest > retention.saturating_add(PURGED_WITHIN) => Finding::warn(
+        Some(retention) if delivered.oldest > retention.saturating_add(PURGED_WITHIN) => Finding::warn(
             CHECK,
-            format!("purging is behind: the oldest was delivered {} ago, but {found}", shown(kept.oldest)),
+            format!("purging is behind: the oldest was delivered {} ago, but {found}", format_span(delivered.oldest)),
             // Without the flag, the command deletes by its own default instead of the retention.
             format!(
                 "check that a relay runs without --once and look for \"purg\" in its log, or run \"outboxd purge --older-than {}\"",
@@ -49,7 +51,7 @@ fn judge(retention: Option<Duration>, kept: Option<Kept>, per_day: u64) -> Findi
     }
 }
 
-/// Writes a time exactly, as one word.
+/// Formats a duration without rounding or spaces, so that it can be passed to a flag.
 fn flag_value(time: Duration) -> String {
     humantime::format_duration(time).to_string().replace(' ', "")
 }
@@ -71,19 +73,19 @@ mod tests {
 
     #[test]
     fn the_size_is_projected_from_the_rate_and_the_retention() {
-        let found = |retention| judge(retention, kept(Duration::ZERO), 1_000_000).found;
+        let found = |retention| assess(retention, kept(Duration::ZERO), 1_000_000).found;
 
         assert!(found(Some(7 * DAY)).ends_with("rate of 1,000,000 messages, they take about 7.00 GB"));
         assert!(found(Some(DAY / 4)).ends_with("about 250.00 MB"));
         assert!(found(None).ends_with("about 1.00 GB more each day"));
         assert_eq!(found(Some(Duration::ZERO)), "messages are deleted on delivery");
-        assert_eq!(judge(None, None, 5).found, "delivered messages are kept forever");
+        assert_eq!(assess(None, None, 5).found, "delivered messages are kept forever");
     }
 
     #[test]
     fn the_advised_command_deletes_exactly_what_has_outlived_the_retention() {
         for retention in [Duration::ZERO, 30 * DAY, 90 * DAY, 400 * DAY + Duration::from_millis(1)] {
-            let advice = judge(Some(retention), kept(1000 * DAY), 0).advice.unwrap();
+            let advice = assess(Some(retention), kept(1000 * DAY), 0).advice.unwrap();
 
             let flag = advice.split_once("outboxd purge --older-than ").unwrap().1.trim_end_matches('"');
             assert!(!flag.contains(' '), "{flag}");
@@ -93,7 +95,7 @@ mod tests {
 
     #[test]
     fn purging_is_behind_an_hour_after_the_retention() {
-        let verdict = |retention, oldest| judge(retention, kept(oldest), 0).verdict;
+        let verdict = |retention, oldest| assess(retention, kept(oldest), 0).verdict;
 
         assert_eq!(verdict(Some(DAY), DAY + PURGED_WITHIN), Verdict::Ok);
         assert_eq!(verdict(Some(DAY), DAY + 2 * PURGED_WITHIN), Verdict::Warn);

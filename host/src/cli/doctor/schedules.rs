@@ -3,13 +3,13 @@
 use outboxd_base::times::moment;
 use outboxd_store::{Finding, OutboxAdmin, StoreError, TableName};
 
-use super::manifests::Folder;
+use super::manifests::PluginFolder;
 
 /// Returns `None` if no plugin has a schedule.
 pub async fn examine(
     store: &dyn OutboxAdmin,
     outbox: &TableName,
-    folder: &Folder,
+    folder: &PluginFolder,
 ) -> Result<Option<Finding>, StoreError> {
     const CHECK: &str = "schedules";
     let mut schedules = folder.plugins.iter().flat_map(|manifest| &manifest.schedules).peekable();
@@ -27,10 +27,11 @@ pub async fn examine(
     if let Some(warning) = schedules.clone().find_map(|schedule| schedule.timetable.warning()) {
         return Ok(Some(Finding::warn(CHECK, warning, "change `cron` in the manifest")));
     }
-    let ahead = schedules.find_map(|schedule| {
+    // A schedule whose last tick is in the future waits until that time has passed.
+    let future_tick = schedules.find_map(|schedule| {
         Some((&schedule.name, stored.get(&schedule.name)?.last_tick_ms.filter(|tick| *tick > stored.now_ms)?))
     });
-    Ok(Some(match ahead {
+    Ok(Some(match future_tick {
         None => Finding::ok(CHECK, "the outbox records their ticks"),
         Some((name, tick)) => Finding::warn(
             CHECK,

@@ -1,3 +1,5 @@
+//! The subcommands of `outboxd plugin` and their arguments. The doc comments are the help texts.
+
 use std::path::PathBuf;
 
 use clap::builder::FalseyValueParser;

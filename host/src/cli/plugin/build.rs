@@ -1,5 +1,9 @@
-//! `outboxd plugin build`: turns a JavaScript bundle, or a core module such as C and Go compilers produce, into a
-//! component. The engine, the WIT files and the WASI 0.1 adapter are embedded, so no other tool is needed.
+//! `outboxd plugin build`: turns a JavaScript bundle or a core module into a component.
+//!
+//! A *core module* is plain WebAssembly, as C and Go compilers produce it. It becomes a component
+//! by adding the types of the *contract*, which is the plugin interface in `wit/v1`, and an adapter
+//! for WASI 0.1. `bundle.rs` handles JavaScript. The engine, the WIT files and the adapter are
+//! embedded in the binary, so no other tool is needed.
 
 use std::collections::BTreeMap;
 use std::os::unix::fs::PermissionsExt as _;
@@ -24,10 +28,11 @@ use crate::cli::{output, settings};
 use crate::config::WrongSettings;
 
 /// The version of `wit/v1`.
-const NEWEST: &str = "1.3.0";
+const NEWEST_VERSION: &str = "1.3.0";
 /// The versions of the contract that a module may be compiled for.
-const VERSIONS: [&str; 4] = [NEWEST, "1.2.0", "1.1.0", "1.0.0"];
-/// World with all imports of the contract. A component keeps only those that its module uses.
+const VERSIONS: [&str; 4] = [NEWEST_VERSION, "1.2.0", "1.1.0", "1.0.0"];
+/// The WIT world with all imports of the contract. A component keeps only those that its module
+/// uses.
 const WORLD: &str = "plugin-wasi-http";
 
 /// Writes the component to `--output`, or by default to `NAME.wasm` if the file is `NAME.core.wasm` or `NAME.js`.
@@ -35,14 +40,15 @@ pub async fn build(global: &Global, args: BuildArgs) -> anyhow::Result<()> {
     let file = &*args.file;
     let output = match args.output {
         Some(output) => output,
-        None => beside(file)?,
+        None => default_output(file)?,
     };
     let module = std::fs::File::open(file).and_then(|file| input::file(file, COMPONENT_BYTES_MAX));
     let module = module.with_context(|| format!("cannot read {file:?}"))?;
     let form = if args.no_snapshot { Form::Bytecode } else { Form::Snapshot };
-    let component = match is_source(file) {
-        true => bundle::component_of(&settings::load_plain(global)?, file, module, form).await,
-        false => component_of(module),
+    let component = if is_source(file) {
+        bundle::component_of(&settings::load_for_command(global)?, file, module, form).await
+    } else {
+        component_of(module)
     };
     let component = component.map_err(|why| anyhow!("{file:?} cannot become a plugin: {why}"))?;
     // Write and rename, so that a relay that watches the folder never reads a partial file.
@@ -60,7 +66,8 @@ pub async fn build(global: &Global, args: BuildArgs) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn beside(file: &Path) -> anyhow::Result<PathBuf> {
+/// Returns `NAME.wasm` in the same folder as `file`.
+fn default_output(file: &Path) -> anyhow::Result<PathBuf> {
     if is_source(file) {
         return Ok(file.with_extension("wasm"));
     }
@@ -71,16 +78,17 @@ fn beside(file: &Path) -> anyhow::Result<PathBuf> {
     })
 }
 
+/// Turns a core module into a component.
 fn component_of(mut module: Vec<u8>) -> Result<Vec<u8>, String> {
     if kind(&module)? == Kind::Component {
         return Err("it is already a component; inspect it with \"outboxd plugin check\"".into());
     }
-    let broken = |error| format!("it is damaged: {}", error_chain(&error));
-    let surface = Surface::of(&module).map_err(broken)?;
-    surface.check()?;
-    if !surface.says_its_world {
+    let damaged = |error| format!("it is damaged: {}", error_chain(&error));
+    let module_interface = ModuleInterface::of(&module).map_err(damaged)?;
+    module_interface.check()?;
+    if !module_interface.has_world {
         let (resolve, world) =
-            contract(surface.version()?).map_err(|error| format!("the contract in this binary: {error:#}"))?;
+            parse_contract(module_interface.version()?).map_err(|error| format!("the contract in this binary: {error:#}"))?;
         embed_component_metadata(&mut module, &resolve, world, StringEncoding::UTF8)
             .map_err(|error| error_chain(&error))?;
     }
@@ -91,7 +99,7 @@ fn component_of(mut module: Vec<u8>) -> Result<Vec<u8>, String> {
 }
 
 /// Parses the contract, which is part of the project templates, and finds the world to build for.
-fn contract(version: &str) -> anyhow::Result<(Resolve, wit_parser::WorldId)> {
+fn parse_contract(version: &str) -> anyhow::Result<(Resolve, wit_parser::WorldId)> {
     // A package is either one file or all files of a folder below deps.
     let mut packages: BTreeMap<&str, SourceMap> = BTreeMap::new();
     for (path, text) in templates::WIT {
@@ -113,51 +121,52 @@ fn contract(version: &str) -> anyhow::Result<(Resolve, wit_parser::WorldId)> {
     Ok((resolve, world))
 }
 
-/// Name of the contract's only export in a core module.
-fn handle(version: &str) -> String {
+/// Returns the name under which a core module exports the handler, in this version of the contract.
+fn handler_export_name(version: &str) -> String {
     format!("outboxd:plugin/handler@{version}#handle")
 }
 
 /// Imports and exports of a core module.
 #[derive(Default)]
-struct Surface {
+struct ModuleInterface {
     exports: Vec<String>,
     imports: Vec<(String, String)>,
-    /// Some binding generators write their world into the module. It is kept then.
-    says_its_world: bool,
+    /// Whether a binding generator has already embedded a WIT world in the module, which is then
+    /// kept.
+    has_world: bool,
 }
 
-impl Surface {
-    fn of(module: &[u8]) -> wasmparser::Result<Surface> {
-        let mut surface = Surface::default();
+impl ModuleInterface {
+    fn of(module: &[u8]) -> wasmparser::Result<ModuleInterface> {
+        let mut module_interface = ModuleInterface::default();
         for payload in Parser::new(0).parse_all(module) {
             match payload? {
                 Payload::ImportSection(imports) => {
                     for import in imports.into_imports() {
                         let import = import?;
-                        surface.imports.push((import.module.into(), import.name.into()));
+                        module_interface.imports.push((import.module.into(), import.name.into()));
                     }
                 }
                 Payload::ExportSection(exports) => {
                     for export in exports {
-                        surface.exports.push(export?.name.into());
+                        module_interface.exports.push(export?.name.into());
                     }
                 }
                 Payload::CustomSection(section) if section.name().starts_with("component-type") => {
-                    surface.says_its_world = true;
+                    module_interface.has_world = true;
                 }
                 _ => {}
             }
         }
-        Ok(surface)
+        Ok(module_interface)
     }
 
     /// The version of the contract that the module's export names.
     fn version(&self) -> Result<&'static str, String> {
-        VERSIONS.into_iter().find(|version| self.exports.contains(&handle(version))).ok_or_else(|| {
+        VERSIONS.into_iter().find(|version| self.exports.contains(&handler_export_name(version))).ok_or_else(|| {
             let listed = if self.exports.is_empty() { "nothing".to_owned() } else { self.exports.join(", ") };
             let listed = outboxd_core::safe_text(&listed, 500);
-            format!("it exports {listed}, but no {:?}, which is what a relay calls", handle(NEWEST))
+            format!("it exports {listed}, but no {:?}, which is what a relay calls", handler_export_name(NEWEST_VERSION))
         })
     }
 
@@ -218,7 +227,7 @@ mod tests {
     fn a_module_of_an_earlier_contract_becomes_a_component_of_that_contract() {
         let import = r#"(import "outboxd:plugin/context@1.0.0" "deadline-ms" (func (result i64)))"#;
 
-        let component = built(import, &HANDLER.replace(NEWEST, "1.0.0")).unwrap();
+        let component = built(import, &HANDLER.replace(NEWEST_VERSION, "1.0.0")).unwrap();
 
         // A relay that speaks only 1.0 would refuse the later version's number and functions.
         let text = String::from_utf8_lossy(&component).into_owned();
@@ -228,14 +237,14 @@ mod tests {
 
     #[test]
     fn the_newest_version_is_that_of_the_templates() {
-        let package = format!("package outboxd:plugin@{NEWEST};");
+        let package = format!("package outboxd:plugin@{NEWEST_VERSION};");
 
         assert!(templates::WIT.iter().any(|(_, text)| text.contains(&package)));
     }
 
     #[test]
     fn a_module_that_names_its_world_keeps_it() {
-        let (resolve, _) = contract(NEWEST).unwrap();
+        let (resolve, _) = parse_contract(NEWEST_VERSION).unwrap();
         let package = resolve.worlds.iter().find_map(|(_, world)| world.package.filter(|_| world.name == "plugin"));
         let world = resolve.select_world(&[package.unwrap()], Some("plugin")).unwrap();
         let streaming = r#"(import "wasi:http/outgoing-handler@0.2.12" "handle" (func (param i32 i32 i32 i32)))"#;
@@ -253,7 +262,7 @@ mod tests {
     #[test]
     fn a_file_that_cannot_become_a_plugin_is_refused_with_the_reason() {
         let component = built("", HANDLER).unwrap();
-        let later = HANDLER.replace(NEWEST, "1.9.0");
+        let later = HANDLER.replace(NEWEST_VERSION, "1.9.0");
         let module = |imports, body| wat::parse_str(format!("(module {imports} {body})")).unwrap();
         for (bytes, words) in [
             (component, "it is already a component"),
@@ -279,10 +288,10 @@ mod tests {
     }
 
     #[test]
-    fn the_bindings_of_the_templates_know_every_function_of_the_contract() {
+    fn the_templates_have_bindings_for_every_function_of_the_contract() {
         let text = |lang| templates::sdk(lang).into_iter().map(|(_, text)| text).collect::<String>();
         let (go, c) = (text(Lang::Go), text(Lang::C));
-        let (resolve, _) = contract(NEWEST).unwrap();
+        let (resolve, _) = parse_contract(NEWEST_VERSION).unwrap();
         let (_, world) = resolve.worlds.iter().find(|(_, world)| world.name == "plugin").unwrap();
         let interfaces = world.imports.values().filter_map(|import| match import {
             WorldItem::Interface { id, .. } => Some(*id),
@@ -302,9 +311,9 @@ mod tests {
     }
 
     #[test]
-    fn the_output_lies_beside_the_core_module() {
-        assert_eq!(beside(Path::new("a/orders.core.wasm")).unwrap(), Path::new("a/orders.wasm"));
-        assert!(beside(Path::new("a/orders.wasm")).is_err());
-        assert!(beside(Path::new(".core.wasm")).is_err());
+    fn the_default_output_is_in_the_core_modules_folder() {
+        assert_eq!(default_output(Path::new("a/orders.core.wasm")).unwrap(), Path::new("a/orders.wasm"));
+        assert!(default_output(Path::new("a/orders.wasm")).is_err());
+        assert!(default_output(Path::new(".core.wasm")).is_err());
     }
 }

@@ -1,8 +1,9 @@
 //! Turns a JavaScript bundle into a component, for `outboxd plugin build`.
 //!
-//! By default the component is a snapshot of the engine after the bundle's top level has run, so an instance starts at
-//! once however large the bundle is. But a snapshot is a new component, which takes seconds to compile. For the edit
-//! loop, the bundle's bytecode is appended to the unchanged engine instead.
+//! By default, the component is a snapshot of the JavaScript engine's memory after the bundle's
+//! top-level code has run, so an instance starts immediately however large the bundle is. But each
+//! snapshot is a new component, which takes seconds to compile. So during development, the bundle's
+//! bytecode is appended to the unchanged engine instead.
 
 use std::future::ready;
 use std::io::ErrorKind;
@@ -49,24 +50,28 @@ pub async fn component_of(config: &Config, file: &Path, source: Vec<u8>, form: F
     Ok(component)
 }
 
+/// Takes the snapshot with Wizer. Wizer adds *accessor* functions to the engine, which return its
+/// memories and globals. The bundle is loaded into that engine, and Wizer builds the new component
+/// from the accessors' results.
 async fn snapshot(bundle: Bundle, options: SandboxOptions, cache_dir: Option<&Path>) -> Result<Vec<u8>, String> {
     let failed = |error| format!("the snapshot failed, please report it: {}", error_chain(&error));
     let wizer = Wizer::new();
     let (context, instrumented) = wizer.instrument_component(&ENGINE.bytes).map_err(failed)?;
     let (_, state) = bundle.load(Executable::new(instrumented.into()), options, cache_dir).await?;
-    wizer.snapshot_component(&context, &mut Recorded(state)).await.map_err(failed)
+    wizer.snapshot_component(&context, &mut AccessorResults(state)).await.map_err(failed)
 }
 
-/// Answers Wizer from the recorded results of the accessors that it added, since its trait cannot report a trap.
-struct Recorded(EngineState);
+/// The accessors' results, which were recorded when the bundle was loaded. Wizer can't call the
+/// accessors itself, because its trait has no way to report a trap.
+struct AccessorResults(EngineState);
 
-impl Recorded {
+impl AccessorResults {
     fn number<const BYTES: usize>(&self, accessor: &str) -> [u8; BYTES] {
         self.0[accessor][..].try_into().expect("Wizer asks for the type that it gave the accessor")
     }
 }
 
-impl ComponentInstanceState for Recorded {
+impl ComponentInstanceState for AccessorResults {
     fn call_func_ret_list_u8(
         &mut self,
         _: &str,

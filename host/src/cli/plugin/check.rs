@@ -1,4 +1,5 @@
-//! `outboxd plugin check`: tells whether a relay would load a component, and what the component can reach.
+//! `outboxd plugin check FILE`: reports whether a relay would load a plugin, what the plugin can
+//! reach, and what it costs to run.
 
 use std::iter::successors;
 use std::net::SocketAddr;
@@ -14,20 +15,21 @@ use tokio::net::lookup_host;
 use crate::cli::options::Global;
 use crate::cli::{output, settings};
 
-/// The result of `plugin check`. The names are those of the JSON.
+/// The result of `plugin check`. The field names are those of `--json`.
 #[derive(Serialize)]
-struct Checked {
+struct Report {
     file: String,
     bytes: u64,
     digest: String,
-    /// Reason why `[trust]` keeps the component out until its digest is pinned or it is signed.
+    /// Why `[trust]` rejects the component, if it does. Pinning its digest or signing it fixes
+    /// that.
     untrusted: Option<String>,
     exports: Vec<String>,
     imports: Vec<String>,
     topics: Vec<String>,
     subscribe: Vec<String>,
     publish: Vec<String>,
-    schedules: Vec<CheckedSchedule>,
+    schedules: Vec<ScheduleReport>,
     hosts: Vec<String>,
     private_networks: Vec<String>,
     tcp: Vec<String>,
@@ -37,19 +39,19 @@ struct Checked {
     secrets: Vec<String>,
     /// As `NAME for ORIGIN…`.
     credentials: Vec<String>,
-    /// Number of test cases. All of them passed.
+    /// The number of test cases, all of which have passed.
     goldens: usize,
-    /// Most memory that a call may use.
+    /// The most memory that a call may use.
     memory_bytes: u64,
     /// Memory of an instance before its first message.
     memory_bytes_at_start: u64,
     compile_ms: f64,
-    /// Shortest of several starts of a new instance.
+    /// The time to start a new instance: the shortest of several runs.
     start_ms: f64,
 }
 
 #[derive(Serialize)]
-struct CheckedSchedule {
+struct ScheduleReport {
     name: String,
     topic: String,
     cron: String,
@@ -58,10 +60,10 @@ struct CheckedSchedule {
     next_runs: Vec<String>,
 }
 
-impl CheckedSchedule {
+impl ScheduleReport {
     fn of(Schedule { name, topic, timetable, .. }: &Schedule) -> Self {
         let ticks = successors(timetable.next_after(times::now_ms()), |tick| timetable.next_after(*tick));
-        CheckedSchedule {
+        ScheduleReport {
             name: name.clone(),
             topic: topic.clone(),
             cron: timetable.expression().into(),
@@ -72,105 +74,107 @@ impl CheckedSchedule {
 }
 
 pub async fn check(global: &Global, file: &Path, json: bool) -> anyhow::Result<()> {
-    let config = settings::load_plain(global)?;
-    let goldens = super::goldens(file)?;
+    let config = settings::load_for_command(global)?;
+    let test_cases = super::test_cases(file)?;
     let (name, content) = super::read(file)?;
-    // A component that is not trusted yet is no error, since this command shows the digest to pin.
+    // An untrusted component is not an error here, because this command shows the digest to pin.
     let untrusted = config.trust.admit(&name, &content).err();
     let bytes = content.component.len() as u64;
-    // A new version of a source file or a code section does not compile its interpreter again.
+    // An interpreted plugin reuses its compiled interpreter for each new version, so the cache
+    // gives its real compile time. Any other component is compiled again to measure that.
     let is_interpreted = content.source_file.is_some() || !content.code.is_empty();
-    let compile = if is_interpreted { super::Compile::Cached } else { super::Compile::Anew };
-    let one =
+    let compile = if is_interpreted { super::Compile::Cached } else { super::Compile::Always };
+    let plugin =
         super::load_content(&config, file, &name, content, vec![], super::AbsentSecrets::Replaced, compile).await?;
-    let measured = one.measure().await.map_err(|why| super::refused(file, &why))?;
-    for (name, golden) in &goldens {
-        let played = one.rehearse(golden).await;
-        played.map_err(|why| super::refused(file, &format!("test case {name}: {why}")))?;
+    let measured = plugin.measure().await.map_err(|why| super::load_error(file, &why))?;
+    for (name, test_case) in &test_cases {
+        let result = plugin.rehearse(test_case).await;
+        result.map_err(|why| super::load_error(file, &format!("test case {name}: {why}")))?;
     }
-    let manifest = &one.manifest;
+    let manifest = &plugin.manifest;
     manifest.schedules.iter().filter_map(|schedule| schedule.timetable.warning()).for_each(|text| output::note(&text));
     let tcp: Vec<String> = manifest.grants.tcp.iter().map(ToString::to_string).collect();
-    let checked = Checked {
+    let report = Report {
         file: file.display().to_string(),
         bytes,
-        digest: one.digest.clone(),
+        digest: plugin.digest.clone(),
         untrusted,
         exports: measured.exports,
         imports: measured.imports,
         topics: manifest.topics.iter().map(ToString::to_string).collect(),
         subscribe: manifest.subscriptions.iter().map(ToString::to_string).collect(),
         publish: manifest.publish.iter().map(ToString::to_string).collect(),
-        schedules: manifest.schedules.iter().map(CheckedSchedule::of).collect(),
+        schedules: manifest.schedules.iter().map(ScheduleReport::of).collect(),
         hosts: manifest.grants.hosts.iter().map(ToString::to_string).collect(),
         private_networks: manifest.grants.private_networks.iter().map(ToString::to_string).collect(),
-        tcp_denied: denied(&tcp, super::own_addresses(&config).await).await,
+        tcp_denied: denied_peers(&tcp, super::relay_addresses(&config).await).await,
         tcp,
         brokers: manifest.grants.broker_destinations(),
         secrets: manifest.grants.secrets.keys().cloned().collect(),
         credentials: manifest.grants.credentials.iter().map(ToString::to_string).collect(),
-        goldens: goldens.len(),
+        goldens: test_cases.len(),
         memory_bytes: manifest.limits.memory,
         memory_bytes_at_start: measured.memory_bytes_at_start,
         compile_ms: ms(measured.compile),
         start_ms: ms(measured.start),
     };
     if json {
-        return output::json(&checked);
+        return output::json(&report);
     }
     let or_nothing = |list: &[String]| if list.is_empty() { "nothing".to_owned() } else { list.join(" ") };
-    match &checked.untrusted {
-        None => output::line(format!("a relay would load {}", checked.file)),
-        Some(why) => output::line(format!("a relay would load {} if it trusted it: {why}", checked.file)),
+    match &report.untrusted {
+        None => output::line(format!("a relay would load {}", report.file)),
+        Some(why) => output::line(format!("a relay would load {} if it trusted it: {why}", report.file)),
     }
-    output::line(format!("exports   {}", or_nothing(&checked.exports)));
-    output::line(format!("imports   {}", or_nothing(&checked.imports)));
-    output::line(format!("handles   {}", or_nothing(&checked.topics)));
-    if !checked.subscribe.is_empty() {
-        output::line(format!("gets      copies of {}", checked.subscribe.join(" ")));
+    output::line(format!("exports   {}", or_nothing(&report.exports)));
+    output::line(format!("imports   {}", or_nothing(&report.imports)));
+    output::line(format!("handles   {}", or_nothing(&report.topics)));
+    if !report.subscribe.is_empty() {
+        output::line(format!("gets      copies of {}", report.subscribe.join(" ")));
     }
-    if let Some(types) = one.event_types().filter(|types| !types.wanted.is_empty()) {
+    if let Some(types) = plugin.event_types().filter(|types| !types.wanted.is_empty()) {
         output::line(format!(
             "types     only {}",
             Vec::from_iter(types.wanted.iter().map(ToString::to_string)).join(" ")
         ));
     }
-    output::line(format!("publishes {}", or_nothing(&checked.publish)));
-    for CheckedSchedule { name, topic, next_runs, .. } in &checked.schedules {
+    output::line(format!("publishes {}", or_nothing(&report.publish)));
+    for ScheduleReport { name, topic, next_runs, .. } in &report.schedules {
         output::line(format!("schedule  {name} publishes {topic} at {}, …", next_runs.join(", ")));
     }
-    let tcp = checked.tcp.iter().filter(|peer| !checked.tcp_denied.contains(peer)).map(|peer| format!("tcp://{peer}"));
-    let brokers = checked.brokers.iter().map(|grant| format!("broker:{grant}"));
-    let reaches: Vec<String> = checked.hosts.iter().cloned().chain(tcp).chain(brokers).collect();
+    let tcp = report.tcp.iter().filter(|peer| !report.tcp_denied.contains(peer)).map(|peer| format!("tcp://{peer}"));
+    let brokers = report.brokers.iter().map(|grant| format!("broker:{grant}"));
+    let reaches: Vec<String> = report.hosts.iter().cloned().chain(tcp).chain(brokers).collect();
     output::line(format!("reaches   {}", or_nothing(&reaches)));
-    for peer in &checked.tcp_denied {
+    for peer in &report.tcp_denied {
         output::line(format!(
             "denied    tcp://{peer}: plugins cannot connect to the outbox's database or the admin address"
         ));
     }
-    output::line(format!("secrets   {}", or_nothing(&checked.secrets)));
-    for grant in &checked.credentials {
+    output::line(format!("secrets   {}", or_nothing(&report.secrets)));
+    for grant in &report.credentials {
         output::line(format!("uses      credential {grant}"));
     }
-    output::line(format!("tests     {} passed", checked.goldens));
+    output::line(format!("tests     {} passed", report.goldens));
     output::line(format!(
         "memory    {:.1} MiB at the start, at most {} MiB for each call",
-        checked.memory_bytes_at_start as f64 / f64::from(1 << 20),
-        checked.memory_bytes >> 20
+        report.memory_bytes_at_start as f64 / f64::from(1 << 20),
+        report.memory_bytes >> 20
     ));
-    output::line(format!("size      {} bytes", checked.bytes));
-    output::line(format!("compiles  in {:.0} ms, once for each version", checked.compile_ms));
-    output::line(format!("starts    in {:.2} ms, before each message", checked.start_ms));
-    output::line(format!("digest    {}", checked.digest));
+    output::line(format!("size      {} bytes", report.bytes));
+    output::line(format!("compiles  in {:.0} ms, once for each version", report.compile_ms));
+    output::line(format!("starts    in {:.2} ms, before each message", report.start_ms));
+    output::line(format!("digest    {}", report.digest));
     Ok(())
 }
 
-/// Returns the peers (`host:port`) that lead to one of the relay's `own` addresses.
-async fn denied(peers: &[String], own: Vec<SocketAddr>) -> Vec<String> {
+/// Returns the peers (`host:port`) that resolve to one of the relay's own addresses.
+async fn denied_peers(peers: &[String], relay_addresses: Vec<SocketAddr>) -> Vec<String> {
     let private_networks = ["0.0.0.0/0", "::/0"].iter().filter_map(|network| network.parse().ok()).collect();
-    let guard = AddressGuard { refused: own, private_networks, ..AddressGuard::default() };
+    let guard = AddressGuard { refused: relay_addresses, private_networks, ..AddressGuard::default() };
     let mut denied = Vec::new();
-    for peer in peers.iter().filter(|peer| guard.refused.iter().any(|own| peer.ends_with(&format!(":{}", own.port()))))
+    // Only a peer with the same port as one of those addresses needs a DNS lookup.
+    for peer in peers.iter().filter(|peer| guard.refused.iter().any(|address| peer.ends_with(&format!(":{}", address.port()))))
     {
         if lookup_host(peer).await.into_iter().flatten().any(|address| guard.check(address).is_err()) {
             denied.push(peer.clone());

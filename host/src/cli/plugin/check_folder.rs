@@ -1,4 +1,5 @@
-//! `outboxd plugin check DIR`: loads a plugin folder as a relay does, and fails on whatever that would reject.
+//! `outboxd plugin check DIR`: loads a plugin folder as a relay does, and fails if a relay would
+//! reject anything in it.
 
 use std::path::Path;
 
@@ -13,10 +14,10 @@ use crate::cli::{output, settings};
 use crate::config::WrongSettings;
 
 pub async fn check(global: &Global, dir: &Path, json: bool) -> anyhow::Result<()> {
-    let config = settings::load_for_plugins(global)?;
+    let config = settings::load_for_checks(global)?;
     let mut options = PluginOptions { dir: dir.into(), ..crate::daemon::plugin_options(&config, vec![]) };
     options.sandbox.pooling = Pooling::Off;
-    // The relay's log would repeat each finding.
+    // Logging is turned off, because it would repeat each finding that is printed below.
     let checked = PluginHost::check(options).with_subscriber(NoSubscriber::default()).await;
     let FolderCheck { plugins, errors, warnings, .. } = checked.map_err(WrongSettings::one)?;
     if json {

@@ -10,7 +10,7 @@ use outboxd_store::OutboxAdmin;
 
 use super::args::TryArgs;
 use super::{AbsentSecrets, Compile, load_content, read};
-use crate::cli::filters::whole_ids;
+use crate::cli::filters::full_ids;
 use crate::cli::options::Global;
 use crate::cli::{output, settings};
 
@@ -21,7 +21,7 @@ pub async fn run(
     old: &Path,
     args: &TryArgs,
 ) -> anyhow::Result<()> {
-    let config = settings::load_plain(global)?;
+    let config = settings::load_for_command(global)?;
     // The topics of a subscriber's copies contain its name, so both versions run under the old one.
     let (name, old_content) = read(old)?;
     let (_, new_content) = read(&args.file)?;
@@ -32,7 +32,7 @@ pub async fn run(
     let ids = if args.ids.is_empty() {
         choose(store, &old, filter, args.limit as usize).await?
     } else {
-        whole_ids(store, &args.ids).await?
+        full_ids(store, &args.ids).await?
     };
     let comparison = compare(store, &old, &new, &ids).await?;
     if args.json {
@@ -49,9 +49,10 @@ pub async fn run(
 fn print(Comparison { same, different, differences, not_compared }: &Comparison) {
     for Group { difference, count, example } in differences {
         let heading = format!("`{}` differs in {count} of {}", difference.field, same + different);
-        match difference.is_idempotency_key {
-            true => output::line(output::red(&format!("{heading}: with a new idempotency key, a retry may act twice"))),
-            false => output::line(heading),
+        if difference.is_idempotency_key {
+            output::line(output::red(&format!("{heading}: with a new idempotency key, a retry may act twice")))
+        } else {
+            output::line(heading)
         }
         output::line(format!("    message  {example}"));
         for (name, value) in [("old", &difference.old), ("new", &difference.new)] {

@@ -5,34 +5,35 @@ use std::process::Stdio;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, bail};
-use outboxd_plugin::read_goldens;
+use outboxd_plugin::read_test_cases;
 use tokio::process::Command;
 use tokio::time::sleep;
 
-use super::inputs::Inputs;
+use super::watched_files::WatchedFiles;
 use super::{AbsentSecrets, test};
 use crate::cli::options::Global;
 use crate::cli::{output, settings};
 
-/// Polling also works on network shares and in containers, and cannot lose a file that an editor replaces.
-const POLL: Duration = Duration::from_millis(100);
+/// Files are polled instead of watched. That also works on network shares and in containers, and
+/// doesn't lose track of a file that an editor replaces.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// After this many runs in a row during which files changed, the build is probably changing them itself.
 const RERUNS_MAX: u32 = 3;
 
 /// Runs until it is interrupted. A failed build or test case is reported, and the next save tries again.
 pub async fn dev(global: &Global, path: &Path) -> anyhow::Result<()> {
     std::fs::metadata(path).with_context(|| format!("cannot read {path:?}"))?;
-    settings::load_plain(global)?;
+    settings::load_for_command(global)?;
     let script = Some(path.join("build")).filter(|script| script.is_file());
-    let mut inputs = Inputs::new(path, script.is_some());
+    let mut watched = WatchedFiles::new(path, script.is_some());
     let mut reruns = 0;
     loop {
         let started = Instant::now();
-        match run(global, path, script.as_deref()).await {
+        match build_and_test(global, path, script.as_deref()).await {
             Ok(()) => output::line(output::green(&format!("passed in {:.1} s", started.elapsed().as_secs_f64()))),
             Err(error) => format!("{error:#}").lines().for_each(|line| output::line(format!("FAILED  {line}"))),
         }
-        let mut changed = inputs.changed();
+        let mut changed = watched.changed();
         reruns = if changed.is_some() { reruns + 1 } else { 0 };
         if let Some(file) = changed.take_if(|_| reruns >= RERUNS_MAX) {
             output::line(format!(
@@ -43,9 +44,9 @@ pub async fn dev(global: &Global, path: &Path) -> anyhow::Result<()> {
             output::line("waiting for changes; press Ctrl-C to stop");
         }
         let file = loop {
-            sleep(POLL).await;
+            sleep(POLL_INTERVAL).await;
             // An editor may save in several steps, so wait until nothing else changes.
-            match (inputs.changed(), changed) {
+            match (watched.changed(), changed) {
                 (None, Some(file)) => break file,
                 (newer, _) => changed = newer,
             }
@@ -54,16 +55,17 @@ pub async fn dev(global: &Global, path: &Path) -> anyhow::Result<()> {
     }
 }
 
-async fn run(global: &Global, path: &Path, script: Option<&Path>) -> anyhow::Result<()> {
+/// Builds the plugin if it has a build script, and then runs its test cases.
+async fn build_and_test(global: &Global, path: &Path, script: Option<&Path>) -> anyhow::Result<()> {
     if let Some(script) = script {
         build(script).await?;
     }
     let plugins = test::components(path)?;
     let mut has_test_cases = false;
     for file in &plugins {
-        if read_goldens(file).is_ok_and(|cases| cases.is_empty()) {
+        if read_test_cases(file).is_ok_and(|cases| cases.is_empty()) {
             // Loading still finds syntax errors and mistakes in the manifest.
-            super::load(&settings::load_plain(global)?, file, vec![], AbsentSecrets::Replaced).await?;
+            super::load(&settings::load_for_command(global)?, file, vec![], AbsentSecrets::Replaced).await?;
         } else {
             has_test_cases = true;
         }
@@ -75,7 +77,7 @@ async fn run(global: &Global, path: &Path, script: Option<&Path>) -> anyhow::Res
     Ok(())
 }
 
-/// Runs a project's script, and asks it for a fast build.
+/// Runs a project's build script. `OUTBOXD_DEV` asks it for a fast build.
 async fn build(script: &Path) -> anyhow::Result<()> {
     let outboxd = std::env::current_exe().context("cannot find the path of outboxd")?;
     let mut command = Command::new(script);

@@ -24,17 +24,17 @@ use crate::config::WrongSettings;
 
 /// Delivers one message with a component. Its requests are really sent, and its log lines go to stderr.
 pub async fn invoke(global: &Global, args: InvokeArgs) -> anyhow::Result<()> {
-    let config = settings::load_plain(global)?;
+    let config = settings::load_for_command(global)?;
     let payloads = payloads(&args, config.payload_max)?;
-    let one = super::load(&config, &args.file, args.allow.clone(), AbsentSecrets::Missing).await?;
+    let plugin = super::load(&config, &args.file, args.allow.clone(), AbsentSecrets::Missing).await?;
     let stem = args.file.file_stem().unwrap_or_default().to_string_lossy();
-    let topic = args.topic.clone().unwrap_or_else(|| one.manifest.default_topic(&stem).to_owned());
+    let topic = args.topic.clone().unwrap_or_else(|| plugin.manifest.default_topic(&stem).to_owned());
     let mut claims: Vec<Claim> = payloads.into_iter().map(|payload| claim(&args, topic.clone(), payload)).collect();
     for claim in &mut claims {
-        one.check_type(&mut claim.message)
+        plugin.check_type(&mut claim.message)
             .map_err(|why| WrongSettings::one(format!("{why}; set the type with --header")))?;
     }
-    let count_max = one.manifest.batch.map_or(1, |batch| batch.count);
+    let count_max = plugin.manifest.batch.map_or(1, |batch| batch.count);
     if claims.len() > count_max {
         let why = format!("{} payloads need a [batch] count of at least {0} in the manifest", claims.len());
         return Err(WrongSettings::one(why));
@@ -43,17 +43,17 @@ pub async fn invoke(global: &Global, args: InvokeArgs) -> anyhow::Result<()> {
     let run = match claims.as_slice() {
         [claim] => {
             let checkpoint = args.saved.clone().and_then(|saved| Checkpoint::after(None, saved.into_bytes()));
-            one.run(claim, checkpoint, Responses::Live).await.map(|run| (vec![run.invoked.outcome.clone()], run))
+            plugin.run(claim, checkpoint, Responses::Live).await.map(|run| (vec![run.invoked.outcome.clone()], run))
         }
-        _ => one.run_batch(claims).await,
+        _ => plugin.run_batch(claims).await,
     };
     let (outcomes, Run { invoked, transcript, .. }) = run.map_err(anyhow::Error::msg)?;
     let record = AttemptRecord::of(transcript, Some(&payload), payload.len() as u64);
     let failed: Vec<&Outcome> = outcomes.iter().filter(|outcome| **outcome != Outcome::Success).collect();
     if args.json {
-        let (word, error, after) = failed.first().copied().unwrap_or(&Outcome::Success).parts();
+        let (kind, error, after) = failed.first().copied().unwrap_or(&Outcome::Success).parts();
         let mut result = json!({
-            "outcome": word,
+            "outcome": kind,
             "error": error,
             "after_ms": after.map(|after| after.as_millis() as u64),
             "requests": invoked.requests,
@@ -65,11 +65,11 @@ pub async fn invoke(global: &Global, args: InvokeArgs) -> anyhow::Result<()> {
             "cpu_us": invoked.cpu.as_micros() as u64,
             "memory_bytes": invoked.memory_bytes,
         });
-        if one.manifest.batch.is_some() {
+        if plugin.manifest.batch.is_some() {
             result["outcomes"] = outcomes.iter().map(outcome_json).collect();
         }
         let result = ExactJson::of(result);
-        let published = ExactJson::Array(invoked.published.iter().map(published).collect());
+        let published = ExactJson::Array(invoked.published.iter().map(follow_up_json).collect());
         output::json(&result.merged(Some(ExactJson::object([("published", published)]))))?;
     } else {
         print(&invoked, &record, &outcomes);
@@ -82,21 +82,23 @@ pub async fn invoke(global: &Global, args: InvokeArgs) -> anyhow::Result<()> {
 }
 
 fn outcome_json(outcome: &Outcome) -> Value {
-    let (word, error, after) = outcome.parts();
-    json!({ "outcome": word, "error": error, "after_ms": after.map(|after| after.as_millis() as u64) })
+    let (kind, error, after) = outcome.parts();
+    json!({ "outcome": kind, "error": error, "after_ms": after.map(|after| after.as_millis() as u64) })
 }
 
 fn payloads(args: &InvokeArgs, bytes_max: u64) -> anyhow::Result<Vec<Vec<u8>>> {
     let files = args.payload_file.iter().map(|path| {
         let bytes = File::open(path).and_then(|file| input::file(file, bytes_max));
-        let unread = |error| WrongSettings::one(format!("cannot read --payload-file {path:?}: {error}"));
-        checked(args, "--payload-file", bytes.map_err(unread)?)
+        let read_error = |error| WrongSettings::one(format!("cannot read --payload-file {path:?}: {error}"));
+        validate_payload(args, "--payload-file", bytes.map_err(read_error)?)
     });
-    files.chain(args.payload.iter().map(|text| checked(args, "--payload", text.clone().into_bytes()))).collect()
+    files.chain(args.payload.iter().map(|text| validate_payload(args, "--payload", text.clone().into_bytes()))).collect()
 }
 
-fn checked(args: &InvokeArgs, source: &str, bytes: Vec<u8>) -> anyhow::Result<Vec<u8>> {
-    // A raw value is checked for UTF-8, unlike an ignored one.
+/// Returns the payload if it is JSON or has a content type. `source` is the flag that an error
+/// names.
+fn validate_payload(args: &InvokeArgs, source: &str, bytes: Vec<u8>) -> anyhow::Result<Vec<u8>> {
+    // Parsing as `RawValue` also checks for valid UTF-8, which `IgnoredAny` would not.
     match serde_json::from_slice::<&RawValue>(&bytes).err().filter(|_| args.content_type.is_none()) {
         Some(error) => {
             Err(WrongSettings::one(format!("{source} is not JSON: {error}; for other data, pass --content-type")))
@@ -107,12 +109,12 @@ fn checked(args: &InvokeArgs, source: &str, bytes: Vec<u8>) -> anyhow::Result<Ve
 
 fn print(invoked: &Invoked, record: &AttemptRecord, outcomes: &[Outcome]) {
     for (number, outcome) in (1..).zip(outcomes) {
-        let (word, error, after) = outcome.parts();
+        let (kind, error, after) = outcome.parts();
         let number = if outcomes.len() > 1 { format!("{number}: ") } else { String::new() };
         let error = error.map(|error| format!(": {}", one_line(error, 2000))).unwrap_or_default();
         let after =
             after.map(|after| format!(", retry after {}", humantime::format_duration(after))).unwrap_or_default();
-        output::line(format!("outcome   {number}{word}{error}{after}"));
+        output::line(format!("outcome   {number}{kind}{error}{after}"));
     }
     let print_details = |kind, index| {
         for (name, value) in record.details_of(kind, index).iter().filter(|(name, _)| !matches!(*name, "key" | "id")) {
@@ -147,8 +149,8 @@ fn print(invoked: &Invoked, record: &AttemptRecord, outcomes: &[Outcome]) {
     output::line(format!("memory    {:.1} MiB", invoked.memory_bytes as f64 / f64::from(1 << 20)));
 }
 
-/// A follow-up with the fields that a test case expects.
-fn published(draft: &Draft) -> ExactJson {
+/// Formats a follow-up as JSON, with the fields that a test case expects.
+fn follow_up_json(draft: &Draft) -> ExactJson {
     let payload = match draft.content_type() {
         Some(content_type) => ExactJson::of(
             json!({ "payload_base64": binary::to_base64(&draft.payload_bytes()), "content_type": content_type }),
@@ -166,6 +168,7 @@ fn published(draft: &Draft) -> ExactJson {
     fields.merged(Some(payload))
 }
 
+/// Builds a message from the arguments, as if a relay had claimed it.
 fn claim(args: &InvokeArgs, topic: String, payload: Vec<u8>) -> Claim {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     Claim {

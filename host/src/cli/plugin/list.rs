@@ -11,7 +11,7 @@ use crate::config::WrongSettings;
 use crate::config::{Overrides, Purpose};
 
 /// Timeout for the relay's response.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 pub async fn list(global: &Global, admin: Option<String>, json: bool) -> anyhow::Result<()> {
     let config = settings::load(global, Overrides { admin, ..Overrides::default() }, Purpose::Outbox)?;
@@ -20,7 +20,7 @@ pub async fn list(global: &Global, admin: Option<String>, json: bool) -> anyhow:
             "the admin address is \"off\" in the settings; pass the address of a relay with --admin",
         ));
     };
-    let plugins = relay_api::get(address, "/api/plugins", config.token_for_reading(), PATIENCE).await?;
+    let plugins = relay_api::get(address, "/api/plugins", config.token_for_reading(), TIMEOUT).await?;
     if json {
         return output::json(&plugins);
     }
@@ -29,12 +29,13 @@ pub async fn list(global: &Global, admin: Option<String>, json: bool) -> anyhow:
         output::line("no plugins");
         return Ok(());
     }
-    let head =
+    let header =
         ["name", "state", "topics", "reaches", "secrets", "limits", "digest", "loaded", "calls", "faults", "error"];
-    output::line(output::table(&head, &rows));
+    output::line(output::table(&header, &rows));
     Ok(())
 }
 
+/// Formats one element of the relay's `/api/plugins` as a table row.
 fn row(plugin: &Value) -> Vec<String> {
     let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
     let items = |value: &Value, scheme: &str| {

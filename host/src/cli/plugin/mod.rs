@@ -1,4 +1,7 @@
 //! `outboxd plugin`: creates, builds, checks and tests plugins, and lists those of a running relay.
+//!
+//! Each subcommand has its own file. This one has what they share: loading a single plugin outside
+//! a relay.
 
 mod args;
 mod build;
@@ -8,15 +11,15 @@ mod check_folder;
 mod compare;
 mod dev;
 mod dry_run;
-mod inputs;
 mod invoke;
 mod list;
-mod named;
 mod new;
 mod new_source;
 mod sdk;
+mod suggest_file;
 mod templates;
 mod test;
+mod watched_files;
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -31,12 +34,12 @@ use crate::config::{Config, OutboxConfig};
 use outboxd_core::DatabaseKind;
 use outboxd_egress::HostPattern;
 use outboxd_plugin::{
-    Content, Golden, ManifestRules, OnePlugin, PluginOptions, SandboxOptions, read_goldens, read_one,
+    Content, TestCase, ManifestRules, OnePlugin, PluginOptions, SandboxOptions, read_test_cases, read_one,
 };
 use outboxd_store::{Notify, Store, StoreOptions};
 
 pub async fn plugin(global: &Global, command: PluginCommand) -> anyhow::Result<()> {
-    named::check(global, &command)?;
+    suggest_file::check_is_path(global, &command)?;
     match command {
         PluginCommand::New { name, lang } => new::new(&name, lang),
         PluginCommand::Sdk { lang } => sdk::sdk(lang),
@@ -46,7 +49,7 @@ pub async fn plugin(global: &Global, command: PluginCommand) -> anyhow::Result<(
         PluginCommand::Check { file, json } => check::check(global, &file, json).await,
         PluginCommand::Test { path } => test::test(global, &path).await,
         PluginCommand::Invoke(args) => invoke::invoke(global, args).await,
-        PluginCommand::Try(args) => dry_run::trial(global, *args).await,
+        PluginCommand::Try(args) => dry_run::run(global, *args).await,
         PluginCommand::List(ListArgs { admin, json }) => list::list(global, admin, json).await,
     }
 }
@@ -63,7 +66,7 @@ async fn load(
     load_content(config, file, &name, content, allow, absent, Compile::Cached).await
 }
 
-/// Treatment of secrets that the manifest grants and that have no value on this machine.
+/// What happens if the manifest grants a secret that has no value on this machine.
 enum AbsentSecrets {
     /// The plugin gets an error when it asks for one.
     Missing,
@@ -71,22 +74,23 @@ enum AbsentSecrets {
     Replaced,
 }
 
-/// Whether the cache of compiled plugins is used, which relays fill too.
+/// Whether to use the cache of compiled plugins, which is shared with relays.
 enum Compile {
     Cached,
-    /// Compiles in any case, to measure the time.
-    Anew,
+    /// Always compiles, to measure how long that takes.
+    Always,
 }
 
-/// Reads a component with its manifest and signature, and answers its name too.
+/// Reads a component with its manifest and signature, and also returns the plugin's name.
 fn read(file: &Path) -> anyhow::Result<(String, Content)> {
     let component = file.with_extension("wasm");
     if outboxd_files::is_source(file) && component.exists() {
         super::output::note(&format!("a relay would load {component:?} instead of {file:?}"));
     }
-    read_one(file).map_err(|why| refused(file, &why))
+    read_one(file).map_err(|why| load_error(file, &why))
 }
 
+/// Like [`load`], for files that have already been read.
 async fn load_content(
     config: &Config,
     file: &Path,
@@ -96,13 +100,13 @@ async fn load_content(
     absent: AbsentSecrets,
     compile: Compile,
 ) -> anyhow::Result<OnePlugin> {
-    let beside = file.with_extension("toml").display().to_string();
+    let manifest_file = file.with_extension("toml").display().to_string();
     let text = content.manifest.as_deref().unwrap_or_default();
     let rules = ManifestRules { ceiling: config.ceiling.clone(), default_retry: config.retry.clone() };
-    let mut manifest = rules.parse_with(&beside, name, text, &config.secrets).map_err(WrongSettings)?;
-    manifest.warnings().iter().for_each(|warning| super::output::note(&format!("{beside} {warning}")));
+    let mut manifest = rules.parse_with(&manifest_file, name, text, &config.secrets).map_err(WrongSettings)?;
+    manifest.warnings().iter().for_each(|warning| super::output::note(&format!("{manifest_file} {warning}")));
     manifest.grants.hosts.extend(allow);
-    let PluginOptions { cache_dir, sandbox, .. } = crate::daemon::plugin_options(config, own_addresses(config).await);
+    let PluginOptions { cache_dir, sandbox, .. } = crate::daemon::plugin_options(config, relay_addresses(config).await);
     let secrets = match absent {
         AbsentSecrets::Missing => sandbox.secrets.clone(),
         AbsentSecrets::Replaced => sandbox.secrets.with_stand_ins(manifest.grants.secrets.keys()),
@@ -110,21 +114,23 @@ async fn load_content(
     let options = SandboxOptions { slots: 1, secrets, ..sandbox };
     let cache_dir = match compile {
         Compile::Cached => cache_dir.as_deref(),
-        Compile::Anew => None,
+        Compile::Always => None,
     };
-    OnePlugin::load(options, cache_dir, name, content, manifest).await.map_err(|why| refused(file, &why))
+    OnePlugin::load(options, cache_dir, name, content, manifest).await.map_err(|why| load_error(file, &why))
 }
 
 /// Returns the addresses that a relay with this configuration denies to plugins: its admin address and its database.
-async fn own_addresses(config: &Config) -> Vec<SocketAddr> {
+async fn relay_addresses(config: &Config) -> Vec<SocketAddr> {
     let mut addresses = Vec::from_iter(config.admin);
-    let outboxes = match config.outboxes.is_empty() {
-        true => vec![config.single_outbox()],
-        false => config.outboxes.iter().map(|source| source.settings().clone()).collect(),
+    let outboxes = if config.outboxes.is_empty() {
+        vec![config.single_outbox()]
+    } else {
+        config.outboxes.iter().map(|source| source.settings().clone()).collect()
     };
     for outbox in outboxes {
-        // Plugin commands work without a usable database URL. `connect` only resolves a server's name, which no
-        // discovered name changes.
+        // Errors are ignored, because plugin commands also work without a usable database URL.
+        // `connect` only resolves the server's name, which is the same for every discovered outbox,
+        // so the table's name doesn't matter.
         let outbox = OutboxConfig { table: "outbox".into(), ..outbox };
         if !matches!(DatabaseKind::of(&outbox.database), Ok(DatabaseKind::Sqlite))
             && let Ok(options) = crate::daemon::outbox_options(config, &outbox)
@@ -136,11 +142,11 @@ async fn own_addresses(config: &Config) -> Vec<SocketAddr> {
     addresses
 }
 
-/// Reads the test cases beside `file`, by name.
-fn goldens(file: &Path) -> anyhow::Result<Vec<(String, Golden)>> {
-    read_goldens(file).map_err(|why| anyhow!("{}: {why}", file.with_extension("tests").display()))
+/// Reads the plugin's test cases from `NAME.tests/`, each with its name.
+fn test_cases(file: &Path) -> anyhow::Result<Vec<(String, TestCase)>> {
+    read_test_cases(file).map_err(|why| anyhow!("{}: {why}", file.with_extension("tests").display()))
 }
 
-fn refused(file: &Path, why: &str) -> anyhow::Error {
+fn load_error(file: &Path, why: &str) -> anyhow::Error {
     anyhow!("a relay would refuse {file:?}: {why}")
 }

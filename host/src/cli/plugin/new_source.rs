@@ -22,12 +22,12 @@ pub const EDITOR_FILES: [File; 2] = [
 /// Writes the plugin `name` to `file`. No existing file is changed, and an error leaves none of the new ones behind.
 pub fn new(file: &Path, name: &str) -> anyhow::Result<()> {
     let others = ["wasm", "toml", "tests"].map(|extension| file.with_extension(extension));
-    if let Some(taken) = sources_beside(file).chain(others).find(|path| path.symlink_metadata().is_ok()) {
-        bail!("{taken:?} already exists; choose another name, or remove it");
+    if let Some(existing) = sources_beside(file).chain(others).find(|path| path.symlink_metadata().is_ok()) {
+        bail!("{existing:?} already exists; choose another name, or remove it");
     }
-    let beside =
+    let from_template =
         |(path, text): &File| (file.with_file_name(path.replace("{{name}}", name)), text.replace("{{name}}", name));
-    let mut files: BTreeMap<PathBuf, String> = COMMON.iter().chain(&EDITOR_FILES).map(beside).collect();
+    let mut files: BTreeMap<PathBuf, String> = COMMON.iter().chain(&EDITOR_FILES).map(from_template).collect();
     files.retain(|path, _| path.symlink_metadata().is_err());
     let is_typescript = file.extension().is_some_and(|extension| extension == "ts" || extension == "mts");
     let handler = if is_typescript { TYPESCRIPT } else { JAVASCRIPT };
@@ -40,7 +40,7 @@ pub fn new(file: &Path, name: &str) -> anyhow::Result<()> {
         .iter()
         .try_for_each(|(path, text)| fs::write(path, text).with_context(|| format!("cannot write {path:?}")));
     if written.is_err() {
-        // Errors here are ignored: the first one says more.
+        // Errors are ignored here, so that the user sees the one that caused the cleanup.
         files.iter().for_each(|(path, _)| drop(fs::remove_file(path)));
         fs::remove_dir(&tests).ok();
     }

@@ -18,7 +18,8 @@ pub fn sdk(lang: Lang) -> anyhow::Result<()> {
         .with_context(|| format!("cannot write {:?}", std::path::absolute(folder).unwrap_or_default()))
 }
 
-/// Makes `files` the folder's only content. An unchanged file keeps its time, so that compilers can reuse their work.
+/// Makes `files` the folder's only content. An unchanged file is not rewritten, so its modification
+/// time stays and compilers can reuse their work.
 fn update(folder: &Path, files: &[(PathBuf, &str)]) -> io::Result<()> {
     if folder.is_symlink() {
         return Err(io::Error::other("it is a symbolic link; remove it"));
@@ -29,7 +30,7 @@ fn update(folder: &Path, files: &[(PathBuf, &str)]) -> io::Result<()> {
     changed.try_for_each(|(path, text)| new::write(path, text))
 }
 
-/// Removes what another version of outboxd has left.
+/// Removes the files that are not in `files`, which another version of outboxd may have written.
 fn remove_others(folder: &Path, files: &[(PathBuf, &str)]) -> io::Result<()> {
     for entry in fs::read_dir(folder)? {
         let (path, kind) = entry.and_then(|entry| Ok((entry.path(), entry.file_type()?)))?;

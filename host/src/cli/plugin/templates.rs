@@ -1,12 +1,16 @@
-//! The files of plugin projects: those that `plugin new` writes for the user to edit, and those that `plugin sdk` supplies to
-//! each build. `{{name}}` and `{{lang}}` in the former are replaced.
+//! The files of plugin projects, which are embedded in the binary.
+//!
+//! There are two kinds. `plugin new` writes the [`project`] files once, for the user to edit, and
+//! replaces placeholders such as `{{name}}` in them. `plugin sdk` writes the [`sdk`] files into
+//! `.outboxd/` for each build.
 
 use super::args::Lang;
 
 /// Path and text of a file.
 pub type File = (&'static str, &'static str);
 
-/// Lists files of a folder. `path = file` gives a file another path in the project.
+/// Embeds files from a folder of the repository. An entry `"path" = "file"` gives the file a
+/// different path in the project.
 macro_rules! files {
     (@text $from:literal $path:literal = $file:literal) => { files!(@text $from $file) };
     (@text $from:literal $file:literal) => { include_str!(concat!("../../../../", $from, "/", $file)) };
@@ -42,7 +46,8 @@ pub const WIT: &[File] = files!("wit/v1":
 
 const RUST: &[File] = files!("plugins/templates/rust":
     ".gitignore" = "gitignore",
-    // Under its own name it would be a broken package to `cargo install --git`, which reads every Cargo.toml.
+    // The template has another name, because `cargo install --git` reads every Cargo.toml and would
+    // find this one broken.
     "Cargo.toml" = "crate.toml",
     "src/lib.rs",
 );
@@ -301,7 +306,7 @@ pub fn project(lang: Lang) -> Vec<File> {
     [COMMON, PROJECT, &own.concat()].concat()
 }
 
-/// The files that the binary supplies.
+/// The files that `plugin sdk` writes for each build.
 pub fn sdk(lang: Lang) -> Vec<File> {
     let lists: &[&[File]] = match lang {
         Lang::Rust => &[WIT, RUST_BUILD, RUST_SDK],
@@ -353,7 +358,7 @@ mod tests {
             ["common", "rust", "js", "ts", "python", "go", "c"].map(|name| root.join("plugins/templates").join(name));
         let folders = templates.into_iter().chain(["plugins/sdk-rust/src", "wit/v1"].map(|folder| root.join(folder)));
 
-        // That one is for the repository's own type check.
+        // pyrightconfig.json is only for the repository's own type check.
         for file in folders.flat_map(|folder| files_of(&folder)).filter(|file| !file.ends_with("pyrightconfig.json")) {
             let text = std::fs::read_to_string(&file).unwrap();
             assert!(listed.iter().any(|(_, listed)| *listed == text), "{file:?} is not listed");

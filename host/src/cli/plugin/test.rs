@@ -12,19 +12,19 @@ use crate::cli::{output, settings};
 
 /// Tests one component, or every component in a folder.
 pub async fn test(global: &Global, path: &Path) -> anyhow::Result<()> {
-    let config = settings::load_for_plugins(global)?;
+    let config = settings::load_for_checks(global)?;
     let (mut total, mut failed) = (0, 0);
     for file in components(path)? {
-        let goldens = super::goldens(&file)?;
-        if goldens.is_empty() {
+        let test_cases = super::test_cases(&file)?;
+        if test_cases.is_empty() {
             output::line(format!("{}: no test cases in {:?}", file.display(), file.with_extension("tests")));
             continue;
         }
-        let one = super::load(&config, &file, vec![], AbsentSecrets::Replaced).await?;
+        let plugin = super::load(&config, &file, vec![], AbsentSecrets::Replaced).await?;
         let mut warned = BTreeSet::new();
-        for (name, test_case) in goldens {
+        for (name, test_case) in test_cases {
             total += 1;
-            match one.rehearse_with_retry(&test_case).await {
+            match plugin.rehearse_with_retry(&test_case).await {
                 Ok(warning) => {
                     output::line(format!("ok      {name}"));
                     if let Some(warning) = warning.filter(|warning| warned.insert(warning.clone())) {

@@ -12,7 +12,8 @@ use uuid::Uuid;
 
 use crate::{Changed, Finished, HistoryEntry, Listed, RecipientSearch, Scanned, Search, StoreError};
 
-/// The operations behind field search, recipients, repairs, retention rules and erasure.
+/// The operations behind searches by payload field and by recipient, payload repairs, retention
+/// rules and erasure.
 #[async_trait]
 pub trait OutboxContents: Send + Sync {
     /// The largest payload that a relay delivers.
@@ -27,7 +28,7 @@ pub trait OutboxContents: Send + Sync {
     /// Loads histories, oldest attempt first.
     async fn histories(&self, ids: &[MessageId]) -> Result<BTreeMap<MessageId, Vec<EntryDetails>>, StoreError>;
 
-    /// Use [`RecipientSearch::scan`], which works with every store.
+    /// Implements [`RecipientSearch::scan`]. Call that instead, because it works with every store.
     async fn scan_recipients(
         &self,
         search: &Search,
@@ -36,7 +37,7 @@ pub trait OutboxContents: Send + Sync {
         limit: u32,
     ) -> Result<Scanned, StoreError>;
 
-    /// Use [`RecipientSearch::scan_failures`].
+    /// Implements [`RecipientSearch::scan_failures`]. Call that instead.
     async fn scan_failed_recipients(
         &self,
         search: &Search,
@@ -65,24 +66,25 @@ pub trait OutboxContents: Send + Sync {
         limit: u32,
     ) -> Result<Vec<FinishedMessage>, StoreError>;
 
-    /// Deletes those of the messages that have the state and the age, and block no key. Returns how many.
+    /// Deletes the given messages if they are in `state`, finished more than `older_than` ago, and
+    /// don't block their key. Returns how many it deleted.
     async fn purge_ids(&self, ids: &[MessageId], state: Finished, older_than: Duration) -> Result<u64, StoreError>;
 
-    /// Lists the causes in the rollups.
-    async fn counted_causes(&self) -> Result<Vec<String>, StoreError>;
+    /// Lists the causes of failures that occur in the rollups.
+    async fn rollup_causes(&self) -> Result<Vec<String>, StoreError>;
 
     async fn erase_remnant(&self, remnant: Remnant<'_>) -> Result<(), StoreError>;
 }
 
-/// An entry of a history, with the fields that the released [`HistoryEntry`] lacks.
+/// A history entry, with the fields that the released [`HistoryEntry`] lacks.
 #[derive(Clone, Debug, Default, Deserialize)]
 pub struct EntryDetails {
     #[serde(flatten)]
     pub entry: HistoryEntry,
-    /// How many copies the host has made, if it only routed the message.
+    /// The number of copies, if this attempt only fanned the message out.
     pub copies: Option<u32>,
     pub log: Option<String>,
-    /// As it is stored: see [`Transcript::expand`].
+    /// The transcript in its compact stored form. See [`Transcript::expand`].
     #[serde(flatten)]
     pub transcript: Transcript,
 }
@@ -94,24 +96,30 @@ pub struct FinishedMessage {
     /// Its own topic, or that of its original.
     pub topic: String,
     pub age: Duration,
-    /// When it finished, in the database's own unit.
+    /// When it finished, in the database's own unit. The next page continues from this time.
     pub(crate) position: i64,
 }
 
-/// Data that would outlive the erased messages that it came from.
+/// Data that was derived from erased messages and is stored elsewhere, so it has to be erased
+/// separately.
 #[derive(Clone, Copy, Debug)]
 pub enum Remnant<'a> {
+    /// The cause of a failure in the rollups.
     Cause {
         name: &'a str,
         replacement: &'a str,
     },
+    /// The description of an entry in the audit log.
     AuditEntry {
         id: &'a str,
         replacement: &'a str,
     },
     /// The last errors of the endpoints with these IDs.
     EndpointErrors(&'a [String]),
+    /// The rows of these keys in the keys table.
     Keys(&'a [String]),
+    /// The replace keys that refer to these messages.
     ReplaceKeys(&'a [MessageId]),
+    /// The deleted rows in SQLite's WAL.
     Wal,
 }

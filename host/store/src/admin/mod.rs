@@ -1,7 +1,10 @@
-//! The operator's half of the store: searches, bulk changes, purging, rollups and the audit log.
+//! The store's interface for operators: searches, bulk changes, purging, rollups and the audit log.
+//!
+//! This module has the traits and their types. `database/` implements them for the three databases,
+//! and `memory/` for tests.
 
 pub(crate) mod contents;
-pub(crate) mod kept;
+pub(crate) mod delivered_summary;
 pub(crate) mod needle;
 pub(crate) mod purge;
 pub(crate) mod recipient_search;
@@ -26,10 +29,12 @@ use crate::{OutboxRecords, Schema, StoreError};
 /// The largest payload that [`OutboxAdmin::show`] loads. Bytes.
 pub(crate) const PAYLOAD_SHOWN_BYTES_MAX: i64 = 64 << 10;
 
-/// The operations that people perform on the outbox: look, redrive, purge, pause.
+/// The operations that operators perform on the outbox, such as inspecting, redriving, purging and
+/// pausing.
 #[async_trait]
 pub trait OutboxAdmin: OutboxRecords + crate::OutboxSchedules + crate::OutboxEndpoints {
-    /// Lists the messages that match, newest first; `after` continues behind the last row of the page before.
+    /// Lists the messages that match, newest first. To get the next page, pass the ID of the last
+    /// message as `after`.
     async fn list(
         &self,
         filter: &MessageFilter,
@@ -37,11 +42,11 @@ pub trait OutboxAdmin: OutboxRecords + crate::OutboxSchedules + crate::OutboxEnd
         limit: u32,
     ) -> Result<Vec<MessageSummary>, StoreError>;
 
-    /// Loads one message with payload, headers and history, or nothing.
+    /// Loads one message with its payload, headers and history. Returns `None` if it doesn't exist.
     async fn show(&self, id: MessageId) -> Result<Option<MessageDetail>, StoreError>;
 
-    /// Answers the numbers of every topic that has a message or is paused, by name. The cost grows with the undelivered
-    /// messages, not with the delivered ones.
+    /// Returns the message counts of every topic that has a message or is paused, sorted by name.
+    /// The cost grows with the number of undelivered messages, not of delivered ones.
     async fn stats(&self) -> Result<Vec<TopicStats>, StoreError>;
 
     /// Like [`OutboxAdmin::stats`], but its cost is bounded. See [`TopicStats::is_estimate`]. If the outbox has more than 100,000
@@ -55,8 +60,8 @@ pub trait OutboxAdmin: OutboxRecords + crate::OutboxSchedules + crate::OutboxEnd
         Ok(true)
     }
 
-    /// Lists the topics with messages that have failed or are held, in no order. It costs less than
-    /// [`OutboxAdmin::stats`].
+    /// Returns how long each topic's failed and held messages have been waiting, in no order. It
+    /// costs less than [`OutboxAdmin::stats`].
     async fn waits(&self) -> Result<Vec<crate::TopicWaits>, StoreError> {
         Ok(Vec::new())
     }
@@ -72,10 +77,13 @@ pub trait OutboxAdmin: OutboxRecords + crate::OutboxSchedules + crate::OutboxEnd
         Ok(crate::EndpointCounts::default())
     }
 
-    /// Makes at most `limit` of the selected dead letters pending again, oldest death first, and returns how many.
-    /// Attempts and lease expiries restart at 0, an expiry that has passed is removed, and the ID stays. The first is due
-    /// after `first_after` and each further one `spacing` later. A message that was discarded before its first attempt keeps
-    /// its delay.
+    /// Makes at most `limit` of the selected dead letters pending again, in the order in which they
+    /// were dead-lettered, and returns how many.
+    ///
+    /// Each keeps its ID. Its attempts and lease expiries restart at 0, and its `expires_at` is
+    /// removed if that time has passed. The first message is due after `first_after`, and each
+    /// further one `spacing` later. A message that was discarded before its first attempt keeps its
+    /// delay.
     async fn redrive(
         &self,
         selection: &Selection,
@@ -84,17 +92,20 @@ pub trait OutboxAdmin: OutboxRecords + crate::OutboxSchedules + crate::OutboxEnd
         spacing: Duration,
     ) -> Result<u64, StoreError>;
 
-    /// Makes at most `limit` of the selected messages dead with reason `discarded`, and returns how many. A message that
-    /// is being processed loses its lease. In an ordered topic, the keys continue without the discarded messages.
-    /// A replayed message that has had no attempt yet is delivered again instead, as it was before.
+    /// Dead-letters at most `limit` of the selected messages with the reason `discarded`, and
+    /// returns how many.
+    ///
+    /// A message in flight loses its lease. In an ordered topic, the keys continue without the
+    /// discarded messages. A replayed message that has had no attempt yet goes back to the state
+    /// `delivered` instead.
     async fn discard(&self, selection: &Selection, limit: u32) -> Result<u64, StoreError>;
 
     /// Makes at most `limit` of the selected pending messages due now, and returns how many. An overdue message counts,
     /// and keeps its place in the queue.
     async fn retry_now(&self, selection: &Selection, limit: u32) -> Result<u64, StoreError>;
 
-    /// Deletes at most `limit` messages of `state` that finished more than `older_than` ago, except those that block
-    /// their key. Answers how many.
+    /// Deletes at most `limit` messages of `state` that finished more than `older_than` ago, except
+    /// those that block their key. Returns how many.
     async fn purge(&self, state: Finished, older_than: Duration, limit: u32) -> Result<u64, StoreError>;
 
     /// Deletes those of the messages that are delivered or dead, and returns how many. Discard a dead letter first, since it may
@@ -103,12 +114,14 @@ pub trait OutboxAdmin: OutboxRecords + crate::OutboxSchedules + crate::OutboxEnd
         Err(StoreError::Broken("this store cannot erase messages".into()))
     }
 
-    /// Returns the environments that the outbox is stamped with. There are two only while the stamp changes.
+    /// Returns the environments that the outbox is marked as belonging to. There is at most one,
+    /// except while [`OutboxAdmin::stamp`] changes it.
     async fn environments(&self) -> Result<Vec<String>, StoreError> {
         Ok(Vec::new())
     }
 
-    /// Replaces or removes the stamp.
+    /// Marks the outbox as belonging to an environment, replacing any earlier one. `None` removes
+    /// the marker.
     async fn stamp(&self, _environment: Option<&str>) -> Result<(), StoreError> {
         Err(StoreError::Broken("this store cannot be stamped".into()))
     }
@@ -128,7 +141,7 @@ pub trait OutboxAdmin: OutboxRecords + crate::OutboxSchedules + crate::OutboxEnd
         Err(StoreError::Broken("this store keeps no shared limits".into()))
     }
 
-    /// Returns `None` for a store that cannot be restored.
+    /// Returns `None` for a store that has no failovers or restores, and so needs no stable IDs.
     #[doc(hidden)]
     fn stable_ids(&self) -> Option<&dyn crate::OutboxStableIds> {
         None
@@ -139,41 +152,46 @@ pub trait OutboxAdmin: OutboxRecords + crate::OutboxSchedules + crate::OutboxEnd
         Err(StoreError::Broken("this store cannot read or change the contents of its messages".into()))
     }
 
-    /// Summarizes the delivered messages, from a bounded number of rows. Returns `None` if there are none.
+    /// Returns the age and size of the delivered messages that are still stored, or `None` if there
+    /// are none. It reads a bounded number of rows.
     async fn kept(&self) -> Result<Option<crate::Kept>, StoreError> {
         Ok(None)
     }
 
-    /// Stops the claiming of `topic` in the whole fleet until it is resumed. Answers whether that changed anything.
+    /// Stops all relays from claiming `topic` until it is resumed. Returns whether that changed
+    /// anything.
     async fn pause(&self, topic: &str) -> Result<Changed, StoreError>;
 
-    /// Ends a pause. Answers whether that changed anything.
+    /// Resumes a paused topic. Returns whether that changed anything.
     async fn resume(&self, topic: &str) -> Result<Changed, StoreError>;
 
     /// Lists the keys with messages in topics that are ordered or limited by key, longest wait first.
     async fn keys(&self, filter: &KeyFilter, limit: u32) -> Result<Vec<KeySummary>, StoreError>;
 
-    /// Lets the next message of a blocked key go; the dead one stays dead. Answers whether the key was blocked.
+    /// Unblocks a key, so that its next message can start. The dead letter that blocked it stays
+    /// dead. Returns whether the key was blocked.
     async fn skip_key(&self, topic: &str, key: &str) -> Result<Changed, StoreError>;
 
-    /// Gives no further message of a key a slot for `time`, and takes the slot from a head that is due but not claimed.
+    /// Pauses a key, so that none of its messages gets a slot for `time`. If its head is due but
+    /// not yet claimed, the head loses its slot.
     async fn pause_key(&self, _topic: &str, _key: &str, _time: Duration) -> Result<(), StoreError> {
         Ok(())
     }
 
-    /// Ends the rest of a key, and makes a waiting message at its head due. Answers whether the key rested or the
-    /// message waited.
+    /// Ends a key's pause, and makes its head due if that is delayed. Returns whether the key was
+    /// paused or the head was delayed.
     async fn resume_key(&self, topic: &str, key: &str) -> Result<Changed, StoreError>;
 
-    /// Lists the topics with due messages that wait only for the spacing of their key's calls; paused topics are left
-    /// out.
+    /// Lists the topics whose due messages wait only for a per-key rate limit. Paused topics are
+    /// left out.
     async fn spaced(&self) -> Result<Vec<SpacedTopic>, StoreError>;
 
     /// Lists the topics that are, or were, ordered or limited by key. Costs one index probe per topic.
     async fn ordered_topics(&self) -> Result<Vec<String>, StoreError>;
 
-    /// Makes at most `limit` held messages pending in a topic that is no longer ordered or limited by key, and forgets
-    /// keys. Answers how many rows it changed: 0 means that nothing of the order is left.
+    /// Cleans up a topic that is no longer ordered or limited by key. It makes at most `limit` held
+    /// messages pending, and deletes the topic's keys once none is held. Returns how many rows it
+    /// changed, so 0 means that the cleanup is complete.
     async fn unorder(&self, topic: &str, limit: u32) -> Result<u64, StoreError>;
 
     /// Completes at most `limit` cancellations that producers have recorded, and returns how many. It deletes cancelled
@@ -193,16 +211,16 @@ pub trait OutboxAdmin: OutboxRecords + crate::OutboxSchedules + crate::OutboxEnd
         Ok(Schema::NEW)
     }
 
-    /// Succeeds when the database answers.
+    /// Succeeds if the database responds.
     async fn ping(&self) -> Result<(), StoreError>;
 
-    /// Finds the holder of the oldest snapshot, which keeps dead rows from being freed. Answers nothing if the database
-    /// has no such snapshots.
+    /// Finds the holder of the oldest snapshot, which keeps the database from removing dead rows.
+    /// Returns `None` if the database has no such snapshot.
     async fn oldest_snapshot(&self) -> Result<Option<SnapshotHolder>, StoreError> {
         Ok(None)
     }
 
-    /// Whether notifications reach this process. Sends no question to the database.
+    /// Returns whether notifications reach this process. It doesn't query the database.
     fn listening(&self) -> Listening {
         Listening::Never
     }
@@ -214,8 +232,8 @@ from_row! {
     pub struct SnapshotHolder {
         /// The pid of a session, or the name of a prepared transaction or a replication slot.
         pub holder: String,
-        /// The age of the snapshot, or nothing if it cannot be known. That of a slot or a standby is a lower bound.
-        /// Seconds.
+        /// The snapshot's age in seconds, or `None` if it is unknown. For a replication slot or a
+        /// standby, it is a lower bound.
         pub age_s: Option<f64>,
         /// The query that the holder runs, or ran last.
         pub query: Option<String>,
@@ -223,17 +241,17 @@ from_row! {
 }
 
 impl SnapshotHolder {
-    /// Names the holder, the age and the query on one line.
+    /// Describes the snapshot's age, its holder and the query on one line.
     pub fn told(&self) -> String {
-        let age = self.age_s.map_or("for an unknown time".into(), |age| format!("for {}", spoken(age)));
+        let age = self.age_s.map_or("for an unknown time".into(), |age| format!("for {}", format_seconds(age)));
         let query = self.query.as_deref().map(|query| query.split_whitespace().collect::<Vec<_>>().join(" "));
         let query = query.map(|query| format!(": {}", query.chars().take(120).collect::<String>())).unwrap_or_default();
         format!("{age} by {}{query}", self.holder)
     }
 }
 
-/// A duration in the words of people.
-pub(crate) fn spoken(seconds: f64) -> String {
+/// Formats a duration in seconds, minutes or hours, as in `5 min`.
+pub(crate) fn format_seconds(seconds: f64) -> String {
     match seconds {
         s if s < 120.0 => format!("{s:.0} s"),
         s if s < 7200.0 => format!("{:.0} min", s / 60.0),
@@ -241,17 +259,19 @@ pub(crate) fn spoken(seconds: f64) -> String {
     }
 }
 
-/// Whether a relay hears of new messages by notification.
+/// Whether a relay is notified of new messages.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Listening {
-    /// The relay listens on no connection: the settings or the database rule it out.
+    /// The relay doesn't listen, because its settings or its database don't allow it.
     #[default]
     Never,
     Yes,
-    /// The connection is lost and a new one is tried; meanwhile the poll finds due messages.
+    /// The connection was lost, and the relay is reconnecting. Meanwhile, polling finds due
+    /// messages.
     Lost,
 }
 
+/// Whether an operation changed anything.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Changed {
     Yes,
@@ -294,7 +314,8 @@ pub enum KeyState {
     Processing,
     /// The next message is due later: it waits for a retry, or was published with a delay.
     Waiting,
-    /// The key rests: its plugin or its target asked for it, its target failed too often, or its calls are spaced.
+    /// The key is paused, because its plugin or its target asked for it, its circuit breaker is
+    /// open, or it has a rate limit.
     Paused,
     /// A dead letter blocks the key.
     Blocked,
@@ -442,21 +463,24 @@ pub struct HistoryEntry {
     pub trace_id: Option<String>,
 }
 
-/// A topic with due messages that wait only for the spacing of their key's calls.
+/// A topic whose due messages wait only for a per-key rate limit.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SpacedTopic {
     pub topic: String,
-    /// The time until the first of its keys may go on, on the database's clock.
+    /// The time until the first of its keys may continue, on the database's clock.
     pub wait: Duration,
 }
 
 /// The most messages of one topic and state that are always counted exactly.
 const EXACT_COUNT_MAX: u64 = 100_000;
-/// The most that a bounded count reads from one range of an index, which also has those in flight.
+/// The most rows that a bounded count reads from one range of an index. It exceeds
+/// [`EXACT_COUNT_MAX`] because a range also contains the messages in flight.
 pub(crate) const COUNTED_ROWS_MAX: i64 = 110_000;
-/// The same for a first count, which is enough for a small outbox. Its estimates stand if the outbox has too many messages.
+/// The same limit for a quick first count, which is exact for a small outbox.
 pub(crate) const QUICK_ROWS_MAX: i64 = 5000;
-const TOO_MANY: u64 = 200_000;
+/// If the quick count estimates at least this many undelivered messages, its estimates are used,
+/// and no larger count is made.
+const QUICK_ESTIMATE_FROM: u64 = 200_000;
 
 /// The numbers of one topic.
 #[derive(Clone, Debug, Default, Serialize, utoipa::ToSchema)]
@@ -505,7 +529,7 @@ impl TopicStats {
     }
 
     pub(crate) fn are_too_many(all: &[TopicStats]) -> bool {
-        all.iter().map(|stats| stats.live() + stats.dead).sum::<u64>() >= TOO_MANY
+        all.iter().map(|stats| stats.live() + stats.dead).sum::<u64>() >= QUICK_ESTIMATE_FROM
     }
 
     /// Whether [`OutboxAdmin::bounded_stats`] may have estimated the dead messages of every topic, and missed those of a small one.
@@ -519,7 +543,7 @@ impl TopicStats {
         self.dead.saturating_sub(self.discarded)
     }
 
-    /// The number of delivered messages as text, with `~` before an estimate.
+    /// Formats the number of delivered messages, with `~` before an estimate.
     pub fn delivered_told(&self) -> String {
         let about = if self.delivered_is_estimate && self.delivered > 0 { "~" } else { "" };
         format!("{about}{}", self.delivered)

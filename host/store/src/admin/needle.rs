@@ -1,7 +1,12 @@
-//! Prepares a text search that ignores case, JSON escapes and JSON spacing in the same way on every database.
+//! Prepares a text search that ignores case, JSON escapes and JSON spacing, in the same way on
+//! every database.
 //!
-//! SQLite lowers only ASCII letters, PostgreSQL depends on its locale, and neither decodes `\u00fc`. A statement therefore
-//! lowers the ASCII letters of a message, and then replaces the other spellings of just the characters that are searched for.
+//! The databases cannot do this themselves. SQLite lowercases only ASCII letters, PostgreSQL
+//! depends on its locale, and neither decodes an escape such as `\u00fc`.
+//!
+//! So a statement lowercases the ASCII letters of a message, and then applies a list of `replace`
+//! calls. The list covers just the characters that are searched for. In a search for `ü`, for
+//! example, it replaces `Ü`, `\u00dc` and `\u00fc` with `ü`.
 
 /// ASCII characters that common JSON encoders escape.
 const OFTEN_ESCAPED: &str = "\"/&<>'+=";
@@ -14,14 +19,14 @@ const REPLACEMENTS_MAX: usize = 120;
 pub(crate) struct Needle {
     /// The text in lower case.
     pub(crate) text: String,
-    /// Pairs of another spelling and the character of `text` that it stands for.
+    /// The `[from, to]` pairs that normalize a message before it is compared with `text`.
     pub(crate) replacements: Vec<[String; 2]>,
 }
 
 impl Needle {
     pub(crate) fn new(typed: &str) -> Needle {
         // A text with a backslash is probably copied from the stored JSON, escapes included.
-        let decodes = !typed.contains('\\');
+        let with_escapes = !typed.contains('\\');
         let mut needle = Needle::default();
         for char in typed.chars() {
             let folded = fold(char);
@@ -31,7 +36,7 @@ impl Needle {
                 continue;
             }
             needle.text.push(folded);
-            for spelling in spellings(char, decodes) {
+            for spelling in spellings(char, with_escapes) {
                 let pair = [spelling, folded.to_string()];
                 if pair[0] != pair[1] && !needle.replacements.contains(&pair) {
                     needle.replacements.push(pair);
@@ -44,11 +49,12 @@ impl Needle {
         needle
     }
 
-    /// JSON is shown indented, whatever spacing its producer and the database gave it.
+    /// Ignores the spacing around JSON punctuation. Operators see JSON indented, so text that they
+    /// copy has other spacing than the stored payload.
     fn ignore_json_spacing(&mut self) {
         let blanks = ["\n", "\r", "\t", "        ", "    ", "  ", "  "].map(|blank| [blank, " "]);
-        let marks = [" :", ": ", " ,", ", ", "{ ", " }", "[ ", " ]"].map(|spaced| [spaced, spaced.trim()]);
-        for [from, to] in blanks.into_iter().chain(marks) {
+        let punctuation = [" :", ": ", " ,", ", ", "{ ", " }", "[ ", " ]"].map(|spaced| [spaced, spaced.trim()]);
+        for [from, to] in blanks.into_iter().chain(punctuation) {
             if to == " " || self.text.contains(to) {
                 self.text = self.text.replace(from, to);
                 self.replacements.push([from.into(), to.into()]);
@@ -56,37 +62,39 @@ impl Needle {
         }
     }
 
-    /// Does what the statements do.
+    /// Searches `haystack` in the same way as the SQL statements.
     pub(crate) fn is_in(&self, haystack: &str) -> bool {
         let replace = |haystack: String, [from, to]: &[String; 2]| haystack.replace(from, to);
         self.replacements.iter().fold(haystack.to_ascii_lowercase(), replace).contains(&self.text)
     }
 }
 
+/// Returns the lowercase form that all cases of a character are replaced with.
 fn fold(char: char) -> char {
     if char.is_ascii() {
         return char.to_ascii_lowercase();
     }
-    let upper = single(char.to_uppercase()).unwrap_or(char);
-    single(upper.to_lowercase()).unwrap_or(char)
+    let upper = single_non_ascii(char.to_uppercase()).unwrap_or(char);
+    single_non_ascii(upper.to_lowercase()).unwrap_or(char)
 }
 
 /// The result of a case mapping, unless it is several characters (`ß` to `SS`) or ASCII (`ı` to `I`).
-fn single(mut mapped: impl Iterator<Item = char>) -> Option<char> {
+fn single_non_ascii(mut mapped: impl Iterator<Item = char>) -> Option<char> {
     mapped.next().filter(|char| !char.is_ascii() && mapped.next().is_none())
 }
 
-/// The ways to write a character in any case, as they read after ASCII letters are lowered.
-fn spellings(char: char, decodes: bool) -> Vec<String> {
+/// Returns the ways to write a character in any case, as they appear after ASCII letters are
+/// lowercased. With `with_escapes`, they include its JSON escapes.
+fn spellings(char: char, with_escapes: bool) -> Vec<String> {
     if char.is_ascii() && !OFTEN_ESCAPED.contains(char) {
         return vec![];
     }
     let folded = fold(char);
-    let cases = [Some(char), Some(folded), single(folded.to_uppercase()), (folded == 'σ').then_some('ς')];
+    let cases = [Some(char), Some(folded), single_non_ascii(folded.to_uppercase()), (folded == 'σ').then_some('ς')];
     let mut spellings = Vec::new();
     for case in cases.into_iter().flatten() {
         spellings.push(case.to_string());
-        if decodes {
+        if with_escapes {
             spellings.push(case.encode_utf16(&mut [0; 2]).iter().map(|unit| format!("\\u{unit:04x}")).collect());
             spellings.extend(matches!(case, '"' | '/').then(|| format!("\\{case}")));
         }

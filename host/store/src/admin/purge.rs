@@ -4,47 +4,48 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
-use crate::refusals::Refusals;
+use crate::refusals::RefusalLog;
 use crate::{Finished, StoreError};
 
 /// How long undeletable rows are skipped before they are tried again, since each costs a statement.
 const SKIP_FOR: Duration = Duration::from_secs(3600);
 
-/// How many of the oldest finished messages the database refused to delete, and when that count started. There is one
-/// entry for delivered messages and one for dead ones.
+/// Remembers how many of the oldest finished messages the database refuses to delete, and since
+/// when, so that later purges skip them. It has one entry for delivered messages and one for dead
+/// ones.
 #[derive(Default)]
 pub(crate) struct Undeletable(Mutex<[Option<(i64, Instant)>; 2]>);
 
 impl Undeletable {
     fn get(&self, state: Finished, now: Instant) -> i64 {
-        let left = self.0.lock()[state as usize];
-        left.filter(|(_, since)| now.saturating_duration_since(*since) < SKIP_FOR).map_or(0, |(count, _)| count)
+        let entry = self.0.lock()[state as usize];
+        entry.filter(|(_, since)| now.saturating_duration_since(*since) < SKIP_FOR).map_or(0, |(count, _)| count)
     }
 
     fn set(&self, state: Finished, count: i64, now: Instant) {
-        let mut left = self.0.lock();
-        let since = left[state as usize].filter(|(_, since)| now.saturating_duration_since(*since) < SKIP_FOR);
-        left[state as usize] = (count > 0).then(|| (count, since.map_or(now, |(_, since)| since)));
+        let mut entries = self.0.lock();
+        let since = entries[state as usize].filter(|(_, since)| now.saturating_duration_since(*since) < SKIP_FOR);
+        entries[state as usize] = (count > 0).then(|| (count, since.map_or(now, |(_, since)| since)));
     }
 }
 
 /// Deletes up to `limit` rows with `delete(limit, offset)`. Rows that the database refuses to delete, for example
 /// because of a foreign key, are found by bisection and skipped.
-pub(crate) async fn past_refused<D, F>(
+pub(crate) async fn purge_in_batches<D, F>(
     state: Finished,
     limit: u32,
-    known: &Undeletable,
-    refusals: &Refusals,
+    undeletable: &Undeletable,
+    refusals: &RefusalLog,
     mut delete: D,
 ) -> Result<u64, StoreError>
 where
     D: FnMut(i64, i64) -> F,
     F: Future<Output = Result<u64, StoreError>>,
 {
-    let (mut deleted, mut left) = (0, known.get(state, Instant::now()));
+    let (mut deleted, mut skipped) = (0, undeletable.get(state, Instant::now()));
     let mut size = i64::from(limit);
     while size > 0 {
-        match delete(size, left).await {
+        match delete(size, skipped).await {
             Ok(count) => {
                 deleted += count;
                 let is_last = (count as i64) < size;
@@ -57,12 +58,12 @@ where
             Err(StoreError::Refused(_)) if size > 1 => size /= 2,
             Err(StoreError::Refused(error)) => {
                 refusals.log("a finished message cannot be purged and is skipped", &error);
-                left += 1;
+                skipped += 1;
             }
             Err(error) => return Err(error),
         }
     }
-    known.set(state, left, Instant::now());
+    undeletable.set(state, skipped, Instant::now());
     Ok(deleted)
 }
 
@@ -73,57 +74,57 @@ mod tests {
 
     use super::*;
 
-    /// Purges rows of which some are refused; answers how many were deleted, which are left, and how many statements it
-    /// took.
-    async fn purged(rows: u32, refused: &[u32], limit: u32) -> (u64, Vec<u32>, u32) {
+    /// Purges a table in which some rows cannot be deleted. Returns how many rows were deleted,
+    /// which remain, and how many statements it took.
+    async fn run_purge(rows: u32, refused: &[u32], limit: u32) -> (u64, Vec<u32>, u32) {
         let (table, statements) = (RefCell::new((0..rows).collect::<Vec<_>>()), RefCell::new(0));
-        let delete = |size: i64, left: i64| {
+        let delete = |size: i64, skipped: i64| {
             *statements.borrow_mut() += 1;
             let mut table = table.borrow_mut();
-            let chosen: Vec<u32> = table.iter().skip(left as usize).take(size as usize).copied().collect();
+            let chosen: Vec<u32> = table.iter().skip(skipped as usize).take(size as usize).copied().collect();
             if chosen.iter().any(|row| refused.contains(row)) {
                 return ready(Err(StoreError::Refused("it is referred to".into())));
             }
             table.retain(|row| !chosen.contains(row));
             ready(Ok(chosen.len() as u64))
         };
-        let (known, refusals) = (Undeletable::default(), Refusals::default());
-        let deleted = past_refused(Finished::Dead, limit, &known, &refusals, delete).await.unwrap();
+        let (undeletable, refusals) = (Undeletable::default(), RefusalLog::default());
+        let deleted = purge_in_batches(Finished::Dead, limit, &undeletable, &refusals, delete).await.unwrap();
         (deleted, table.into_inner(), statements.into_inner())
     }
 
     #[tokio::test]
     async fn one_statement_purges_all_if_nothing_is_refused() {
-        assert_eq!(purged(500, &[], 1000).await, (500, vec![], 1));
-        assert_eq!(purged(5, &[], 2).await, (2, vec![2, 3, 4], 1));
+        assert_eq!(run_purge(500, &[], 1000).await, (500, vec![], 1));
+        assert_eq!(run_purge(5, &[], 2).await, (2, vec![2, 3, 4], 1));
     }
 
     #[tokio::test]
-    async fn refused_rows_are_left_and_the_rest_is_purged() {
-        let (deleted, left, statements) = purged(1000, &[0, 1, 500, 999], 1000).await;
+    async fn refused_rows_are_skipped_and_the_others_are_purged() {
+        let (deleted, skipped, statements) = run_purge(1000, &[0, 1, 500, 999], 1000).await;
 
-        assert_eq!((deleted, left), (996, vec![0, 1, 500, 999]));
+        assert_eq!((deleted, skipped), (996, vec![0, 1, 500, 999]));
         assert!(statements < 100, "{statements}");
     }
 
     #[test]
     fn a_refused_deletion_is_tried_again_after_an_hour() {
-        let (left, start) = (Undeletable::default(), Instant::now());
-        left.set(Finished::Dead, 3, start);
-        left.set(Finished::Dead, 4, start + SKIP_FOR / 2);
+        let (undeletable, start) = (Undeletable::default(), Instant::now());
+        undeletable.set(Finished::Dead, 3, start);
+        undeletable.set(Finished::Dead, 4, start + SKIP_FOR / 2);
 
-        assert_eq!(left.get(Finished::Dead, start + SKIP_FOR / 2), 4);
-        assert_eq!(left.get(Finished::Delivered, start), 0);
-        assert_eq!(left.get(Finished::Dead, start + SKIP_FOR), 0);
+        assert_eq!(undeletable.get(Finished::Dead, start + SKIP_FOR / 2), 4);
+        assert_eq!(undeletable.get(Finished::Delivered, start), 0);
+        assert_eq!(undeletable.get(Finished::Dead, start + SKIP_FOR), 0);
     }
 
     #[tokio::test]
-    async fn a_table_of_which_every_row_is_refused_ends() {
-        let every: Vec<u32> = (0..100).collect();
+    async fn a_purge_ends_even_if_every_row_is_refused() {
+        let all_rows: Vec<u32> = (0..100).collect();
 
-        let (deleted, left, statements) = purged(100, &every, 1000).await;
+        let (deleted, skipped, statements) = run_purge(100, &all_rows, 1000).await;
 
-        assert_eq!((deleted, left), (0, every));
+        assert_eq!((deleted, skipped), (0, all_rows));
         assert!(statements < 200, "{statements}");
     }
 }

@@ -1,33 +1,41 @@
-//! The part of a search that is about an event's recipients. The released [`Search`] knows only rows.
+//! Extends a search with filters on recipients.
+//!
+//! Operators think of an *event* and its *recipients*. In the table, the event is the message that
+//! a producer published, and fan-out makes a copy of it for each subscriber or endpoint. A copy has
+//! its own topic, and an endpoint's copy also has its own key. The released [`Search`] only
+//! compares each row's own columns and cannot grow, so these filters are a separate type.
 
 use outboxd_core::{State, TopicPattern};
 
 use crate::{Listed, OutboxAdmin, Scanned, Search, StoreError};
 
-/// The default adds nothing to a search.
+/// The filters on recipients. The default adds nothing to a search.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RecipientSearch {
     pub copies: Copies,
-    /// The topics of some plugins. A message must have one, unless this is empty.
+    /// The topic patterns of the plugins to search. Unless this is empty, a message must match one
+    /// of them.
     pub topics: Vec<TopicPattern>,
-    /// A message must be a copy for one of these, unless this is empty.
+    /// Endpoint IDs. Unless this is empty, a message must be a copy for one of them.
     pub endpoints: Vec<String>,
-    /// Every copy then has its event's key, which an index finds.
+    /// Set if the outbox has no endpoints. Every copy then has its event's key, so the index of
+    /// keys can find it.
     pub outbox_has_no_endpoints: bool,
 }
 
-/// The copies that also match by the topic and the key of their event.
+/// Which copies also match a search by the topic and the key of their event.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Copies {
     #[default]
     None,
-    /// An event stands for its delivered copies.
+    /// Only the undelivered copies. The event's own row represents the delivered ones.
     Undelivered,
     All,
 }
 
 impl RecipientSearch {
-    /// Like [`crate::OutboxRecords::scan`]. A store that can't read contents finds no copies by their event.
+    /// Like [`crate::OutboxRecords::scan`], with these filters. A store without
+    /// [`crate::OutboxContents`] cannot match copies by their event.
     pub async fn scan(
         &self,
         store: &dyn OutboxAdmin,
@@ -55,12 +63,13 @@ impl RecipientSearch {
         }
     }
 
-    /// Whether it names a plugin or an endpoint.
+    /// Whether it restricts the search to certain plugins or endpoints.
     pub fn narrows(&self) -> bool {
         !self.topics.is_empty() || !self.endpoints.is_empty()
     }
 
-    /// Returns keys of which each delivered match has one in its own row, or nothing if there are no such keys.
+    /// Returns the keys by which the index of keys can find the delivered matches: every such match
+    /// has one of them in its `key` column. The list is empty if that index cannot be used.
     pub(crate) fn delivered_keys<'a>(&'a self, search: &'a Search) -> &'a [String] {
         if !search.takes(State::Delivered) {
             &[]

@@ -8,12 +8,13 @@ use crate::row::{SummaryRow, count};
 use crate::text::Text;
 use crate::{Intervention, Listed, MessageStatus, Scanned, StoreError, Tallies, Tally};
 
-/// Reads the rows of scan.sql, each with its id, its place in the window and whether it matches. They are the matches,
-/// the window's last row, and the row behind it, which proves that there is more.
-pub(crate) fn scanned(rows: impl IntoIterator<Item = (Uuid, i64, bool)>, window: u32, limit: u32) -> Scanned {
+/// Reads the result of `scan.sql`. Each row has an ID, its position in the window, and whether it
+/// matches. Besides the matches, the statement returns the window's last row, and the next row if
+/// there is one, which shows that the search can continue.
+pub(crate) fn read_scan(rows: impl IntoIterator<Item = (Uuid, i64, bool)>, window: u32, limit: u32) -> Scanned {
     let (mut ids, mut last) = (Vec::new(), None);
-    for (id, place, matches) in rows {
-        if place > i64::from(window) || ids.len() == limit as usize {
+    for (id, position, matches) in rows {
+        if position > i64::from(window) || ids.len() == limit as usize {
             return Scanned { ids, stopped_at: last };
         }
         last = Some(MessageId(id));
@@ -25,6 +26,7 @@ pub(crate) fn scanned(rows: impl IntoIterator<Item = (Uuid, i64, bool)>, window:
 from_row! {
     pub(crate) struct ListedRow {
         ..summary: SummaryRow,
+        /// The last history entry, as JSON.
         latest: Option<Text>,
         payload_start: Option<Text>,
     }
@@ -75,16 +77,17 @@ pub(crate) fn statuses(rows: Vec<StatusRow>) -> Vec<MessageStatus> {
 
 pub(crate) type CheckpointRow = (Option<Vec<u8>>,);
 
-/// Reads the answer to show_checkpoint.sql. A table of schema 4 lacks the column, and so has no checkpoint.
-pub(crate) fn checkpoint(answer: Result<Vec<CheckpointRow>, StoreError>) -> Result<Option<Checkpoint>, StoreError> {
-    match answer {
-        Err(StoreError::Broken(why)) if why.contains("m.checkpoint") => Ok(None),
+/// Reads the result of `show_checkpoint.sql`. A table of schema 4 lacks the column, and so has no
+/// checkpoint.
+pub(crate) fn checkpoint(result: Result<Vec<CheckpointRow>, StoreError>) -> Result<Option<Checkpoint>, StoreError> {
+    match result {
+        Err(StoreError::Broken(reason)) if reason.contains("m.checkpoint") => Ok(None),
         rows => Ok(rows?.pop().and_then(|(column,)| Checkpoint::from_column(&column?))),
     }
 }
 
 from_row! {
-    pub(crate) struct InterventionRow {
+    pub(crate) struct AuditEntryRow {
         id: Text,
         at_ms: i64,
         who: Text,
@@ -95,23 +98,24 @@ from_row! {
     }
 }
 
-impl From<InterventionRow> for Intervention {
-    fn from(row: InterventionRow) -> Self {
+impl From<AuditEntryRow> for Intervention {
+    fn from(row: AuditEntryRow) -> Self {
         let [id, who, via, action, what] = [row.id, row.who, row.via, row.action, row.what].map(String::from);
         Intervention { id, at_ms: row.at_ms, who, via, action, what, changed: row.changed }
     }
 }
 
-/// Slot, topic, cause, delivered, failed, wait. One row has no topic, and tells the current slot.
-pub(crate) type TallyRow = (i64, Option<Text>, Text, i64, i64, i64);
+/// A row of `read_rollups.sql`: the time slot, topic, cause, delivered count, failed count and
+/// longest wait. One row has no topic, and only carries the current time slot.
+pub(crate) type RollupRow = (i64, Option<Text>, Text, i64, i64, i64);
 
-pub(crate) fn tallies(rows: Vec<TallyRow>) -> Tallies {
-    let mut tallies = Tallies::default();
+pub(crate) fn rollups(rows: Vec<RollupRow>) -> Tallies {
+    let mut rollups = Tallies::default();
     for (slot, topic, Text(cause), delivered, failed, waited_ms) in rows {
         match topic {
-            Some(Text(topic)) => tallies.rows.push((slot, Tally { topic, cause, delivered, failed, waited_ms })),
-            None => tallies.slot_now = slot,
+            Some(Text(topic)) => rollups.rows.push((slot, Tally { topic, cause, delivered, failed, waited_ms })),
+            None => rollups.slot_now = slot,
         }
     }
-    tallies
+    rollups
 }

@@ -1,8 +1,11 @@
-//! The questions of an operator who looks for a fault, and the two small tables that answer some of them.
+//! Searches, the audit log and the rollups: what an operator reads to diagnose a problem.
 //!
-//! The outbox has no index for searches, because every producer would pay for it. A search reads a bounded number of
-//! rows and reports where it stopped. Charts come from `<table>_tallies`, since delivered messages may be deleted at
-//! once.
+//! The outbox has no index for searches, because every producer would pay for it. Instead, a search
+//! reads a *window* of a bounded number of rows, and reports where it stopped.
+//!
+//! Charts come from the rollups in `<table>_tallies`, since delivered messages may be deleted
+//! immediately. The audit log is in `<table>_interventions`. The released names follow these
+//! tables: a [`Tally`] is a rollup, and an [`Intervention`] is an entry of the audit log.
 
 use std::collections::BTreeMap;
 use std::ops::{Range, RangeInclusive};
@@ -32,15 +35,18 @@ impl AttemptLog {
     }
 }
 
-/// Searches the outbox, and keeps the changes of people and the sums of relays. The last four functions fail as
-/// [`StoreError::Broken`] on schema 4, and for a role without rights on their tables.
+/// Searches the outbox, and reads and writes the audit log and the rollups.
+///
+/// The methods for the audit log and the rollups fail with [`StoreError::Broken`] on schema 4, and
+/// for a role without privileges on their tables.
 #[async_trait]
 pub trait OutboxRecords: Send + Sync {
     /// Examines the first `window` messages in the scope of `search`, and returns at most `limit` that match.
     async fn scan(&self, search: &Search, window: u32, limit: u32) -> Result<Scanned, StoreError>;
 
-    /// Scans, and loads the matches. They need only have id, topic, state and the start of their error, and to answer
-    /// [`Listed::cause`] and [`Listed::is_redriven`].
+    /// Like [`OutboxRecords::scan`], but also loads the matches, in order to group them by cause.
+    /// They may be incomplete. Each needs only its ID, topic, state, the start of its error, and
+    /// the fields that [`Listed::cause`] and [`Listed::is_redriven`] read.
     async fn scan_failures(
         &self,
         search: &Search,
@@ -67,13 +73,14 @@ pub trait OutboxRecords: Send + Sync {
         self.scan_failures(search, window, limit).await
     }
 
-    /// Loads those of the messages that exist, newest first.
+    /// Loads the messages with these IDs for a list, newest first. Unknown IDs are skipped.
     async fn listed(&self, ids: &[MessageId], extent: Extent) -> Result<Vec<Listed>, StoreError>;
 
-    /// Reads what decides whether an action applies to each of the messages that exist, ordered by ID.
+    /// Reads the status of the messages with these IDs, ordered by ID. Unknown IDs are skipped.
     async fn statuses(&self, ids: &[MessageId]) -> Result<Vec<MessageStatus>, StoreError>;
 
-    /// Loads one message with a payload of any size that a relay would deliver.
+    /// Like [`crate::OutboxAdmin::show`], but loads a payload of any size that a relay would
+    /// deliver.
     async fn whole(&self, id: MessageId) -> Result<Option<MessageDetail>, StoreError>;
 
     /// Reads a message's checkpoint without a lease. Schema 4 has none.
@@ -85,43 +92,50 @@ pub trait OutboxRecords: Send + Sync {
         Ok(Vec::new())
     }
 
-    /// Makes redriven messages dead again that have had no attempt since, and answers how many. A message with a key is
-    /// left if it is due or has its key's turn: its death would block the key.
+    /// Undoes a redrive: dead-letters the given messages again if they have had no attempt since,
+    /// and returns how many. It skips a message with a key that is due or has its key's slot,
+    /// because that dead letter would block the key.
     async fn take_back(&self, ids: &[MessageId]) -> Result<u64, StoreError>;
 
-    /// Keeps an intervention with the database's time. A second call with the same id writes only `changed`.
+    /// Writes an entry to the audit log, with the database's time. A second call with the same ID
+    /// only updates `changed`.
     async fn keep(&self, intervention: &Intervention) -> Result<(), StoreError>;
 
-    /// Lists the latest interventions, newest first.
+    /// Lists the latest entries of the audit log, newest first.
     async fn interventions(&self, limit: u32) -> Result<Vec<Intervention>, StoreError>;
 
-    /// Adds to the current slot of each period, and forgets slots that have left their period. No two tallies may have
-    /// the same topic and cause.
+    /// Adds counts to the rollups, in the current time slot of each period. It also deletes the
+    /// time slots that are older than their period. No two of `tallies` may have the same topic and
+    /// cause.
     async fn add_tallies(&self, tallies: &[Tally]) -> Result<(), StoreError>;
 
-    /// Reads the sums of all relays.
+    /// Reads the rollups of a period, summed over all relays.
     async fn tallies(&self, period: Period) -> Result<Tallies, StoreError>;
 }
 
-/// A search. Its scope is `states`, `ids` and `time_ms`, which indexes serve; the other fields are compared row by row.
-/// An empty list matches everything, and any other list matches each of its values.
+/// A search for messages.
+///
+/// Its *scope* is `states`, `ids` and `time_ms`, which can use an index. The other fields are
+/// compared row by row. An empty list matches everything, and any other list matches any of its
+/// values.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Search {
     pub states: Vec<State>,
     pub ids: RangeInclusive<Uuid>,
-    /// The time of the delivery or the death; for other messages that of the publishing. Milliseconds since the epoch.
+    /// When the message was delivered or dead-lettered. For other messages, when it was published.
+    /// Milliseconds since the epoch.
     pub time_ms: Range<i64>,
     pub topics: Vec<String>,
     pub keys: Vec<String>,
     pub reasons: Vec<Reason>,
-    /// All of these must be there.
+    /// A message must have all of these headers.
     pub headers: BTreeMap<String, String>,
     /// A part of the key, dedup key, headers, payload or last error, ignoring case and JSON escapes. A text of 8 characters
     /// or more also matches the end of the ID.
     pub text: Option<String>,
-    /// The end of the id, in lower case.
+    /// The end of the ID, in lower case.
     pub id_end: Option<String>,
-    /// Matches only messages that are dead or have failed, and that no person has discarded.
+    /// Matches only messages that are dead or have failed, and that no operator has discarded.
     pub failed: bool,
     /// Matches only messages that are due later.
     pub not_due: bool,
@@ -149,23 +163,26 @@ impl Default for Search {
 }
 
 impl Search {
-    /// The years 1970 to 9998, which every database can write.
+    /// The time range that matches everything: the years 1970 to 9998, which every database can
+    /// represent.
     pub const ALWAYS: Range<i64> = 0..253_370_764_800_000;
 
+    /// Whether the search includes messages in this state.
     pub fn takes(&self, state: State) -> bool {
         self.states.is_empty() || self.states.contains(&state)
     }
 
-    /// Whether the scope is most of the table. Its window is then the newest messages of any state, by the primary key.
+    /// Whether the scope covers most of the table. The window is then read by the primary key, and
+    /// contains messages of every state.
     pub(crate) fn is_wide(&self) -> bool {
         self.takes(State::Delivered) && self.time_ms == Search::ALWAYS
     }
 
-    pub(crate) fn state_words(&self) -> Vec<&'static str> {
+    pub(crate) fn state_names(&self) -> Vec<&'static str> {
         State::ALL.into_iter().filter(|state| self.takes(*state)).map(State::as_str).collect()
     }
 
-    pub(crate) fn reason_words(&self) -> Vec<&'static str> {
+    pub(crate) fn reason_names(&self) -> Vec<&'static str> {
         self.reasons.iter().map(|reason| reason.as_str()).collect()
     }
 
@@ -177,8 +194,9 @@ impl Search {
         if self.oldest_first { "asc" } else { "desc" }
     }
 
-    /// Fills the slots of scan.sql for PostgreSQL or SQLite, and returns it with the strings of the needle's replacements.
-    /// `element` writes the expression for one of those strings by its index.
+    /// Fills the slots of `scan.sql` for PostgreSQL or SQLite. Returns the SQL, and the strings of
+    /// the [`Needle`]'s replacements, which the caller binds as one array. `element` returns the
+    /// SQL expression for an element of that array.
     pub(crate) fn statement(&self, scan: &Statement, element: fn(usize) -> String) -> (Arc<str>, Vec<String>) {
         let pairs = self.needle().unwrap_or_default().replacements;
         let arguments = (0..pairs.len()).map(|pair| format!(", {}, {})", element(2 * pair), element(2 * pair + 1)));
@@ -215,7 +233,7 @@ pub struct MessageStatus {
     pub dead_at_ms: Option<i64>,
     pub is_due: bool,
     pub is_expired: bool,
-    /// It is at the head of its ordered key. A dead letter in that place blocks the key.
+    /// The message is the head of its ordered key's queue. If it is dead, it blocks the key.
     pub is_head: bool,
     /// It has a key and is due within a second, so a relay may be making it the head right now.
     pub may_become_head: bool,
@@ -227,7 +245,7 @@ impl MessageStatus {
     }
 }
 
-/// The length of the texts in a list.
+/// How much of each message's error and payload [`OutboxRecords::listed`] loads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Extent {
     pub(crate) error_chars: i64,
@@ -235,13 +253,15 @@ pub struct Extent {
 }
 
 impl Extent {
-    /// Enough to tell the causes of thousands of messages.
+    /// Just enough of the error to find its cause, and no payload. It is cheap enough for thousands
+    /// of messages.
     pub const CAUSES: Extent = Extent { error_chars: CAUSE_ERROR_CHARS as i64, payload_chars: 0 };
     /// The whole error, and the start of the payload.
     pub const ROWS: Extent = Extent { error_chars: ERROR_BYTES_MAX as i64, payload_chars: 200 };
 }
 
-/// A message of a list, with its latest attempt. That attempt has neither its error nor the target's text.
+/// A message in a list, with its latest attempt. The attempt's `error` and `response` are not
+/// loaded.
 #[derive(Clone, Debug)]
 pub struct Listed {
     pub summary: MessageSummary,
@@ -263,7 +283,7 @@ impl Listed {
         outboxd_core::cause(reason, error, status, &clues.unwrap_or_default())
     }
 
-    /// Whether the message was dead, and waits for its first attempt since.
+    /// Whether the message was redriven and has had no attempt since.
     pub fn is_redriven(&self) -> bool {
         let was_dead = self.summary.reason.as_deref() == Some(Reason::Discarded.as_str())
             || self.last.as_ref().is_some_and(|last| last.result == "dead");

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use crate::StoreError;
 use crate::from_row::from_row;
-use crate::row::{headers, milliseconds};
+use crate::row::{parse_headers, milliseconds};
 use crate::text::Text;
 
 /// Replays messages. A purge may run at the same time: each row is either replayed or deleted, never both.
@@ -29,14 +29,15 @@ pub trait OutboxReplay: Send + Sync {
     async fn insert_copies(&self, copies: &[NewCopy]) -> Result<u64, StoreError>;
 }
 
+/// What a replay needs to know about a message, beyond its summary.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReplayFacts {
     pub id: MessageId,
     /// The position in publish order, which IDs only approximate.
     pub seq: i64,
-    /// As a handler gets them.
+    /// The headers, in the form that a handler receives.
     pub headers: Vec<(String, String)>,
-    /// Also true if it was cancelled or replaced.
+    /// Whether the message has expired, or was cancelled or replaced.
     pub is_expired: bool,
 }
 
@@ -44,9 +45,10 @@ pub struct ReplayFacts {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Requeue {
     pub id: MessageId,
-    /// Delivered or dead.
+    /// The state that the message is expected to be in: delivered or dead.
     pub state: State,
-    /// Set for a copy, whose dedup key would otherwise suppress the copy of a newer message while it waits.
+    /// Whether to clear the dedup key. A copy needs that, or it would suppress the copy of a newer
+    /// message while it waits.
     pub frees_dedup_key: bool,
     pub after: Duration,
 }
@@ -72,12 +74,12 @@ impl NewCopy {
 
 /// The argument of requeue.sql on PostgreSQL and SQLite.
 pub(crate) fn requeue_json(messages: &[Requeue]) -> String {
-    let row = |one: &Requeue| {
+    let row = |message: &Requeue| {
         json!({
-            "id": one.id.to_string(),
-            "state": one.state.as_str(),
-            "frees_dedup_key": one.frees_dedup_key,
-            "after_ms": milliseconds(one.after),
+            "id": message.id.to_string(),
+            "state": message.state.as_str(),
+            "frees_dedup_key": message.frees_dedup_key,
+            "after_ms": milliseconds(message.after),
         })
     };
     Value::from_iter(messages.iter().map(row)).to_string()
@@ -98,10 +100,11 @@ pub(crate) fn copies_json(copies: &[NewCopy]) -> String {
     Value::from_iter(copies.iter().map(row)).to_string()
 }
 
-/// Reads the result of clear_delivered_checkpoints.sql. A table of schema 4 lacks the column, and so has no checkpoints.
-pub(crate) fn checkpoints_deleted(result: Result<u64, StoreError>) -> Result<(), StoreError> {
+/// Ignores the error of `clear_delivered_checkpoints.sql` on schema 4, whose table has no
+/// `checkpoint` column.
+pub(crate) fn ignore_missing_checkpoint_column(result: Result<u64, StoreError>) -> Result<(), StoreError> {
     match result {
-        Err(StoreError::Broken(why)) if why.contains("checkpoint") => Ok(()),
+        Err(StoreError::Broken(reason)) if reason.contains("checkpoint") => Ok(()),
         result => result.map(drop),
     }
 }
@@ -116,9 +119,9 @@ from_row! {
 }
 
 pub(crate) fn facts(rows: Vec<FactsRow>) -> Vec<ReplayFacts> {
-    let facts = |row: FactsRow| {
+    let decode = |row: FactsRow| {
         let id = MessageId(row.id.0.parse().ok()?);
-        Some(ReplayFacts { id, seq: row.seq, headers: headers(&row.headers.0), is_expired: row.is_expired })
+        Some(ReplayFacts { id, seq: row.seq, headers: parse_headers(&row.headers.0), is_expired: row.is_expired })
     };
-    rows.into_iter().filter_map(facts).collect()
+    rows.into_iter().filter_map(decode).collect()
 }

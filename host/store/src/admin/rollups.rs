@@ -1,13 +1,17 @@
-//! Sums of attempts over time. The outbox itself cannot tell them: delivered messages are too many to count, or deleted.
+//! Rollups: counts of delivered and failed attempts over time, for the admin UI's charts.
+//!
+//! The outbox table cannot provide these counts, because delivered messages are too many to count,
+//! or already deleted. So relays add up their results in *time slots*: one per minute for the last
+//! hour, and one per half hour for the last day. The released types call a rollup a [`Tally`].
 
 use std::collections::BTreeMap;
 
 use serde::Serialize;
 
-/// The most tallies that are read at once. The oldest ones are left out.
-pub(crate) const TALLIES_MAX: u32 = 20_000;
+/// The most rollups that are read at once. The oldest ones are left out.
+pub(crate) const ROLLUPS_MAX: u32 = 20_000;
 
-/// The time that a chart shows.
+/// The time span that a chart shows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Period {
     Hour,
@@ -24,6 +28,7 @@ impl Period {
         }
     }
 
+    /// The length of one time slot.
     pub fn slot_ms(self) -> i64 {
         match self {
             Period::Hour => 60_000,
@@ -31,6 +36,7 @@ impl Period {
         }
     }
 
+    /// The number of time slots in the period.
     pub fn slots(self) -> i64 {
         match self {
             Period::Hour => 60,
@@ -39,12 +45,13 @@ impl Period {
     }
 }
 
-/// The sums of one topic and cause.
+/// A rollup: the counts of one topic and cause.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Tally {
     /// At most 255 bytes.
     pub topic: String,
-    /// The cause of the failed attempts; empty beside the other two numbers.
+    /// The cause of the `failed` attempts. It is empty in the rollup that carries `delivered` and
+    /// `waited_ms`.
     pub cause: String,
     pub delivered: i64,
     pub failed: i64,
@@ -53,7 +60,8 @@ pub struct Tally {
 }
 
 impl Tally {
-    /// The cause beside the `delivered` messages that were only routed. Released relays add them to the others.
+    /// The `cause` of a rollup whose `delivered` counts messages that were only fanned out.
+    /// Released relays don't know it, and add that count to the other deliveries.
     #[doc(hidden)]
     pub const ROUTED: &str = "routed";
 
@@ -64,37 +72,40 @@ impl Tally {
     }
 }
 
-/// The tallies of a period. Slots are numbered from the epoch.
+/// The rollups of a period. Time slots are numbered from the epoch.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Tallies {
     pub slot_now: i64,
-    /// Each tally with its slot, newest first.
+    /// Each rollup with its time slot, newest first.
     pub rows: Vec<(i64, Tally)>,
 }
 
 impl Tallies {
-    /// Whether old tallies were left out.
+    /// Whether old rollups were left out because there were too many.
     pub fn is_cut(&self) -> bool {
-        self.rows.len() >= TALLIES_MAX as usize
+        self.rows.len() >= ROLLUPS_MAX as usize
     }
 }
 
-/// Tallies in memory, kept as the databases keep them.
+/// Rollups in memory, organized like those in a database: by period, time slot, topic and cause.
 #[derive(Default)]
 pub struct TallySheet(BTreeMap<(Period, i64, String, String), Tally>);
 
 impl TallySheet {
+    /// Adds counts to the current time slot of each period, and drops the time slots that are too
+    /// old.
     pub fn add(&mut self, now_ms: i64, tallies: &[Tally]) {
         self.0.retain(|(period, slot, ..), _| *slot > now_ms / period.slot_ms() - period.slots());
         for period in Period::ALL {
             for tally in tallies {
-                let place = (period, now_ms / period.slot_ms(), tally.topic.clone(), tally.cause.clone());
-                self.0.entry(place).and_modify(|sum| sum.add(tally)).or_insert_with(|| tally.clone());
+                let key = (period, now_ms / period.slot_ms(), tally.topic.clone(), tally.cause.clone());
+                self.0.entry(key).and_modify(|sum| sum.add(tally)).or_insert_with(|| tally.clone());
             }
         }
     }
 
-    /// Moves the counts of the causes for which `rename` returns another.
+    /// Renames each cause for which `rename` returns a new name. Rollups that then have the same
+    /// cause are merged.
     #[doc(hidden)]
     pub fn rename_causes(&mut self, rename: impl Fn(&str) -> Option<String>) {
         for ((period, slot, topic, cause), mut tally) in std::mem::take(&mut self.0) {
@@ -105,8 +116,8 @@ impl TallySheet {
 
     pub fn read(&self, now_ms: i64, period: Period) -> Tallies {
         let slot_now = now_ms / period.slot_ms();
-        let rows = self.0.iter().rev().filter(|((of, slot, ..), _)| *of == period && *slot > slot_now - period.slots());
-        let rows = rows.take(TALLIES_MAX as usize).map(|((_, slot, ..), tally)| (*slot, tally.clone()));
+        let rows = self.0.iter().rev().filter(|((own_period, slot, ..), _)| *own_period == period && *slot > slot_now - period.slots());
+        let rows = rows.take(ROLLUPS_MAX as usize).map(|((_, slot, ..), tally)| (*slot, tally.clone()));
         Tallies { slot_now, rows: rows.collect() }
     }
 }

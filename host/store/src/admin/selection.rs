@@ -1,5 +1,7 @@
-//! The messages that an operator's action changes. Every statement takes a list of IDs, so it cannot change more than
-//! was found.
+//! Selects the messages that an operator's action changes.
+//!
+//! Every selection is first resolved to a list of IDs. The statements take only that list, so they
+//! cannot change more messages than were found.
 
 use outboxd_core::{MessageId, Reason, State};
 
@@ -15,8 +17,10 @@ pub enum Selection {
     InStates { ids: Vec<MessageId>, states: Vec<State> },
     /// Short for `InStates` with pending and held.
     Found(Vec<MessageId>),
-    /// Searches when the operation starts. Two empty fields match everything, except that a redrive takes discarded
-    /// messages only by their reason, a discard takes only waiting ones, and `retry_now` only those due later.
+    /// The messages that match when the operation starts. A field that is `None` matches
+    /// everything. However, a redrive includes discarded messages only if `reason` names them, a
+    /// discard includes only waiting messages, and `retry_now` includes only those that are due
+    /// later.
     Matching { topic: Option<String>, reason: Option<Reason> },
 }
 
@@ -28,7 +32,7 @@ pub enum Operation {
 }
 
 impl Selection {
-    /// Returns the IDs, and the states from which a discard takes them.
+    /// Returns the selected IDs, and the states in which a discard may still change those messages.
     pub async fn resolve(
         &self,
         store: &dyn OutboxRecords,

@@ -6,13 +6,14 @@ use outboxd_core::MessageId;
 
 use crate::text::Text;
 
-/// The longest waits of a topic's messages that its lag does not show. Ages are on the database's clock.
+/// How long a topic's failed and held messages have been waiting. The topic's lag doesn't show
+/// these waits. Ages are on the database's clock.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct TopicWaits {
     pub topic: String,
-    /// The age of the oldest unfinished message that has failed, from the first attempt in its history. A redrive or a
-    /// replay starts anew.
+    /// The longest time that an unfinished message has been failing, counted from the first attempt
+    /// in its history. A redrive or a replay resets it.
     pub failed: Option<Duration>,
     /// The age of the oldest message that is held for its key, from when it became due.
     pub held: Option<Duration>,

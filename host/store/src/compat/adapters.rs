@@ -1,19 +1,23 @@
-//! Gives our stores the released traits, and lets a relay run on another program's implementation of them.
+//! Adapters between the released traits and [`DeliveryStore`], in both directions.
+//!
+//! Every `DeliveryStore` implements [`OutboxStore`] and [`OutboxRetries`], so that existing callers
+//! keep working. [`ExternalStore`] does the reverse, so that a relay can run on another program's
+//! implementation of the released traits.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use outboxd_core::failure::{Carryover, Past, Pick, Position, Previous, Sleeper};
+use outboxd_core::failure::{Carryover, Past, Pick, Position, Previous, DelayedMessage};
 use outboxd_core::{Checkpoint, Claim, Held, Lane, LeaseStatus, MessageId, Settlement};
 
 use super::{Claimed, Note, Notes, OutboxRetries, OutboxStore};
 use crate::delivery::{self, DeliveryStore, Scan, Settled, Successors, Waiting, WaitingPage};
 use crate::{ClaimTerms, Due, OutboxEndpoints, SleeperPage, StoreError, Wake};
 
-/// Returns the relay's interface to a store that has the released one.
+/// Returns a [`DeliveryStore`] for any implementation of the released trait.
 pub fn adapt(store: Arc<dyn OutboxStore>) -> Arc<dyn DeliveryStore> {
-    store.clone().as_delivery_store().unwrap_or_else(|| Arc::new(Foreign(store)))
+    store.clone().as_delivery_store().unwrap_or_else(|| Arc::new(ExternalStore(store)))
 }
 
 #[async_trait]
@@ -84,15 +88,16 @@ impl<S: DeliveryStore> OutboxRetries for S {
     }
 
     async fn settle_with(&self, settlements: &[Settlement], notes: &Notes) -> Result<Vec<LeaseStatus>, StoreError> {
-        Ok(DeliveryStore::settle(self, settlements, &from_released(notes), None).await?.statuses)
+        Ok(DeliveryStore::settle(self, settlements, &from_compat_notes(notes), None).await?.statuses)
     }
 
     async fn release_with(&self, released: &[Settlement], notes: &Notes) -> Result<Vec<LeaseStatus>, StoreError> {
-        DeliveryStore::release(self, released, &from_released(notes)).await
+        DeliveryStore::release(self, released, &from_compat_notes(notes)).await
     }
 
-    /// A short page means that it is the last.
-    async fn sleepers(&self, mut page: SleeperPage<'_>) -> Result<Vec<Sleeper>, StoreError> {
+    /// Callers of the released trait take a short page to be the last one. So this keeps reading
+    /// until the page is full or nothing is left.
+    async fn sleepers(&self, mut page: SleeperPage<'_>) -> Result<Vec<DelayedMessage>, StoreError> {
         let mut all = Vec::new();
         loop {
             let WaitingPage { messages, next } = self.waiting(Waiting::Failed, page).await?;
@@ -114,20 +119,21 @@ impl<S: DeliveryStore> OutboxRetries for S {
     }
 }
 
-fn from_released(notes: &Notes) -> delivery::Notes {
+fn from_compat_notes(notes: &Notes) -> delivery::Notes {
     let convert = |Note { wait, events, log }| delivery::Note { wait, events, log, ..delivery::Note::default() };
     notes.iter().map(|(id, note)| (*id, convert(note.clone()))).collect()
 }
 
-fn to_released(notes: &delivery::Notes) -> Notes {
+fn to_compat_notes(notes: &delivery::Notes) -> Notes {
     let convert = |delivery::Note { wait, events, log, .. }| Note { wait, events, log };
     notes.iter().map(|(id, note)| (*id, convert(note.clone()))).collect()
 }
 
-struct Foreign(Arc<dyn OutboxStore>);
+/// A store that implements only the released traits.
+struct ExternalStore(Arc<dyn OutboxStore>);
 
 #[async_trait]
-impl DeliveryStore for Foreign {
+impl DeliveryStore for ExternalStore {
     async fn claim(&self, lanes: &[Lane], terms: ClaimTerms) -> Result<delivery::Claimed, StoreError> {
         let (Claimed { claims, more }, pasts) = match self.0.retries() {
             Some(store) => store.claim_with(lanes, terms).await?,
@@ -138,7 +144,8 @@ impl DeliveryStore for Foreign {
                 (claimed, pasts)
             }
         };
-        // Such a store can't count throttled repeats, so its messages get none.
+        // An external store cannot count how often a message was throttled. The maximum count means
+        // that every throttled call uses an attempt.
         let carryover = Carryover { throttled: u8::MAX, ..Carryover::default() };
         let previous = |past| Previous { past, carryover, ..Previous::default() };
         Ok(delivery::Claimed { claims: claims.into_iter().zip(pasts.into_iter().map(previous)).collect(), more })
@@ -151,20 +158,20 @@ impl DeliveryStore for Foreign {
         _: Option<&Successors>,
     ) -> Result<Settled, StoreError> {
         let statuses = match self.0.retries() {
-            Some(store) => store.settle_with(settlements, &to_released(notes)).await,
+            Some(store) => store.settle_with(settlements, &to_compat_notes(notes)).await,
             None => self.0.settle(settlements).await,
         };
         statuses.map(Settled::from)
     }
 
-    /// Such a store claims none.
+    /// An external store never claims successors.
     async fn release_successors(&self, _: &Successors) -> Result<u64, StoreError> {
         Ok(0)
     }
 
     async fn release(&self, released: &[Settlement], notes: &delivery::Notes) -> Result<Vec<LeaseStatus>, StoreError> {
         match self.0.retries() {
-            Some(store) => store.release_with(released, &to_released(notes)).await,
+            Some(store) => store.release_with(released, &to_compat_notes(notes)).await,
             None => self.0.release(released).await,
         }
     }

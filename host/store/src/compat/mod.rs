@@ -1,4 +1,7 @@
-//! The released interface to a store. Relays use [`crate::delivery`], and `adapters.rs` converts in both directions.
+//! The released traits of a store, which are kept for programs that call or implement them.
+//!
+//! Released traits and types cannot grow, so relays use [`crate::delivery`] instead. `adapters.rs`
+//! converts in both directions.
 
 mod adapters;
 
@@ -7,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use outboxd_core::failure::{Past, Position, Sleeper, Wait};
+use outboxd_core::failure::{Past, Position, DelayedMessage, Wait};
 use outboxd_core::{Checkpoint, Claim, Draft, Held, Lane, LeaseStatus, MessageId, Settlement};
 
 pub use self::adapters::adapt;
@@ -17,7 +20,8 @@ use crate::{ClaimTerms, Due, SleeperPage, StoreError, Wake};
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Claimed {
     pub claims: Vec<Claim>,
-    /// Messages without a slot were in the way and are now held, so another claim may find more behind them.
+    /// Whether another claim may find more. Messages without a per-key slot were hiding the ones
+    /// behind them, and are now held.
     pub more: bool,
 }
 
@@ -73,8 +77,9 @@ pub trait OutboxStore: Send + Sync {
         None
     }
 
-    /// What the failure policy needs. Every database has it. If a wrapper doesn't offer it, retries follow their plain
-    /// backoff and compete with first attempts.
+    /// The extra operations that the failure policy needs. Every built-in store has them. If a
+    /// wrapper doesn't forward them, retries follow their plain backoff and compete with first
+    /// attempts.
     fn retries(&self) -> Option<&dyn crate::OutboxRetries> {
         None
     }
@@ -86,20 +91,21 @@ pub trait OutboxStore: Send + Sync {
     /// between waits is kept for the next one.
     async fn wait_for_work(&self, at_most: Duration) -> Wake;
 
-    /// Returns whether the store polls by itself, so that a relay with nothing due need not. If so,
-    /// [`OutboxStore::wait_for_work`] returns soon after a message is due, a cancellation is recorded, or that poll fails.
+    /// Returns whether the store polls in the background, so that an idle relay doesn't have to. If
+    /// so, [`OutboxStore::wait_for_work`] returns soon after a message becomes due, a cancellation
+    /// is recorded, or the background poll fails.
     fn watches(&self) -> bool {
         false
     }
 
-    /// Returns the store itself, if it is one of ours.
+    /// Returns the store itself if it implements `DeliveryStore`, and so needs no adapter.
     #[doc(hidden)]
     fn as_delivery_store(self: Arc<Self>) -> Option<Arc<dyn crate::delivery::DeliveryStore>> {
         None
     }
 }
 
-/// What is written together with a result.
+/// Extra data that is written together with a message's result.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Note {
     /// Why a retried or released message waits.
@@ -110,13 +116,15 @@ pub struct Note {
     pub log: Option<String>,
 }
 
-/// The notes of those results that have one.
+/// The notes of a batch of results, by message ID. A result may have none.
 pub type Notes = BTreeMap<MessageId, Note>;
 
-/// Extends [`crate::OutboxStore`], whose `claim`, `settle` and `release` are these operations without their extras.
+/// Extends [`crate::OutboxStore`] with what the failure policy needs. The methods that end in
+/// `_with` are its `claim`, `settle` and `release` with extra data.
 #[async_trait]
 pub trait OutboxRetries: Send + Sync {
-    /// Claims messages, and returns the past of each in the same order.
+    /// Claims messages. It also returns what is known about the earlier attempts of each, in the
+    /// same order.
     async fn claim_with(&self, lanes: &[Lane], terms: ClaimTerms) -> Result<(Claimed, Vec<Past>), StoreError>;
 
     async fn settle_with(&self, settlements: &[Settlement], notes: &Notes) -> Result<Vec<LeaseStatus>, StoreError>;
@@ -124,13 +132,15 @@ pub trait OutboxRetries: Send + Sync {
     /// Releases messages. In a topic that is limited by key, one that failed and has a [`Wait`] frees its slot.
     async fn release_with(&self, released: &[Settlement], notes: &Notes) -> Result<Vec<LeaseStatus>, StoreError>;
 
-    /// Lists the topics that are not paused and have a live message, each with the milliseconds for which it has been
-    /// due. A negative number is the time until it will be.
+    /// Lists the topics that are not paused and have a pending or processing message. Each comes
+    /// with the milliseconds for which it has been due. A negative number is the time until it will
+    /// be due.
     async fn live_topics(&self) -> Result<Vec<(i64, String)>, StoreError>;
 
     /// Reads a page of a topic's pending messages that have failed before and are not due yet, soonest first.
-    async fn sleepers(&self, page: SleeperPage<'_>) -> Result<Vec<Sleeper>, StoreError>;
+    async fn sleepers(&self, page: SleeperPage<'_>) -> Result<Vec<DelayedMessage>, StoreError>;
 
-    /// Makes messages of a topic due now, unless they have moved or are locked. Returns how many it did.
+    /// Makes delayed messages of a topic due now, and returns how many. It skips a message that is
+    /// locked, or whose due time has changed since it was read.
     async fn wake(&self, topic: &str, messages: &[Position]) -> Result<u64, StoreError>;
 }

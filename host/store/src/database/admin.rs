@@ -1,4 +1,4 @@
-//! Implements [`OutboxAdmin`].
+//! Implements [`OutboxAdmin`] for all databases.
 
 use std::time::Duration;
 
@@ -7,9 +7,9 @@ use outboxd_core::MessageId;
 
 use super::{Database, Reader, query};
 use crate::admin::PAYLOAD_SHOWN_BYTES_MAX;
-use crate::admin::purge::past_refused;
+use crate::admin::purge::purge_in_batches;
 use crate::admin::{COUNTED_ROWS_MAX, QUICK_ROWS_MAX};
-use crate::row::{DetailRow, SpacedRow};
+use crate::row::{DetailRow, RateLimitedRow};
 use crate::text::Text;
 use crate::{
     Changed, EndpointCounts, Finished, KEY_DEPTH_MAX, Kept, KeyFilter, KeyState, KeySummary, KeyWait, Listening,
@@ -17,8 +17,10 @@ use crate::{
     Selection, SnapshotHolder, SpacedTopic, StoreError, TopicStats, TopicWaits,
 };
 
-/// Starts the key of a stamp in the control table. Its length and its closing quote keep relays from taking it for a cancellation.
-const STAMP: &str = "this outbox belongs to the environment \"";
+/// The prefix of the marker that names the outbox's environment (`deploys.rs` explains markers).
+/// The name and a closing quote follow it. The key's length and that quote keep relays from
+/// mistaking it for a cancellation.
+const ENVIRONMENT_MARKER: &str = "this outbox belongs to the environment \"";
 
 #[async_trait]
 impl<D: Database> OutboxAdmin for D {
@@ -28,7 +30,7 @@ impl<D: Database> OutboxAdmin for D {
         after: Option<MessageId>,
         limit: u32,
     ) -> Result<Vec<MessageSummary>, StoreError> {
-        self.list_rows(filter, after, limit).await.map(converted)
+        self.list_rows(filter, after, limit).await.map(convert_rows)
     }
 
     async fn show(&self, id: MessageId) -> Result<Option<MessageDetail>, StoreError> {
@@ -36,18 +38,20 @@ impl<D: Database> OutboxAdmin for D {
     }
 
     async fn stats(&self) -> Result<Vec<TopicStats>, StoreError> {
-        with_plugin_pauses(self, converted(self.stats_rows(None).await?)).await
+        with_plugin_pauses(self, convert_rows(self.stats_rows(None).await?)).await
     }
 
     async fn bounded_stats(&self) -> Result<Vec<TopicStats>, StoreError> {
-        let quick: Vec<TopicStats> = self.stats_rows(Some(QUICK_ROWS_MAX)).await.map(converted)?;
-        let is_cut = |count: u64| count >= QUICK_ROWS_MAX.unsigned_abs();
-        let is_exact = !is_cut(quick.iter().map(|stats| stats.dead).sum())
-            && !quick.iter().any(|stats| is_cut(stats.pending + stats.processing) || is_cut(stats.held));
+        // Start with a cheap count. Count again with the larger limit only if the first count was
+        // cut short and the outbox is not huge.
+        let quick: Vec<TopicStats> = self.stats_rows(Some(QUICK_ROWS_MAX)).await.map(convert_rows)?;
+        let reaches_limit = |count: u64| count >= QUICK_ROWS_MAX.unsigned_abs();
+        let is_exact = !reaches_limit(quick.iter().map(|stats| stats.dead).sum())
+            && !quick.iter().any(|stats| reaches_limit(stats.pending + stats.processing) || reaches_limit(stats.held));
         if is_exact || TopicStats::are_too_many(&quick) {
             return with_plugin_pauses(self, quick).await;
         }
-        with_plugin_pauses(self, converted(self.stats_rows(Some(COUNTED_ROWS_MAX)).await?)).await
+        with_plugin_pauses(self, convert_rows(self.stats_rows(Some(COUNTED_ROWS_MAX)).await?)).await
     }
 
     async fn finds_keys(&self) -> Result<bool, StoreError> {
@@ -75,24 +79,24 @@ impl<D: Database> OutboxAdmin for D {
     ) -> Result<u64, StoreError> {
         let (ids, _) = selection.resolve(self, Operation::Redrive).await?;
         let ids = self.choose(ids, Operation::Redrive, limit).await?;
-        self.waking(self.change_messages(query!(self.sql().redrive, &ids[..], limit, spacing, first_after)).await)
+        self.wake_relay_after(self.change_messages(query!(self.sql().redrive, &ids[..], limit, spacing, first_after)).await)
     }
 
     async fn discard(&self, selection: &Selection, limit: u32) -> Result<u64, StoreError> {
         let (ids, states) = selection.resolve(self, Operation::Discard).await?;
-        self.waking(self.discard_ids(&ids, &states, limit).await).inspect(|count| self.made_dead(*count))
+        self.wake_relay_after(self.discard_ids(&ids, &states, limit).await).inspect(|count| self.count_dead_rows(*count))
     }
 
     async fn retry_now(&self, selection: &Selection, limit: u32) -> Result<u64, StoreError> {
         let (ids, _) = selection.resolve(self, Operation::RetryNow).await?;
         let ids = self.choose(ids, Operation::RetryNow, limit).await?;
-        self.waking(self.change_messages(query!(self.sql().retry_now, &ids[..], limit)).await)
+        self.wake_relay_after(self.change_messages(query!(self.sql().retry_now, &ids[..], limit)).await)
     }
 
     async fn purge(&self, state: Finished, older_than: Duration, limit: u32) -> Result<u64, StoreError> {
         let (undeletable, refusals) = self.undeletable();
         let purge = |limit, skip| self.purge_batch(state, older_than, limit, skip);
-        past_refused(state, limit, undeletable, refusals, purge).await.inspect(|count| self.made_dead(*count))
+        purge_in_batches(state, limit, undeletable, refusals, purge).await.inspect(|count| self.count_dead_rows(*count))
     }
 
     async fn erase(&self, ids: &[MessageId]) -> Result<u64, StoreError> {
@@ -100,16 +104,16 @@ impl<D: Database> OutboxAdmin for D {
     }
 
     async fn environments(&self) -> Result<Vec<String>, StoreError> {
-        let keys: Vec<(Text,)> = self.rows_for(Reader::Claim, query!(self.sql().list_markers, STAMP)).await?;
-        Ok(keys.iter().filter_map(|(key,)| Some(key.0.strip_prefix(STAMP)?.strip_suffix('"')?.to_owned())).collect())
+        let keys: Vec<(Text,)> = self.rows_for(Reader::Claim, query!(self.sql().list_markers, ENVIRONMENT_MARKER)).await?;
+        Ok(keys.iter().filter_map(|(key,)| Some(key.0.strip_prefix(ENVIRONMENT_MARKER)?.strip_suffix('"')?.to_owned())).collect())
     }
 
     async fn stamp(&self, environment: Option<&str>) -> Result<(), StoreError> {
-        let key = environment.map(|name| format!("{STAMP}{name}\""));
+        let key = environment.map(|name| format!("{ENVIRONMENT_MARKER}{name}\""));
         if let Some(key) = &key {
             self.execute(query!(self.sql().add_marker, key)).await?;
         }
-        self.execute(query!(self.sql().delete_markers, STAMP, key.unwrap_or_default())).await.map(drop)
+        self.execute(query!(self.sql().delete_markers, ENVIRONMENT_MARKER, key.unwrap_or_default())).await.map(drop)
     }
 
     fn limits(&self) -> Result<&dyn crate::OutboxLimits, StoreError> {
@@ -142,16 +146,16 @@ impl<D: Database> OutboxAdmin for D {
     }
 
     async fn resume(&self, topic: &str) -> Result<Changed, StoreError> {
-        self.waking(self.execute(query!(self.sql().resume_topic, topic)).await).map(Changed::from_rows)
+        self.wake_relay_after(self.execute(query!(self.sql().resume_topic, topic)).await).map(Changed::from_rows)
     }
 
     async fn keys(&self, filter: &KeyFilter, limit: u32) -> Result<Vec<KeySummary>, StoreError> {
         let (topic, state) = (filter.topic.as_deref(), filter.state.map(KeyState::as_str));
-        self.key_rows(query!(self.sql().list_keys, topic, state, limit, KEY_DEPTH_MAX as i64)).await.map(converted)
+        self.key_rows(query!(self.sql().list_keys, topic, state, limit, KEY_DEPTH_MAX as i64)).await.map(convert_rows)
     }
 
     async fn skip_key(&self, topic: &str, key: &str) -> Result<Changed, StoreError> {
-        self.waking(self.execute(query!(self.sql().skip_key, topic, key)).await).map(Changed::from_rows)
+        self.wake_relay_after(self.execute(query!(self.sql().skip_key, topic, key)).await).map(Changed::from_rows)
     }
 
     async fn pause_key(&self, topic: &str, key: &str, time: Duration) -> Result<(), StoreError> {
@@ -159,11 +163,11 @@ impl<D: Database> OutboxAdmin for D {
     }
 
     async fn resume_key(&self, topic: &str, key: &str) -> Result<Changed, StoreError> {
-        self.waking(self.execute(query!(self.sql().resume_key, topic, key)).await).map(Changed::from_rows)
+        self.wake_relay_after(self.execute(query!(self.sql().resume_key, topic, key)).await).map(Changed::from_rows)
     }
 
     async fn spaced(&self) -> Result<Vec<SpacedTopic>, StoreError> {
-        self.rows_for::<SpacedRow>(Reader::Maintenance, query!(self.sql().rate_limited_topics)).await.map(converted)
+        self.rows_for::<RateLimitedRow>(Reader::Maintenance, query!(self.sql().rate_limited_topics)).await.map(convert_rows)
     }
 
     async fn ordered_topics(&self) -> Result<Vec<String>, StoreError> {
@@ -172,7 +176,7 @@ impl<D: Database> OutboxAdmin for D {
     }
 
     async fn unorder(&self, topic: &str, limit: u32) -> Result<u64, StoreError> {
-        self.release_held(topic, limit).await
+        self.unhold_topic(topic, limit).await
     }
 
     async fn complete_cancellations(&self, limit: u32) -> Result<u64, StoreError> {
@@ -200,7 +204,9 @@ impl<D: Database> OutboxAdmin for D {
     }
 }
 
-/// Marks the topics that first appeared while their plugin was paused. Nothing is read unless messages wait.
+/// Marks the topics that are paused through their plugin's pattern. A topic that first appeared
+/// during that pause has no pause of its own. The pauses are read only if some unpaused topic has
+/// unfinished messages.
 async fn with_plugin_pauses(
     database: &impl Database,
     mut topics: Vec<TopicStats>,
@@ -222,6 +228,6 @@ pub(super) async fn detail(
     Ok(rows.pop().map(|row| row.detail(bytes_max.unsigned_abs())))
 }
 
-pub(super) fn converted<R, T: From<R>>(rows: Vec<R>) -> Vec<T> {
+pub(super) fn convert_rows<R, T: From<R>>(rows: Vec<R>) -> Vec<T> {
     rows.into_iter().map(T::from).collect()
 }

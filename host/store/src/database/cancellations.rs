@@ -1,4 +1,4 @@
-//! Implements [`Cancellations`].
+//! Implements [`CancellationOperations`] for all databases.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,22 +8,23 @@ use serde_json::json;
 
 use super::{Database, Reader, query};
 use crate::StoreError;
-use crate::cancellations::{Cancellation, Cancellations, Descendant, Fate, Kind, Spared, Step};
-use crate::row::headers;
+use crate::cancellations::{Cancellation, CancellationOperations, Descendant, Fate, Kind, PastMaxWait, Step};
+use crate::row::parse_headers;
 use crate::text::Text;
 
-/// Topic, key, whether the message is undelivered, when it was delivered, and whether a plugin did that.
+/// A row of `list_cancellations.sql`: the record's topic and key, whether the message is
+/// undelivered, when it was delivered, and whether a plugin delivered it.
 type CancellationRow = (Text, Text, bool, Option<i64>, bool);
 
 #[async_trait]
-impl<D: Database> Cancellations for D {
+impl<D: Database> CancellationOperations for D {
     async fn cancellations(&self, limit: u32) -> Result<Vec<(Cancellation, Fate)>, StoreError> {
         let rows = self.rows_for(Reader::Maintenance, query!(self.sql().list_cancellations, limit)).await?;
         let parse = |(topic, key, is_undelivered, delivered_at_ms, was_handled): CancellationRow| {
             let fate = match delivered_at_ms {
                 _ if is_undelivered => Fate::Undelivered,
-                Some(_) if was_handled => Fate::Handled,
-                Some(at_ms) => Fate::Copied { at_ms },
+                Some(_) if was_handled => Fate::DeliveredByPlugin,
+                Some(at_ms) => Fate::FannedOut { at_ms },
                 None => Fate::Gone,
             };
             Some((Cancellation::parse(topic.0, &key.0)?, fate))
@@ -33,51 +34,52 @@ impl<D: Database> Cancellations for D {
 
     async fn descendants(
         &self,
-        of: &[Cancellation],
+        parents: &[Cancellation],
         dead_since_ms: Option<i64>,
     ) -> Result<Vec<Descendant>, StoreError> {
-        let ids = Vec::from_iter(of.iter().map(|one| one.id.to_string()));
+        let ids = Vec::from_iter(parents.iter().map(|record| record.id.to_string()));
         let series_key =
-            |one: &Cancellation| if let Kind::Series { key } = &one.kind { Some(key.clone()) } else { None };
-        let keys = Vec::from_iter(BTreeSet::from_iter(of.iter().filter_map(series_key)));
-        let search = query!(self.sql().cancelled_descendants, topics(of), ids, keys, dead_since_ms.map(|ms| ms.max(0)));
-        let parse = |(topic, id, is_dead, stored): (Text, Text, bool, Text)| {
-            let stored = headers(&stored.0);
-            let ancestors = Ancestors::decode(&topic.0, None, |name| header(&stored, name));
+            |record: &Cancellation| if let Kind::Series { key } = &record.kind { Some(key.clone()) } else { None };
+        let keys = Vec::from_iter(BTreeSet::from_iter(parents.iter().filter_map(series_key)));
+        let search = query!(self.sql().cancelled_descendants, topics(parents), ids, keys, dead_since_ms.map(|ms| ms.max(0)));
+        let parse = |(topic, id, is_dead, stored_headers): (Text, Text, bool, Text)| {
+            let stored_headers = parse_headers(&stored_headers.0);
+            let ancestors = Ancestors::decode(&topic.0, None, |name| header(&stored_headers, name));
             Some(Descendant { id: MessageId(id.0.parse().ok()?), is_dead, ancestors, topic: topic.0 })
         };
         Ok(self.rows_for(Reader::Maintenance, search).await?.into_iter().filter_map(parse).collect())
     }
 
-    async fn spared(&self, like: &[Cancellation]) -> Result<Vec<Spared>, StoreError> {
-        let parse = |(topic, id, key, stored): (Text, Text, Option<Text>, Text)| {
-            let (key, stored) = (key.map(|key| key.0), headers(&stored.0));
-            let original = Lineage::decode(&topic.0, key.as_deref(), |name| header(&stored, name)).original()?;
+    async fn replaced_past_max_wait(&self, cancellations: &[Cancellation]) -> Result<Vec<PastMaxWait>, StoreError> {
+        let parse = |(topic, id, key, stored_headers): (Text, Text, Option<Text>, Text)| {
+            let (key, stored_headers) = (key.map(|key| key.0), parse_headers(&stored_headers.0));
+            let original = Lineage::decode(&topic.0, key.as_deref(), |name| header(&stored_headers, name)).original()?;
             let original_key = original.key.map(str::to_owned);
-            Some(Spared { id: MessageId(id.0.parse().ok()?), topic: topic.0, key, original_key })
+            Some(PastMaxWait { id: MessageId(id.0.parse().ok()?), topic: topic.0, key, original_key })
         };
-        let rows = self.rows_for(Reader::Maintenance, query!(self.sql().replaced_past_max_wait, topics(like))).await?;
+        let rows = self.rows_for(Reader::Maintenance, query!(self.sql().replaced_past_max_wait, topics(cancellations))).await?;
         Ok(rows.into_iter().filter_map(parse).collect())
     }
 
     async fn perform(&self, step: Step, cancellations: &[Cancellation]) -> Result<u64, StoreError> {
-        let (sql, ids) = (self.sql(), Vec::from_iter(cancellations.iter().map(|one| one.id)));
+        let (sql, ids) = (self.sql(), Vec::from_iter(cancellations.iter().map(|record| record.id)));
         match step {
-            Step::Remove => self.remove_cancelled(&ids).await,
+            Step::DeleteMessages => self.delete_cancelled(&ids).await,
             Step::FreeKeys => {
                 let freed = self.execute(query!(sql.free_cancelled_keys, topics(cancellations), &ids[..])).await?;
-                Ok(if freed > 0 { self.waking(freed) } else { 0 })
+                Ok(if freed > 0 { self.wake_relay_after(freed) } else { 0 })
             }
             Step::Expire => self.change_messages(query!(sql.expire_cancelled, &ids[..])).await,
-            Step::Record | Step::Forget => {
+            Step::WriteRecords | Step::DeleteRecords => {
                 let (mut keys, mut changed) = (BTreeMap::<&str, Vec<String>>::new(), 0);
-                cancellations.iter().for_each(|one| keys.entry(&one.topic).or_default().push(one.key()));
+                cancellations.iter().for_each(|record| keys.entry(&record.topic).or_default().push(record.key()));
                 for (topic, keys) in keys {
                     changed += match step {
-                        Step::Record => {
+                        Step::WriteRecords => {
                             self.execute(query!(sql.record_cancellations, topic, json!(keys).to_string())).await?
                         }
-                        // Most of the messages were deleted by their producers, and count as dead rows too.
+                        // Producers have deleted most of these messages themselves, which left dead
+                        // rows. `change_messages` counts one for each record.
                         _ => self.change_messages(query!(sql.delete_cancellations, topic, keys)).await?,
                     };
                 }
@@ -94,7 +96,7 @@ pub(crate) async fn cancelled(database: &impl Database, ids: &[MessageId]) -> Re
 }
 
 fn topics(cancellations: &[Cancellation]) -> Vec<String> {
-    Vec::from_iter(BTreeSet::from_iter(cancellations.iter().map(|one| one.topic.clone())))
+    Vec::from_iter(BTreeSet::from_iter(cancellations.iter().map(|record| record.topic.clone())))
 }
 
 fn header<'a>(headers: &'a [(String, String)], name: &str) -> Option<&'a str> {

@@ -1,4 +1,4 @@
-//! Implements [`OutboxContents`].
+//! Implements [`OutboxContents`] for all databases.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -11,7 +11,7 @@ use serde_json::Value;
 use uuid::Uuid;
 
 use super::{Database, query};
-use crate::row::{RowId, headers};
+use crate::row::{RowId, parse_headers};
 use crate::statement::Statement;
 use crate::text::Text;
 use crate::{
@@ -80,7 +80,7 @@ impl<D: Database> OutboxContents for D {
     async fn repair(&self, id: MessageId, payload: &str) -> Result<Changed, StoreError> {
         let set_payload = self.set_payload_statement().await?;
         let redrive = query!(self.sql().redrive, &[id][..], 1_u32, Duration::ZERO, Duration::ZERO);
-        let was_dead = self.waking(self.execute_if(query!(set_payload, id, payload), redrive).await)?;
+        let was_dead = self.wake_relay_after(self.execute_if(query!(set_payload, id, payload), redrive).await)?;
         Ok(Changed::from_rows(was_dead.into()))
     }
 
@@ -99,13 +99,15 @@ impl<D: Database> OutboxContents for D {
 
     async fn purge_ids(&self, ids: &[MessageId], state: Finished, older_than: Duration) -> Result<u64, StoreError> {
         let purge = for_state(&self.sql().purge_ids, state);
-        let mut parts = vec![ids];
+        // If the database refuses a batch, halve it until the undeletable message is alone.
+        let mut batches = vec![ids];
         let mut deleted = 0;
-        while let Some(part) = parts.pop() {
-            match self.change_messages(query!(purge, part, older_than)).await {
-                Err(StoreError::Refused(_)) if part.len() > 1 => parts.extend(part.chunks(part.len().div_ceil(2))),
+        while let Some(batch) = batches.pop() {
+            match self.change_messages(query!(purge, batch, older_than)).await {
+                Err(StoreError::Refused(_)) if batch.len() > 1 => batches.extend(batch.chunks(batch.len().div_ceil(2))),
                 Err(StoreError::Refused(error)) => {
-                    self.undeletable().1.log("a finished message cannot be purged and is skipped", &error);
+                    let (_, refusals) = self.undeletable();
+                    refusals.log("a finished message cannot be purged and is skipped", &error);
                 }
                 count => deleted += count?,
             }
@@ -113,7 +115,7 @@ impl<D: Database> OutboxContents for D {
         Ok(deleted)
     }
 
-    async fn counted_causes(&self) -> Result<Vec<String>, StoreError> {
+    async fn rollup_causes(&self) -> Result<Vec<String>, StoreError> {
         let rows: Vec<(Text,)> = self.rows(query!(self.sql().rollup_causes)).await?;
         Ok(rows.into_iter().map(|(cause,)| cause.0).collect())
     }
@@ -132,7 +134,8 @@ impl<D: Database> OutboxContents for D {
     }
 }
 
-/// A partial index serves only a statement that spells out its state.
+/// Writes the state into the SQL. A partial index is only used if the state is a literal rather
+/// than a parameter.
 fn for_state(statement: &Statement, state: Finished) -> Arc<str> {
     statement.with([("finished", if state == Finished::Dead { "dead" } else { "delivered" }.into())])
 }
@@ -141,7 +144,7 @@ fn message_id(id: Text) -> Result<MessageId, StoreError> {
     id.0.uuid().map(MessageId)
 }
 
-/// The history may have been edited by hand, so invalid entries are skipped.
+/// Parses a history. It may have been edited by hand, so invalid entries are skipped.
 fn entries(history: &str) -> Vec<EntryDetails> {
     let entries: Vec<Value> = serde_json::from_str(history).unwrap_or_default();
     entries.into_iter().filter_map(|entry| serde_json::from_value(entry).ok()).collect()
@@ -149,7 +152,7 @@ fn entries(history: &str) -> Vec<EntryDetails> {
 
 fn finished_message(row: (Text, i64, i64, Text, Option<Text>)) -> Result<FinishedMessage, StoreError> {
     let (id, position, age_ms, Text(topic), stored_headers) = row;
-    let headers = stored_headers.map(|text| headers(&text.0)).unwrap_or_default();
+    let headers = stored_headers.map(|text| parse_headers(&text.0)).unwrap_or_default();
     let header = |name: &str| headers.iter().find(|(known, _)| known == name).map(|(_, value)| value.as_str());
     let topic = Lineage::decode(&topic, None, header).original().map_or(&*topic, |original| original.topic).into();
     Ok(FinishedMessage { id: message_id(id)?, topic, age: Duration::from_millis(age_ms.max(0) as u64), position })

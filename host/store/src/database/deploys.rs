@@ -1,4 +1,8 @@
-//! Implements [`OutboxDeploys`].
+//! Implements [`OutboxDeploys`] for all databases.
+//!
+//! Each record is a *marker*: a row of the control table with an empty topic, whose key is a fixed
+//! prefix followed by the data. Cancellations are in the same table. Relays recognize those by a
+//! length of 36 or by their last word, so no marker may look like that.
 
 use std::time::Duration;
 
@@ -12,31 +16,33 @@ use crate::row::RowId;
 use crate::text::Text;
 use crate::{OutboxDeploys, Paused, PluginPause, StoreError};
 
-/// Starts the key of a proof in the control table, and is followed by JSON. Its length and its closing brace keep relays from
-/// taking it for a cancellation.
+/// The prefix of a [`Proof`], which follows as JSON. The key's length and its closing brace keep
+/// relays from mistaking it for a cancellation.
 const PROOF: &str = "this plugin version has delivered: ";
 
-/// The same for a plugin that has loaded. The JSON is a pair of the environment and the plugin.
+/// The prefix for a plugin that has loaded. A JSON pair of the environment and the plugin follows.
 const LOADED: &str = "this environment has loaded this plugin: ";
 
-/// The same for a subscriber that a relay has seen.
+/// The prefix for a subscriber that a relay has seen. A JSON object follows.
 const SIGHTING: &str = "a relay has seen this subscriber lately: ";
 
-/// Starts the key of a paused pattern, which is followed by the plugin in quotes. `due_topics.sql` finds these by their first letter.
+/// The prefix for a pattern that is paused with its plugin. The pattern follows, and then the
+/// plugin in quotes. `due_topics.sql` finds these markers by the prefix's first letter.
 const PAUSED_PATTERN: &str = "paused with their plugin are the topics: ";
 
-/// The same for a topic.
+/// The prefix for a topic that is paused with its plugin, in the same format.
 const PAUSED_TOPIC: &str = "this topic was paused with its plugin: ";
 
-/// The longest key in the control table on MySQL, which would cut a longer one. Bytes.
+/// The longest key that the control table holds on MySQL, which would truncate a longer one.
 const KEY_BYTES_MAX: usize = 1001;
 
 /// The most proofs of one plugin. That leaves room for a canary, a rolling deploy and a rollback.
 const PROOFS_MAX: usize = 5;
 
-/// No index finds pending messages by key, so a key is looked for among at most this many.
+/// No index finds pending messages by key, so `key_backlog` reads at most this many of a topic.
 const PENDING_READ_MAX: i64 = 1000;
 
+/// Records that a plugin version has delivered a message.
 #[derive(Deserialize, Serialize, PartialEq, Eq, PartialOrd, Ord)]
 struct Proof {
     plugin: String,
@@ -51,22 +57,23 @@ impl Proof {
     }
 }
 
+/// Reads the markers with this prefix, and parses the JSON after it. Invalid ones are skipped.
 pub(super) async fn read_markers<T: DeserializeOwned>(
     database: &impl Database,
-    kind: &str,
+    prefix: &str,
 ) -> Result<Vec<T>, StoreError> {
-    let keys: Vec<(Text,)> = database.rows(query!(database.sql().list_markers, kind)).await?;
-    Ok(keys.iter().filter_map(|(key,)| serde_json::from_str(key.0.strip_prefix(kind)?).ok()).collect())
+    let keys: Vec<(Text,)> = database.rows(query!(database.sql().list_markers, prefix)).await?;
+    Ok(keys.iter().filter_map(|(key,)| serde_json::from_str(key.0.strip_prefix(prefix)?).ok()).collect())
 }
 
-fn key_of(PluginPause { plugin, paused }: &PluginPause) -> String {
+fn encode_pause(PluginPause { plugin, paused }: &PluginPause) -> String {
     match paused {
         Paused::Pattern(pattern) => format!("{PAUSED_PATTERN}{pattern} \"{plugin}\""),
         Paused::Topic(topic) => format!("{PAUSED_TOPIC}{topic} \"{plugin}\""),
     }
 }
 
-fn pause_of(key: &str) -> Option<PluginPause> {
+fn decode_pause(key: &str) -> Option<PluginPause> {
     let (rest, plugin) = key.strip_suffix('"')?.rsplit_once(" \"")?;
     let paused = match rest.strip_prefix(PAUSED_PATTERN) {
         Some(pattern) => Paused::Pattern(TopicPattern::parse(pattern).ok()?),
@@ -79,11 +86,11 @@ fn pause_of(key: &str) -> Option<PluginPause> {
 impl<D: Database> OutboxDeploys for D {
     async fn plugin_pauses(&self) -> Result<Vec<PluginPause>, StoreError> {
         let keys: Vec<(Text,)> = self.rows(query!(self.sql().list_markers, "")).await?;
-        Ok(keys.iter().filter_map(|(key,)| pause_of(&key.0)).collect())
+        Ok(keys.iter().filter_map(|(key,)| decode_pause(&key.0)).collect())
     }
 
     async fn add_plugin_pause(&self, pause: &PluginPause) -> Result<(), StoreError> {
-        let key = key_of(pause);
+        let key = encode_pause(pause);
         if key.len() > KEY_BYTES_MAX {
             return Err(StoreError::Refused(format!(
                 "a topic of plugin {:?} is too long; pause it by its name",
@@ -94,7 +101,7 @@ impl<D: Database> OutboxDeploys for D {
     }
 
     async fn remove_plugin_pause(&self, pause: &PluginPause) -> Result<(), StoreError> {
-        self.waking(self.execute(query!(self.sql().delete_markers, key_of(pause), "")).await).map(drop)
+        self.wake_relay_after(self.execute(query!(self.sql().delete_markers, encode_pause(pause), "")).await).map(drop)
     }
 
     async fn proofs(&self) -> Result<Vec<String>, StoreError> {
@@ -151,6 +158,7 @@ impl<D: Database> OutboxDeploys for D {
 
     async fn key_backlog(&self, topic: &str, key: &str, before: MessageId) -> Result<KeyBacklog, StoreError> {
         let counts = query!(self.sql().key_backlog, topic, key, PENDING_READ_MAX, before);
+        // The row has the size of the sample, and how many of its messages have the key.
         Ok(match self.rows_for::<(i64, i64)>(Reader::Attempt, counts).await?[..] {
             [(0, _)] => KeyBacklog::Empty,
             [(..PENDING_READ_MAX, 0)] => KeyBacklog::OtherKeys,
@@ -158,7 +166,7 @@ impl<D: Database> OutboxDeploys for D {
         })
     }
 
-    async fn untried(&self, topic: &str, within: Duration, limit: u32) -> Result<Vec<MessageId>, StoreError> {
+    async fn unattempted_messages(&self, topic: &str, within: Duration, limit: u32) -> Result<Vec<MessageId>, StoreError> {
         let ids: Vec<(Text,)> = self.rows(query!(self.sql().unattempted_messages, topic, within, limit)).await?;
         ids.into_iter().map(|(id,)| Ok(MessageId(id.0.uuid()?))).collect()
     }

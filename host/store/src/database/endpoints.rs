@@ -1,11 +1,11 @@
-//! Implements [`OutboxEndpoints`].
+//! Implements [`OutboxEndpoints`] for all databases.
 
 use async_trait::async_trait;
 use outboxd_core::{Draft, MessageId, endpoint_rules as rules};
 use serde_json::json;
 use uuid::Uuid;
 
-use super::admin::converted;
+use super::admin::convert_rows;
 use super::{Database, Query, Reader, query};
 use crate::endpoints::rows::{CopyRow, EndpointRow, RevisionRow};
 use crate::endpoints::stored_text;
@@ -18,29 +18,30 @@ use crate::{
 impl<D: Database> OutboxEndpoints for D {
     async fn endpoints_of(&self, tenants: &[String]) -> Result<Vec<Endpoint>, StoreError> {
         let mut endpoints: Vec<Endpoint> =
-            converted(find(self, query!(self.sql().endpoints_of_tenants, list(tenants))).await?);
-        // An `order by` would tempt a plan that was made for an empty table to scan the primary key.
+            convert_rows(read_for_attempt(self, query!(self.sql().endpoints_of_tenants, without_nul(tenants))).await?);
+        // Sort here. With an `order by`, a cached plan that was made while the table was empty
+        // could scan the whole primary key.
         endpoints.sort_by(|a, b| a.id.cmp(&b.id));
         Ok(endpoints)
     }
 
     async fn endpoint_targets(&self, ids: &[String]) -> Result<Vec<EndpointTarget>, StoreError> {
         let mut targets: Vec<EndpointTarget> =
-            converted(find(self, query!(self.sql().endpoints_with_secrets, list(ids))).await?);
-        // MySQL ignores trailing spaces.
+            convert_rows(read_for_attempt(self, query!(self.sql().endpoints_with_secrets, without_nul(ids))).await?);
+        // MySQL ignores trailing spaces when it compares IDs.
         targets.retain(|target| ids.contains(&target.endpoint.id));
         targets.sort_by(|a, b| a.endpoint.id.cmp(&b.endpoint.id));
         Ok(targets)
     }
 
     async fn record_endpoint_failure(&self, id: &str, revision: i64, error: &str) -> Result<(), StoreError> {
-        self.execute(query!(self.sql().record_endpoint_health, text(id), revision, text(&stored_text(error))))
+        self.execute(query!(self.sql().record_endpoint_health, replace_nul(id), revision, replace_nul(&stored_text(error))))
             .await
             .map(drop)
     }
 
     async fn record_endpoint_success(&self, id: &str, revision: i64) -> Result<(), StoreError> {
-        self.execute(query!(self.sql().record_endpoint_health, text(id), revision, None::<&str>)).await.map(drop)
+        self.execute(query!(self.sql().record_endpoint_health, replace_nul(id), revision, None::<&str>)).await.map(drop)
     }
 
     async fn disable_failing_endpoint(
@@ -50,8 +51,8 @@ impl<D: Database> OutboxEndpoints for D {
         reason: &str,
         notification: &Draft,
     ) -> Result<bool, StoreError> {
-        let disable = query!(self.sql().disable_endpoint, text(id), revision, text(&stored_text(reason)));
-        self.waking(self.execute_if(disable, publish(self, Uuid::now_v7(), notification)).await)
+        let disable = query!(self.sql().disable_endpoint, replace_nul(id), revision, replace_nul(&stored_text(reason)));
+        self.wake_relay_after(self.execute_if(disable, publish_query(self, Uuid::now_v7(), notification)).await)
     }
 
     async fn repaired_endpoints(&self, topic: &str) -> Result<Vec<(String, i64)>, StoreError> {
@@ -72,17 +73,17 @@ impl<D: Database> OutboxEndpoints for D {
     ) -> Result<Vec<Endpoint>, StoreError> {
         let after = after.unwrap_or_default();
         let Some(tenant) = &filter.tenant else {
-            let page = query!(self.sql().list_endpoints, filter.state.map(|state| state.as_str()), text(after), limit);
-            return self.rows::<EndpointRow>(page).await.map(converted);
+            let page = query!(self.sql().list_endpoints, filter.state.map(|state| state.as_str()), replace_nul(after), limit);
+            return self.rows::<EndpointRow>(page).await.map(convert_rows);
         };
         let mut endpoints = self.endpoints_of(std::slice::from_ref(tenant)).await?;
-        endpoints.retain(|one| one.id.as_str() > after && filter.state.is_none_or(|state| state == one.state));
+        endpoints.retain(|endpoint| endpoint.id.as_str() > after && filter.state.is_none_or(|state| state == endpoint.state));
         endpoints.truncate(limit as usize);
         Ok(endpoints)
     }
 
     async fn endpoint(&self, id: &str) -> Result<Option<Endpoint>, StoreError> {
-        let rows: Vec<EndpointRow> = self.rows(query!(self.sql().show_endpoint, text(id))).await?;
+        let rows: Vec<EndpointRow> = self.rows(query!(self.sql().show_endpoint, replace_nul(id))).await?;
         Ok(rows.into_iter().map(Endpoint::from).find(|endpoint| endpoint.id == id))
     }
 
@@ -95,7 +96,8 @@ impl<D: Database> OutboxEndpoints for D {
         let taken: Vec<EndpointRow> =
             self.rows(query!(self.sql().endpoints_of_tenants, vec![new.tenant.clone()])).await?;
         let (topics, headers) = (json!(new.topics).to_string(), json!(new.headers).to_string());
-        // Another transaction may take a slot first.
+        // Each of a tenant's endpoints has a unique slot number, which enforces the limit. Another
+        // transaction may take a free slot first, so try the next if nothing was inserted.
         for slot in 1..=rules::ENDPOINTS_PER_TENANT_MAX as i64 {
             if taken.iter().any(|row| row.slot == slot) {
                 continue;
@@ -115,14 +117,14 @@ impl<D: Database> OutboxEndpoints for D {
             EndpointChange::Update { url, topics, headers } => {
                 let topics = topics.as_ref().map(|topics| json!(topics).to_string());
                 let headers = headers.as_ref().map(|headers| json!(headers).to_string());
-                query!(sql.update_endpoint, text(id), url.as_deref(), topics.as_deref(), headers.as_deref())
+                query!(sql.update_endpoint, replace_nul(id), url.as_deref(), topics.as_deref(), headers.as_deref())
             }
-            EndpointChange::Rotate { secret, grace } => query!(sql.rotate_endpoint_secret, text(id), secret, *grace),
+            EndpointChange::Rotate { secret, grace } => query!(sql.rotate_endpoint_secret, replace_nul(id), secret, *grace),
             EndpointChange::Disable { reason } => {
-                query!(sql.disable_endpoint, text(id), None::<i64>, text(&stored_text(reason)))
+                query!(sql.disable_endpoint, replace_nul(id), None::<i64>, replace_nul(&stored_text(reason)))
             }
-            EndpointChange::Enable => query!(sql.enable_endpoint, text(id)),
-            EndpointChange::Delete => query!(sql.delete_endpoint, text(id)),
+            EndpointChange::Enable => query!(sql.enable_endpoint, replace_nul(id)),
+            EndpointChange::Delete => query!(sql.delete_endpoint, replace_nul(id)),
         };
         Ok(self.execute(write).await? > 0 || self.endpoint(id).await?.is_some())
     }
@@ -130,7 +132,7 @@ impl<D: Database> OutboxEndpoints for D {
     async fn send_test_event(&self, id: &str) -> Result<Option<MessageId>, StoreError> {
         let Some(endpoint) = self.endpoint(id).await? else { return Ok(None) };
         let message_id = Uuid::now_v7();
-        self.waking(self.execute(publish(self, message_id, &endpoint.test_event()?)).await)?;
+        self.wake_relay_after(self.execute(publish_query(self, message_id, &endpoint.test_event()?)).await)?;
         Ok(Some(MessageId(message_id)))
     }
 
@@ -142,12 +144,12 @@ impl<D: Database> OutboxEndpoints for D {
         limit: u32,
     ) -> Result<Vec<EndpointDelivery>, StoreError> {
         let before = before.map_or(Uuid::max(), |id| id.0).to_string();
-        let page = query!(self.sql().endpoint_deliveries, text(id), before, limit, text(tenant));
-        self.rows::<CopyRow>(page).await.map(converted)
+        let page = query!(self.sql().endpoint_deliveries, replace_nul(id), before, limit, replace_nul(tenant));
+        self.rows::<CopyRow>(page).await.map(convert_rows)
     }
 }
 
-fn publish(database: &impl Database, id: Uuid, Draft { topic, key, payload, headers, .. }: &Draft) -> Query {
+fn publish_query(database: &impl Database, id: Uuid, Draft { topic, key, payload, headers, .. }: &Draft) -> Query {
     query!(
         database.sql().publish_endpoint_message,
         id.to_string(),
@@ -158,17 +160,20 @@ fn publish(database: &impl Database, id: Uuid, Draft { topic, key, payload, head
     )
 }
 
-/// PostgreSQL rejects a NUL. No ID contains one, or the control character that replaces it.
-fn text(text: &str) -> String {
+/// Replaces NUL characters, which PostgreSQL rejects. No ID contains a NUL or its replacement, so
+/// such a string still matches nothing.
+fn replace_nul(text: &str) -> String {
     text.replace('\0', "\u{1}")
 }
 
-fn list(texts: &[String]) -> Vec<String> {
+/// Drops the strings that contain a NUL, which cannot match anything.
+fn without_nul(texts: &[String]) -> Vec<String> {
     texts.iter().filter(|text| !text.contains('\0')).cloned().collect()
 }
 
-/// A message without an endpoint is dropped, so an empty result needs a second look.
-async fn find(database: &impl Database, query: Query) -> Result<Vec<EndpointRow>, StoreError> {
+/// Reads endpoints for an attempt. A message whose endpoint doesn't exist is dropped, so an empty
+/// result is double-checked.
+async fn read_for_attempt(database: &impl Database, query: Query) -> Result<Vec<EndpointRow>, StoreError> {
     let rows = database.rows_for(Reader::Attempt, query).await?;
     if rows.is_empty() {
         database.confirm_no_endpoints().await?;

@@ -1,5 +1,8 @@
-//! Implements the operator's traits once for all databases. Each database has the [`CommonStatements`] with the same
-//! parameters, and says in [`Database`] how to run them.
+//! Implements the operator's traits once for all databases.
+//!
+//! Each database has its own SQL for the [`CommonStatements`], but they take the same parameters
+//! everywhere. Each database also implements [`Database`], which says how to run a statement. The
+//! submodules implement the public traits for every `Database`.
 
 mod admin;
 pub(crate) mod cancellations;
@@ -26,8 +29,8 @@ use uuid::Uuid;
 use crate::admin::purge::Undeletable;
 use crate::admin::replay::copies_json;
 use crate::privileges::{Need, Privileges};
-use crate::refusals::Refusals;
-use crate::row::{KeyRow, StatsRow, SummaryRow, milliseconds};
+use crate::refusals::RefusalLog;
+use crate::row::{KeySummaryRow, StatsRow, SummaryRow, milliseconds};
 use crate::statement::CommonStatements;
 use crate::{
     Finished, Listed, Listening, MessageFilter, NewCopy, Operation, RecipientSearch, Requeue, Scanned, Search,
@@ -48,7 +51,8 @@ macro_rules! query {
 }
 pub(crate) use query;
 
-/// A list is an array on PostgreSQL, JSON on SQLite, and separated by commas on MySQL.
+/// The value of a parameter. A list is bound as an array on PostgreSQL, as JSON on SQLite, and as
+/// comma-separated values on MySQL.
 #[derive(Clone)]
 pub(crate) enum Parameter {
     Text(Option<String>),
@@ -93,14 +97,17 @@ impl<T> AnyRow for T where
 {
 }
 
-/// Attempts and maintenance use connections that no operator's search can occupy.
+/// Who runs a query, which decides its connection pool. Delivery has its own pools, so that an
+/// operator's slow search cannot block it.
 #[derive(Clone, Copy)]
 pub(crate) enum Reader {
     /// The delivery loop, just before a claim.
     Claim,
+    /// Work that an attempt may be waiting for. It uses the pool for checkpoints, except on SQLite.
     Attempt,
     /// The writer of results, just before a settle.
     Settle,
+    /// A relay's background tasks. They share the operators' pool, except on SQLite.
     Maintenance,
     Operator,
 }
@@ -113,7 +120,8 @@ pub(crate) trait Database: Send + Sync {
     /// The largest payload that a relay delivers. Bytes.
     fn payload_max(&self) -> i64;
 
-    fn undeletable(&self) -> (&Undeletable, &Refusals);
+    /// The purge's memory of rows that cannot be deleted, and the log for such refusals.
+    fn undeletable(&self) -> (&Undeletable, &RefusalLog);
 
     async fn rows_for<T: AnyRow>(&self, reader: Reader, query: Query) -> Result<Vec<T>, StoreError>;
 
@@ -129,20 +137,24 @@ pub(crate) trait Database: Send + Sync {
     /// Wakes this process's relay.
     fn wake_relay(&self);
 
-    /// Counts updated or deleted messages, for a database that needs a vacuum.
-    fn made_dead(&self, _rows: u64) {}
+    /// Reports that messages were updated or deleted, so that PostgreSQL's store can decide when to
+    /// vacuum.
+    fn count_dead_rows(&self, _rows: u64) {}
 
     async fn rows<T: AnyRow>(&self, query: Query) -> Result<Vec<T>, StoreError> {
         self.rows_for(Reader::Operator, query).await
     }
 
-    /// Runs a statement that updates or deletes messages.
+    /// Like [`Database::execute`], for a statement that updates or deletes messages. It counts the
+    /// dead rows.
     async fn change_messages(&self, query: Query) -> Result<u64, StoreError> {
-        self.execute(query).await.inspect(|count| self.made_dead(*count))
+        self.execute(query).await.inspect(|count| self.count_dead_rows(*count))
     }
 
-    /// Wakes the relay after a change that may make messages due. An error does too, since the change may have been made.
-    fn waking<T>(&self, result: T) -> T {
+    /// Wakes the relay and returns `result` unchanged. Wrap it around a change that may make
+    /// messages due. It also wakes the relay after an error, since the change may still have been
+    /// made.
+    fn wake_relay_after<T>(&self, result: T) -> T {
         self.wake_relay();
         result
     }
@@ -163,11 +175,12 @@ pub(crate) trait Database: Send + Sync {
         Ok(query!(self.sql().topic_waits, rows_max))
     }
 
-    async fn key_rows(&self, keys: Query) -> Result<Vec<KeyRow>, StoreError> {
+    async fn key_rows(&self, keys: Query) -> Result<Vec<KeySummaryRow>, StoreError> {
         self.rows(keys).await
     }
 
-    /// Narrows IDs to the first `limit` that an operation applies to, unless its statement does that itself.
+    /// Returns the first `limit` of the messages that an operation applies to. The default returns
+    /// all IDs, for databases whose statement applies the limit itself.
     async fn choose(&self, ids: Vec<MessageId>, _: Operation, _limit: u32) -> Result<Vec<MessageId>, StoreError> {
         Ok(ids)
     }
@@ -187,11 +200,12 @@ pub(crate) trait Database: Send + Sync {
         self.execute(query!(self.sql().purge_replace_keys, older_than, limit)).await
     }
 
-    async fn remove_cancelled(&self, ids: &[MessageId]) -> Result<u64, StoreError> {
+    async fn delete_cancelled(&self, ids: &[MessageId]) -> Result<u64, StoreError> {
         self.execute(query!(self.sql().delete_cancelled, ids)).await
     }
 
-    async fn release_held(&self, topic: &str, limit: u32) -> Result<u64, StoreError>;
+    /// Implements [`crate::OutboxAdmin::unorder`].
+    async fn unhold_topic(&self, topic: &str, limit: u32) -> Result<u64, StoreError>;
 
     /// Refuses a topic that the control table cannot hold.
     fn check_topic(&self, _topic: &str) -> Result<(), StoreError> {
@@ -206,7 +220,8 @@ pub(crate) trait Database: Send + Sync {
         limit: u32,
     ) -> Result<Scanned, StoreError>;
 
-    /// Returns `None` unless the database has something faster than a scan and a listing.
+    /// Scans and loads the matches in one step. Returns `None` if the database has no faster way
+    /// than a scan followed by a listing.
     async fn scan_with_failures(
         &self,
         _: &Search,
@@ -226,7 +241,7 @@ pub(crate) trait Database: Send + Sync {
         Ok(())
     }
 
-    async fn write_rollups(&self, tallies: &[Tally]) -> Result<(), StoreError>;
+    async fn write_rollups(&self, rollups: &[Tally]) -> Result<(), StoreError>;
 
     async fn requeue_messages(&self, messages: &[Requeue]) -> Result<u64, StoreError>;
 

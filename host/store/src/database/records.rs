@@ -1,12 +1,12 @@
-//! Implements [`OutboxRecords`].
+//! Implements [`OutboxRecords`] for all databases.
 
 use async_trait::async_trait;
 use outboxd_core::{Checkpoint, MessageId};
 
-use super::admin::{converted, detail};
+use super::admin::{convert_rows, detail};
 use super::{Database, query};
-use crate::admin::record_rows::{self, InterventionRow, ListedRow};
-use crate::admin::rollups::TALLIES_MAX;
+use crate::admin::record_rows::{self, AuditEntryRow, ListedRow};
+use crate::admin::rollups::ROLLUPS_MAX;
 use crate::text::Text;
 use crate::{
     AttemptLog, Extent, Intervention, Listed, MessageDetail, MessageStatus, OutboxContents as _, OutboxRecords, Period,
@@ -30,7 +30,7 @@ impl<D: Database> OutboxRecords for D {
 
     async fn listed(&self, ids: &[MessageId], extent: Extent) -> Result<Vec<Listed>, StoreError> {
         let listed = query!(self.sql().messages_with_last_attempt, ids, extent.error_chars, extent.payload_chars);
-        self.rows::<ListedRow>(listed).await.map(converted)
+        self.rows::<ListedRow>(listed).await.map(convert_rows)
     }
 
     async fn statuses(&self, ids: &[MessageId]) -> Result<Vec<MessageStatus>, StoreError> {
@@ -63,7 +63,7 @@ impl<D: Database> OutboxRecords for D {
     }
 
     async fn interventions(&self, limit: u32) -> Result<Vec<Intervention>, StoreError> {
-        self.rows::<InterventionRow>(query!(self.sql().list_audit_entries, limit)).await.map(converted)
+        self.rows::<AuditEntryRow>(query!(self.sql().list_audit_entries, limit)).await.map(convert_rows)
     }
 
     async fn add_tallies(&self, tallies: &[Tally]) -> Result<(), StoreError> {
@@ -71,8 +71,8 @@ impl<D: Database> OutboxRecords for D {
     }
 
     async fn tallies(&self, period: Period) -> Result<Tallies, StoreError> {
-        self.rows(query!(self.sql().read_rollups, period.slot_ms(), period.slots(), TALLIES_MAX))
+        self.rows(query!(self.sql().read_rollups, period.slot_ms(), period.slots(), ROLLUPS_MAX))
             .await
-            .map(record_rows::tallies)
+            .map(record_rows::rollups)
     }
 }

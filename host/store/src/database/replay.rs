@@ -1,4 +1,4 @@
-//! Implements [`OutboxReplay`].
+//! Implements [`OutboxReplay`] for all databases.
 
 use async_trait::async_trait;
 use outboxd_core::MessageId;
@@ -19,7 +19,7 @@ impl<D: Database> OutboxReplay for D {
     }
 
     async fn requeue(&self, messages: &[Requeue]) -> Result<u64, StoreError> {
-        self.waking(self.requeue_messages(messages).await).inspect(|count| self.made_dead(*count))
+        self.wake_relay_after(self.requeue_messages(messages).await).inspect(|count| self.count_dead_rows(*count))
     }
 
     async fn insert_copies(&self, copies: &[NewCopy]) -> Result<u64, StoreError> {
@@ -29,6 +29,6 @@ impl<D: Database> OutboxReplay for D {
         for copy in &mut copies {
             copy.headers.extend(sources.header(copy.original, &copy.topic));
         }
-        self.waking(self.write_copies(&copies).await)
+        self.wake_relay_after(self.write_copies(&copies).await)
     }
 }

@@ -1,4 +1,4 @@
-//! Implements [`OutboxSchedules`].
+//! Implements [`OutboxSchedules`] for all databases.
 
 use async_trait::async_trait;
 use outboxd_core::MessageId;
@@ -15,7 +15,8 @@ impl<D: Database> OutboxSchedules for D {
     }
 
     async fn register_schedule(&self, name: &str, timetable: &str) -> Result<(), StoreError> {
-        // Whichever backup has the schedule must have the seed.
+        // Store the seed first. Any backup that contains the schedule then also contains the seed,
+        // and derives the same IDs for its ticks.
         tick_seed(self).await?;
         self.execute(query!(self.sql().register_schedule, name, timetable)).await.map(drop)
     }

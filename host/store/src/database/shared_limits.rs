@@ -1,4 +1,5 @@
-//! Implements [`OutboxLimits`]. Each operation is a single statement, so a relay that freezes between them holds no lock.
+//! Implements [`OutboxLimits`] for all databases. Each operation is a single statement, so a relay
+//! that freezes between two operations holds no lock.
 
 use async_trait::async_trait;
 
@@ -25,7 +26,8 @@ impl<D: Database> OutboxLimits for D {
     }
 }
 
-/// MySQL reports a missing table as a missing privilege, so the advice covers both.
+/// Adds the missing `grant` to a privilege error. MySQL also reports a missing table as a missing
+/// privilege, so the advice mentions the migration too.
 async fn with_advice<T>(database: &impl Database, result: Result<T, StoreError>) -> Result<T, StoreError> {
     match result {
         Err(error) if error.is_missing_privilege() => {

@@ -10,27 +10,29 @@ use uuid::Uuid;
 use super::deploys::read_markers;
 use super::{Database, Reader, query};
 use crate::effects::Effects;
-use crate::row::headers;
-use crate::stable_ids::{CopySource, STABLE_IDS_STAMP, id_of_tick};
+use crate::row::parse_headers;
+use crate::stable_ids::{CopySource, STABLE_IDS_MARKER, id_of_tick};
 use crate::text::Text;
 use crate::{OutboxAdmin, OutboxStableIds, StoreError, Tick};
 
-/// Starts a key in the control table, and is followed by a random string in JSON.
+/// The prefix of the marker that stores the outbox's seed: a random string, in JSON, that the IDs
+/// of ticks are derived from.
 const TICK_SEED: &str = "the IDs of ticks are derived from: ";
 
 #[async_trait]
 impl<D: Database> OutboxStableIds for D {
     async fn copies_have_stable_ids(&self) -> Result<bool, StoreError> {
-        Ok(!self.rows::<(Text,)>(query!(self.sql().list_markers, STABLE_IDS_STAMP)).await?.is_empty())
+        Ok(!self.rows::<(Text,)>(query!(self.sql().list_markers, STABLE_IDS_MARKER)).await?.is_empty())
     }
 
     async fn give_copies_stable_ids(&self) -> Result<(), StoreError> {
-        self.execute(query!(self.sql().add_marker, STABLE_IDS_STAMP)).await.map(drop)
+        self.execute(query!(self.sql().add_marker, STABLE_IDS_MARKER)).await.map(drop)
     }
 
     async fn publish_tick_of(&self, outbox: &str, tick: &Tick) -> Result<bool, StoreError> {
         let seed = tick_seed(self).await?;
-        // A clone has the same seed, so these tell it from a restore.
+        // A restored outbox must derive the same IDs, but a clone must not. A clone has the same
+        // seed, so the outbox's name, table and environment are hashed too.
         let table = self.sql().publish_tick.name("{table}").replace(['"', '`'], "");
         let environment = OutboxAdmin::environments(self).await?.into_iter().min().unwrap_or_default();
         let id = id_of_tick(&[&seed, outbox, &table, &environment], &tick.schedule, tick.at_ms);
@@ -42,11 +44,13 @@ pub(super) async fn publish_tick_as(database: &impl Database, id: MessageId, tic
     let Tick { schedule, at_ms, message: Draft { topic, key, payload, headers, .. }, expires_at_ms } = tick;
     let headers = json!(headers).to_string();
     let publish = query!(database.sql().publish_tick, topic, key.as_deref(), payload, headers, *expires_at_ms, id);
-    database.waking(database.execute_if(query!(database.sql().record_tick, schedule, *at_ms), publish).await)
+    database.wake_relay_after(database.execute_if(query!(database.sql().record_tick, schedule, *at_ms), publish).await)
 }
 
-/// Returns the outbox's seed, and stores one if there is none. A migration doesn't, because its database may be a template
-/// for others. Relays that race store several, and then all use the least.
+/// Returns the outbox's seed, and stores one if there is none.
+///
+/// A migration doesn't create the seed, because its database may be a template for others. If
+/// relays race, they store several seeds, and from then on all use the smallest.
 pub(super) async fn tick_seed(database: &impl Database) -> Result<String, StoreError> {
     if let Some(seed) = read_markers::<String>(database, TICK_SEED).await?.into_iter().min() {
         return Ok(seed);
@@ -63,7 +67,8 @@ pub(super) async fn tick_seed(database: &impl Database) -> Result<String, StoreE
 pub(super) struct CopySources(HashMap<MessageId, CopySource>);
 
 impl CopySources {
-    /// Each of `copies` is an original with the topic of its copy. Endpoints see the original's ID, so they need no statement.
+    /// Reads the sources of `copies`, each of which is an original's ID and the topic of its copy.
+    /// Copies for endpoints are skipped, because an endpoint sees the original's ID.
     pub(super) async fn read(
         database: &impl Database,
         reader: Reader,
@@ -75,9 +80,9 @@ impl CopySources {
             return Ok(CopySources(HashMap::new()));
         }
         let rows = database.rows_for(reader, query!(database.sql().stable_id_sources, &ids[..])).await?;
-        let source = |(id, created_at_ms, topic, stored): (Text, Option<i64>, Text, Text)| {
+        let source = |(id, created_at_ms, topic, stored_headers): (Text, Option<i64>, Text, Text)| {
             let id = MessageId(id.0.parse().ok()?);
-            Some((id, CopySource::new(id, created_at_ms.unwrap_or(0), &topic.0, &headers(&stored.0))))
+            Some((id, CopySource::new(id, created_at_ms.unwrap_or(0), &topic.0, &parse_headers(&stored_headers.0))))
         };
         Ok(CopySources(rows.into_iter().filter_map(source).collect()))
     }
@@ -90,6 +95,7 @@ impl CopySources {
 }
 
 impl Effects {
+    /// Adds the header with its stable ID to each copy that gets one.
     pub(crate) async fn with_stable_ids(mut self, database: &impl Database) -> Result<Effects, StoreError> {
         let copies = self.copies.iter().map(|(held, copy)| (held.id, copy.topic.as_str())).collect();
         let sources = CopySources::read(database, Reader::Settle, copies).await?;

@@ -1,11 +1,14 @@
-//! Customers' webhook endpoints, which are rows that applications write in their own transactions.
+//! Customers' webhook endpoints. They are rows that applications write in their own transactions.
 //!
 //! Only [`EndpointTarget`] carries secrets, and only an attempt loads it.
 //!
-//! Applications change the rows through routines, and operators through the store's own statements, because a relay's
-//! MySQL account can't call procedures. `tests/store/endpoints/` compares the two. `unique (tenant, slot)` enforces a
-//! tenant's limit at every isolation level without a lock. A relay's writes carry the row's `revision`, so a late 410
-//! from an old URL disables nothing.
+//! Applications change the rows through SQL routines. Operators use the store's own statements,
+//! because a relay's MySQL account can't call procedures. `tests/store/endpoints/` checks that both
+//! have the same effect.
+//!
+//! Each of a tenant's endpoints has a slot number, and `unique (tenant, slot)` enforces the
+//! tenant's limit at every isolation level, without a lock. A relay's writes are conditional on the
+//! row's `revision`, so a late 410 response from an old URL disables nothing.
 
 pub(crate) mod rows;
 
@@ -38,7 +41,7 @@ pub trait OutboxEndpoints: Send + Sync {
     /// Records the error, and the time unless the endpoint was failing already. It may skip a locked row.
     async fn record_endpoint_failure(&self, id: &str, revision: i64, error: &str) -> Result<(), StoreError>;
 
-    /// Forgets the endpoint's failures. It may skip a locked row.
+    /// Clears the endpoint's failures. It may skip a locked row.
     async fn record_endpoint_success(&self, id: &str, revision: i64) -> Result<(), StoreError>;
 
     /// Disables the endpoint and publishes `notification` in one transaction, ignoring its delay. Returns true to only one
@@ -51,8 +54,8 @@ pub trait OutboxEndpoints: Send + Sync {
         notification: &Draft,
     ) -> Result<bool, StoreError>;
 
-    /// Lists the ID and revision of each endpoint whose key waits in `topic` because of a failure, although the endpoint
-    /// was changed and has not failed since.
+    /// Lists the ID and revision of each endpoint whose deliveries can resume: its key in `topic`
+    /// is waiting because of a failure, but the endpoint has been changed and has not failed since.
     async fn repaired_endpoints(&self, _topic: &str) -> Result<Vec<(String, i64)>, StoreError> {
         Ok(Vec::new())
     }
@@ -60,7 +63,8 @@ pub trait OutboxEndpoints: Send + Sync {
     /// Returns the `grant` statement that this role needs to use endpoints, or `None` if it has the privileges.
     async fn missing_endpoint_grant(&self) -> Result<Option<String>, StoreError>;
 
-    /// Lists endpoints by ID, which is the order of their creation. `after` continues behind the previous page.
+    /// Lists endpoints by ID, which is the order of their creation. To get the next page, pass the
+    /// last ID as `after`.
     async fn list_endpoints(
         &self,
         filter: &EndpointFilter,
@@ -79,8 +83,9 @@ pub trait OutboxEndpoints: Send + Sync {
     /// Publishes a test event for this endpoint alone. Returns `None` if the endpoint does not exist.
     async fn send_test_event(&self, id: &str) -> Result<Option<MessageId>, StoreError>;
 
-    /// Lists an endpoint's copies by ID, newest first. `before` continues behind the previous page. Any producer can write
-    /// the ID as a key, so only copies for `tenant` count.
+    /// Lists an endpoint's copies by ID, newest first. To get the next page, pass the last ID as
+    /// `before`. Any producer can use the endpoint's ID as a key, so only copies for `tenant` are
+    /// included.
     async fn endpoint_deliveries(
         &self,
         id: &str,
@@ -140,7 +145,8 @@ pub struct Endpoint {
     pub updated_at_ms: i64,
 }
 
-/// Everything that an attempt needs. The row may have been edited by hand, so it can break the rules.
+/// An endpoint with its headers and secrets, as an attempt needs it. The row may have been edited
+/// by hand, so its values may be invalid.
 #[derive(Clone, PartialEq, Eq)]
 pub struct EndpointTarget {
     pub endpoint: Endpoint,
@@ -157,7 +163,7 @@ pub struct NewEndpoint {
     /// Patterns. `*` matches all topics.
     pub topics: Vec<String>,
     pub headers: BTreeMap<String, String>,
-    /// An imported one, or [`new_endpoint_secret`].
+    /// An imported secret, or one from [`new_endpoint_secret`].
     pub secret: String,
 }
 
@@ -169,13 +175,14 @@ pub struct EndpointFilter {
 
 #[derive(Clone, PartialEq, Eq)]
 pub enum EndpointChange {
-    /// Changes what is set. A new URL has not failed yet.
+    /// Changes the fields that are set. A new URL clears the failures of an enabled endpoint.
     Update {
         url: Option<String>,
         topics: Option<Vec<String>>,
         headers: Option<BTreeMap<String, String>>,
     },
-    /// The current secret signs too during the grace period, and an earlier one stops.
+    /// Replaces the secret. During the grace period, requests are also signed with the replaced
+    /// secret, but no longer with any earlier one.
     Rotate {
         secret: String,
         grace: Duration,
@@ -183,7 +190,7 @@ pub enum EndpointChange {
     Disable {
         reason: String,
     },
-    /// Also forgets its failures.
+    /// Enables the endpoint and clears its failures.
     Enable,
     Delete,
 }
@@ -243,7 +250,7 @@ impl EndpointChange {
 }
 
 impl Endpoint {
-    /// The same message as the SQL routines publish.
+    /// Returns the endpoint's test event, which is the same message that the SQL routines publish.
     pub(crate) fn test_event(&self) -> Result<Draft, StoreError> {
         if self.state == EndpointState::Disabled {
             return Err(StoreError::Refused(rules::TEST_WHILE_DISABLED.into()));
@@ -258,7 +265,7 @@ impl Endpoint {
     }
 }
 
-/// An error or a reason as it is stored.
+/// Shortens an error or a reason to the single line that is stored.
 pub(crate) fn stored_text(text: &str) -> String {
     one_line(text, 255)
 }

@@ -33,7 +33,8 @@ from_row! {
     }
 }
 
-/// A row that was edited by hand must not keep others from being read, so what is not a string is left out.
+/// Topics and header values that are not strings are left out, so that a row which was edited by
+/// hand cannot make a whole read fail.
 impl From<EndpointRow> for EndpointTarget {
     fn from(row: EndpointRow) -> Self {
         let topics: Vec<Value> = serde_json::from_str(&row.topics.0).unwrap_or_default();
@@ -77,7 +78,7 @@ from_row! {
 }
 
 from_row! {
-    /// An endpoint copy.
+    /// A message's copy for an endpoint.
     pub(crate) struct CopyRow {
         pub(crate) id: Text,
         pub(crate) original_id: Option<Text>,
@@ -93,11 +94,12 @@ from_row! {
     }
 }
 
-/// The same as the view of deliveries shows.
+/// The result matches what the SQL view `<table>_endpoint_deliveries` shows.
 impl From<CopyRow> for EndpointDelivery {
     fn from(row: CopyRow) -> Self {
         let last: Option<HistoryEntry> = row.last_entry.and_then(|entry| serde_json::from_str(&entry.0).ok());
-        // An older relay recorded the response to an earlier request with one that got none.
+        // If the last request got no response, an older relay stored the response to an earlier
+        // request instead. Ignore that one.
         let responded = last.as_ref().filter(|entry| !entry.unanswered || entry.http_status.is_none());
         let is_waiting = matches!(row.state.0.as_str(), "pending" | "held");
         EndpointDelivery {

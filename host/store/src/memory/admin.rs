@@ -42,19 +42,21 @@ impl OutboxAdmin for MemoryStore {
     async fn stats(&self) -> Result<Vec<TopicStats>, StoreError> {
         let table = self.table();
         let now = table.now();
+        // Each topic's stats, with the time and the ID of its latest failure so far.
         let mut topics: BTreeMap<&str, (TopicStats, Option<(i64, MessageId)>)> = BTreeMap::new();
         for topic in &table.paused {
             topics.entry(topic).or_default().0.paused = true;
         }
         for (id, row) in &table.rows {
-            let (stats, failed_last) = topics.entry(&row.topic).or_default();
-            *match row.state {
+            let (stats, latest_failure) = topics.entry(&row.topic).or_default();
+            let counter = match row.state {
                 State::Pending => &mut stats.pending,
                 State::Processing => &mut stats.processing,
                 State::Held => &mut stats.held,
                 State::Delivered => &mut stats.delivered,
                 State::Dead => &mut stats.dead,
-            } += 1;
+            };
+            *counter += 1;
             if is_live(row.state) && row.available_at <= now {
                 let waited = (now - row.available_at) as u64;
                 stats.oldest_due_ms = stats.oldest_due_ms.max(Some(waited));
@@ -63,15 +65,15 @@ impl OutboxAdmin for MemoryStore {
             stats.scheduled += u64::from(is_new && row.available_at > now);
             stats.discarded += u64::from(row.state == State::Dead && is_discarded(row));
             let failed = Some((row.history.last().map_or(0, |entry| entry.at_ms), *id));
-            if row.last_error.is_some() && row.state != State::Delivered && failed >= *failed_last {
-                *failed_last = failed;
+            if row.last_error.is_some() && row.state != State::Delivered && failed >= *latest_failure {
+                *latest_failure = failed;
                 stats.last_error = row.last_error.clone();
             }
         }
         let named = topics.into_iter().map(|(topic, (stats, _))| TopicStats {
             topic: topic.into(),
             blocked_keys: table.blocked_keys(topic),
-            resting_keys: table.resting_keys(topic, now),
+            resting_keys: table.paused_keys(topic, now),
             ..stats
         });
         Ok(named.collect())
@@ -126,18 +128,18 @@ impl OutboxAdmin for MemoryStore {
         let (ids, _) = selection.resolve(self, Operation::Redrive).await?;
         let mut table = self.table();
         let now = table.now();
-        let dead = |row: &Row| row.state == State::Dead;
+        let is_dead = |row: &Row| row.state == State::Dead;
         let ids = BTreeSet::from_iter(ids);
         let mut dead: Vec<(Option<i64>, &MessageId, &mut Row)> = table
             .rows
             .iter_mut()
-            .filter(|(id, row)| dead(row) && ids.contains(*id))
+            .filter(|(id, row)| is_dead(row) && ids.contains(*id))
             .map(|(id, row)| (row.dead_at, id, row))
             .collect();
         dead.sort_by_key(|(dead_at, id, _)| (*dead_at, **id));
         dead.truncate(limit as usize);
         let count = dead.len() as u64;
-        for (place, (_, _, row)) in dead.into_iter().enumerate() {
+        for (index, (_, _, row)) in dead.into_iter().enumerate() {
             let was_never_tried = row.attempts == 0 && row.history.is_empty();
             row.state = State::Pending;
             row.attempts = 0;
@@ -145,7 +147,7 @@ impl OutboxAdmin for MemoryStore {
             row.lease_id = None;
             row.dead_at = None;
             row.expires_at = row.expires_at.filter(|expires_at| *expires_at > now);
-            let due = now + milliseconds(first_after) + milliseconds(spacing.saturating_mul(place as u32));
+            let due = now + milliseconds(first_after) + milliseconds(spacing.saturating_mul(index as u32));
             row.available_at = if was_never_tried { due.max(row.available_at) } else { due };
         }
         drop(table);
@@ -157,9 +159,10 @@ impl OutboxAdmin for MemoryStore {
         let (ids, states) = selection.resolve(self, Operation::Discard).await?;
         let mut table = self.table();
         let now = table.now();
-        let may = |row: &Row| states.contains(&row.state) && !(row.state == State::Dead && is_discarded(row));
-        let discarded = change(&mut table.rows, &ids, limit, may, |row| {
+        let is_eligible = |row: &Row| states.contains(&row.state) && !(row.state == State::Dead && is_discarded(row));
+        let discarded = change_rows(&mut table.rows, &ids, limit, is_eligible, |row| {
             row.lease_id = None;
+            // A replayed message that has had no attempt yet goes back to `delivered`.
             if let Some(last) = row.history.last().filter(|_| row.is_first_attempt())
                 && row.history.iter().any(|entry| entry.result == "delivered")
             {
@@ -182,8 +185,8 @@ impl OutboxAdmin for MemoryStore {
         let (ids, _) = selection.resolve(self, Operation::RetryNow).await?;
         let mut table = self.table();
         let now = table.now();
-        let may = |row: &Row| row.state == State::Pending;
-        let changed = change(&mut table.rows, &ids, limit, may, |row| row.available_at = row.available_at.min(now));
+        let is_eligible = |row: &Row| row.state == State::Pending;
+        let changed = change_rows(&mut table.rows, &ids, limit, is_eligible, |row| row.available_at = row.available_at.min(now));
         drop(table);
         self.signal.raise();
         Ok(changed.len() as u64)
@@ -192,15 +195,15 @@ impl OutboxAdmin for MemoryStore {
     async fn purge(&self, state: Finished, older_than: Duration, limit: u32) -> Result<u64, StoreError> {
         let mut table = self.table();
         let before = table.now() - milliseconds(older_than);
-        let finished = |row: &Row| match state {
+        let finished_at = |row: &Row| match state {
             Finished::Delivered => row.delivered_at.filter(|_| row.state == State::Delivered),
             Finished::Dead => row.dead_at.filter(|_| row.state == State::Dead),
         };
         let mut old: Vec<(i64, MessageId)> = table
             .rows
             .iter()
-            .filter(|(id, _)| !table.blocks(**id))
-            .filter_map(|(id, row)| finished(row).filter(|at| *at <= before).map(|at| (at, *id)))
+            .filter(|(id, _)| !table.blocks_its_key(**id))
+            .filter_map(|(id, row)| finished_at(row).filter(|at| *at <= before).map(|at| (at, *id)))
             .collect();
         old.sort_unstable();
         old.truncate(limit as usize);
@@ -251,7 +254,7 @@ impl OutboxAdmin for MemoryStore {
     }
 
     async fn spaced(&self) -> Result<Vec<SpacedTopic>, StoreError> {
-        Ok(self.table().spaced())
+        Ok(self.table().rate_limited_topics())
     }
 
     async fn ordered_topics(&self) -> Result<Vec<String>, StoreError> {
@@ -260,7 +263,7 @@ impl OutboxAdmin for MemoryStore {
     }
 
     async fn unorder(&self, topic: &str, limit: u32) -> Result<u64, StoreError> {
-        let changed = self.table().unorder(topic, limit);
+        let changed = self.table().unhold_topic(topic, limit);
         self.signal.raise();
         Ok(changed)
     }
@@ -282,16 +285,17 @@ pub(super) fn is_discarded(row: &Row) -> bool {
     row.reason.as_deref() == Some(Reason::Discarded.as_str())
 }
 
-/// Changes at most `limit` of the selected rows that may be changed, oldest first, and answers their ids.
-fn change(
+/// Applies `change` to at most `limit` of the selected rows that are eligible, oldest first, and
+/// returns their IDs.
+fn change_rows(
     rows: &mut BTreeMap<MessageId, Row>,
     ids: &[MessageId],
     limit: u32,
-    may: impl Fn(&Row) -> bool,
+    is_eligible: impl Fn(&Row) -> bool,
     change: impl Fn(&mut Row),
 ) -> Vec<MessageId> {
     let ids = BTreeSet::from_iter(ids);
-    let rows = rows.iter_mut().filter(|(id, row)| may(row) && ids.contains(id));
+    let rows = rows.iter_mut().filter(|(id, row)| is_eligible(row) && ids.contains(id));
     let changed = rows.take(limit as usize).map(|(id, row)| {
         change(row);
         *id

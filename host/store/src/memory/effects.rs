@@ -6,7 +6,8 @@ use super::{MemoryMessage, Table};
 use crate::effects::Effects;
 
 impl Table {
-    /// Takes the dedup key from an earlier copy that has finished or expired. Returns false if a waiting copy has it.
+    /// Clears the dedup key of an earlier copy that has finished or expired, so that a new copy can
+    /// use it. Returns false if a waiting copy still has it.
     fn free_dedup_key(&mut self, topic: &str, dedup_key: &str) -> bool {
         let now = self.now();
         let earlier =
@@ -21,7 +22,7 @@ impl Table {
     /// Writes the effects of messages whose lease is still held.
     pub(super) fn write_effects(&mut self, effects: Effects) {
         for (held, copy) in effects.copies {
-            let original = self.held(held.id, held.lease_id);
+            let original = self.leased_row(held.id, held.lease_id);
             let Some(original) = original.cloned() else { continue };
             let (topic, dedup_key) = (copy.topic, original.dedup_key.map(|dedup_key| copy.dedup_scope + &dedup_key));
             if dedup_key.as_ref().is_some_and(|dedup_key| !self.free_dedup_key(&topic, dedup_key)) {
@@ -35,13 +36,13 @@ impl Table {
             });
         }
         for (held, Draft { topic, key, payload, headers, delay }) in effects.drafts {
-            if self.held(held.id, held.lease_id).is_some() {
+            if self.leased_row(held.id, held.lease_id).is_some() {
                 let payload = payload.into_bytes();
                 self.insert(MemoryMessage { topic, key, payload, headers, delay, ..MemoryMessage::default() });
             }
         }
         for held in effects.checkpoints {
-            if let Some(row) = self.held(held.id, held.lease_id) {
+            if let Some(row) = self.leased_row(held.id, held.lease_id) {
                 row.checkpoint = None;
             }
         }

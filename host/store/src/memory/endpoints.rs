@@ -19,17 +19,19 @@ use crate::{
 pub(super) struct StoredEndpoint {
     endpoint: Endpoint,
     headers: BTreeMap<String, String>,
-    /// The current one, and the previous one.
+    /// The current secret, followed by the previous one.
     secrets: Vec<String>,
 }
 
 impl StoredEndpoint {
-    fn at(&self, now_ms: i64) -> EndpointTarget {
+    /// Returns the endpoint as of `now_ms`, without the previous secret if its grace period has
+    /// ended.
+    fn target_at(&self, now_ms: i64) -> EndpointTarget {
         let mut endpoint = self.endpoint.clone();
         endpoint.header_names = self.headers.keys().cloned().collect();
         endpoint.previous_secret_expires_at_ms.take_if(|at_ms| *at_ms <= now_ms);
-        let signing = 1 + usize::from(endpoint.previous_secret_expires_at_ms.is_some());
-        let secrets = self.secrets.iter().take(signing).cloned().collect();
+        let secret_count = 1 + usize::from(endpoint.previous_secret_expires_at_ms.is_some());
+        let secrets = self.secrets.iter().take(secret_count).cloned().collect();
         EndpointTarget { endpoint, headers: self.headers.clone(), secrets, now_ms }
     }
 
@@ -77,7 +79,7 @@ impl StoredEndpoint {
 impl Table {
     fn targets(&self, is_wanted: impl Fn(&Endpoint) -> bool) -> impl Iterator<Item = EndpointTarget> {
         let now_ms = self.now();
-        self.endpoints.values().filter(move |stored| is_wanted(&stored.endpoint)).map(move |stored| stored.at(now_ms))
+        self.endpoints.values().filter(move |stored| is_wanted(&stored.endpoint)).map(move |stored| stored.target_at(now_ms))
     }
 
     /// The endpoint, if it is enabled and has this revision.
@@ -90,11 +92,11 @@ impl Table {
 #[async_trait]
 impl OutboxEndpoints for MemoryStore {
     async fn endpoints_of(&self, tenants: &[String]) -> Result<Vec<Endpoint>, StoreError> {
-        Ok(self.table().targets(|one| tenants.contains(&one.tenant)).map(|target| target.endpoint).collect())
+        Ok(self.table().targets(|endpoint| tenants.contains(&endpoint.tenant)).map(|target| target.endpoint).collect())
     }
 
     async fn endpoint_targets(&self, ids: &[String]) -> Result<Vec<EndpointTarget>, StoreError> {
-        Ok(self.table().targets(|one| ids.contains(&one.id)).collect())
+        Ok(self.table().targets(|endpoint| ids.contains(&endpoint.id)).collect())
     }
 
     async fn record_endpoint_failure(&self, id: &str, revision: i64, error: &str) -> Result<(), StoreError> {
@@ -140,27 +142,27 @@ impl OutboxEndpoints for MemoryStore {
         after: Option<&str>,
         limit: u32,
     ) -> Result<Vec<Endpoint>, StoreError> {
-        let is_wanted = |one: &Endpoint| {
-            one.id.as_str() > after.unwrap_or_default()
-                && filter.tenant.as_ref().is_none_or(|tenant| *tenant == one.tenant)
-                && filter.state.is_none_or(|state| state == one.state)
+        let is_wanted = |endpoint: &Endpoint| {
+            endpoint.id.as_str() > after.unwrap_or_default()
+                && filter.tenant.as_ref().is_none_or(|tenant| *tenant == endpoint.tenant)
+                && filter.state.is_none_or(|state| state == endpoint.state)
         };
         Ok(self.table().targets(is_wanted).take(limit as usize).map(|target| target.endpoint).collect())
     }
 
     async fn endpoint(&self, id: &str) -> Result<Option<Endpoint>, StoreError> {
         let table = self.table();
-        Ok(table.endpoints.get(id).map(|stored| stored.at(table.now()).endpoint))
+        Ok(table.endpoints.get(id).map(|stored| stored.target_at(table.now()).endpoint))
     }
 
     async fn add_endpoint(&self, new: &NewEndpoint) -> Result<String, StoreError> {
         new.check()?;
         let mut table = self.table();
-        if table.targets(|one| one.tenant == new.tenant).count() >= rules::ENDPOINTS_PER_TENANT_MAX {
+        if table.targets(|endpoint| endpoint.tenant == new.tenant).count() >= rules::ENDPOINTS_PER_TENANT_MAX {
             return Err(StoreError::Refused(rules::TOO_MANY.into()));
         }
-        table.ids += 1;
-        let (id, now_ms) = (format!("ep_{:032x}", table.ids), table.now());
+        table.id_counter += 1;
+        let (id, now_ms) = (format!("ep_{:032x}", table.id_counter), table.now());
         let NewEndpoint { tenant, url, topics, headers, secret } = new.clone();
         let endpoint = Endpoint {
             id: id.clone(),
@@ -224,8 +226,8 @@ fn message(Draft { topic, key, payload, headers, .. }: Draft) -> MemoryMessage {
 fn delivery(id: MessageId, row: &Row) -> EndpointDelivery {
     EndpointDelivery::from(CopyRow {
         id: Text(id.to_string()),
-        original_id: row.lineage().original().map(|of| Text(of.id.into())),
-        original_topic: row.lineage().original().map(|of| Text(of.topic.into())),
+        original_id: row.lineage().original().map(|original| Text(original.id.into())),
+        original_topic: row.lineage().original().map(|original| Text(original.topic.into())),
         state: Text(row.state.as_str().into()),
         attempts: row.attempts.into(),
         created_at_ms: row.created_at,

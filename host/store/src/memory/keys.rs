@@ -1,14 +1,14 @@
-//! Per-key slots and pauses in the memory store.
+//! Per-key slots and pauses in the memory store. `key_slots.rs` explains how slots are assigned.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use outboxd_core::failure::Pick;
-use outboxd_core::{KEY_FAILURES_MAX, KeyMessage, Lane, MessageId, Order, RestCause, State};
+use outboxd_core::{KEY_FAILURES_MAX, KeyMessage, Lane, MessageId, Order, KeyPauseCause, State};
 
 use super::{Row, Table, is_live};
 use crate::key_updates::{KeyUpdate, StoredKey};
-use crate::turns::ArrangeMode;
+use crate::key_slots::ArrangeMode;
 use crate::{KEY_DEPTH_MAX, KeyFilter, KeyState, KeySummary, SpacedTopic};
 
 /// A topic and one of its keys.
@@ -21,7 +21,7 @@ impl Row {
         Some((self.topic.clone(), self.key.clone()?))
     }
 
-    fn waits(&self) -> bool {
+    fn is_waiting(&self) -> bool {
         matches!(self.state, State::Pending | State::Held)
     }
 
@@ -44,9 +44,9 @@ impl Table {
     }
 
     /// Passes the freed slots of these keys to their next messages. Other keys wait for a claim.
-    pub(super) fn pass_turns(&mut self, lanes: &[Lane], keys: &[KeyName]) {
+    pub(super) fn pass_on_freed_slots(&mut self, lanes: &[Lane], keys: &[KeyName]) {
         for lane in lanes {
-            self.arrange_topic(lane, ArrangeMode::Ended, Pick::OLDEST, |name| keys.contains(name));
+            self.arrange_topic(lane, ArrangeMode::SlotsFreed, Pick::OLDEST, |name| keys.contains(name));
         }
     }
 
@@ -61,7 +61,7 @@ impl Table {
         let mut messages: BTreeMap<KeyName, Vec<(u64, MessageId)>> = BTreeMap::new();
         for (id, row) in self.rows.iter().filter(|(_, row)| *row.topic == *lane.topic) {
             let Some(name) = row.key_name() else { continue };
-            if mode != ArrangeMode::Ended && row.is_due(now) {
+            if mode != ArrangeMode::SlotsFreed && row.is_due(now) {
                 self.keys.entry(name.clone()).or_insert_with(|| StoredKey::new(now));
             }
             messages.entry(name).or_default().push((row.seq, *id));
@@ -88,25 +88,27 @@ impl Table {
         now: i64,
     ) -> bool {
         let Some(stored) = self.keys.get_mut(name) else { return false };
-        let rests = stored.free_at > now;
+        let is_paused = stored.free_at > now;
         let has_due = messages.iter().any(|(_, id)| self.rows[id].is_due(now));
-        let is_asked = stored.head.is_none() && !rests
+        // Select the same keys as the databases' statements do: those with a free slot, and in some
+        // modes those with due messages.
+        let is_selected = stored.head.is_none() && !is_paused
             || match mode {
                 ArrangeMode::Idle => has_due,
-                ArrangeMode::Busy => has_due && (stored.head.is_none() || rests),
-                ArrangeMode::Ended => false,
+                ArrangeMode::Busy => has_due && (stored.head.is_none() || is_paused),
+                ArrangeMode::SlotsFreed => false,
             };
-        if !is_asked {
+        if !is_selected {
             return false;
         }
         // A message that runs without a slot started before the topic had per-key limits, and blocks nothing.
         let is_relevant =
-            |(id, row): &(&MessageId, &Row)| stored.has_turn(id) || row.state != State::Processing || row.is_due(now);
+            |(id, row): &(&MessageId, &Row)| stored.has_slot(id) || row.state != State::Processing || row.is_due(now);
         let message = |(id, row): (&MessageId, &Row)| KeyMessage { id: *id, state: row.state, is_due: row.is_due(now) };
         let retries = messages.iter().map(|(_, id)| *id).filter(|id| !self.rows[id].is_first_attempt());
         let retries: Vec<MessageId> = retries.collect();
         let messages = messages.iter().map(|(_, id)| (id, &self.rows[id])).filter(is_relevant).map(message).collect();
-        let Some(arranged) = mode.arrange(&stored.with(order, now, messages), &retries, pick) else { return false };
+        let Some(arranged) = mode.arrange(&stored.to_key(order, now, messages), &retries, pick) else { return false };
         for id in &arranged.given {
             if let Some(row) = self.rows.get_mut(id).filter(|row| row.state == State::Held) {
                 (row.state, row.available_at) = (State::Pending, row.available_at.max(now));
@@ -134,8 +136,9 @@ impl Table {
         };
         self.keys.get(&name).is_some_and(|key| match order {
             Order::Limited { .. } => {
-                let is_the_one = key.failures < KEY_FAILURES_MAX || key.head == Some(id);
-                key.free_at <= now && is_the_one && key.turns.contains(&id)
+                // While the circuit breaker is open, only the head may start, as a probe.
+                let passes_circuit_breaker = key.failures < KEY_FAILURES_MAX || key.head == Some(id);
+                key.free_at <= now && passes_circuit_breaker && key.turns.contains(&id)
             }
             // Entries in `turns` date from before the topic was ordered, and must finish first.
             _ => key.head == Some(id) && key.turns.is_empty(),
@@ -146,10 +149,10 @@ impl Table {
     pub(super) fn update_keys(&mut self, updates: impl IntoIterator<Item = KeyUpdate<MessageId>>) -> Vec<KeyName> {
         let now = self.now();
         let mut by_key: BTreeMap<KeyName, Vec<KeyUpdate<MessageId>>> = BTreeMap::new();
-        for one in updates {
-            let Some(name) = self.rows.get(&one.id).and_then(Row::key_name) else { continue };
-            if self.keys.get(&name).is_some_and(|key| key.has_turn(&one.id)) {
-                by_key.entry(name).or_default().push(one);
+        for update in updates {
+            let Some(name) = self.rows.get(&update.id).and_then(Row::key_name) else { continue };
+            if self.keys.get(&name).is_some_and(|key| key.has_slot(&update.id)) {
+                by_key.entry(name).or_default().push(update);
             }
         }
         for (name, updates) in &by_key {
@@ -165,7 +168,7 @@ impl Table {
     }
 
     /// Whether a message is dead and blocks its key.
-    pub(super) fn blocks(&self, id: MessageId) -> bool {
+    pub(super) fn blocks_its_key(&self, id: MessageId) -> bool {
         let Some(row) = self.rows.get(&id).filter(|row| row.state == State::Dead) else { return false };
         row.key_name().and_then(|name| self.keys.get(&name)).is_some_and(|key| key.head == Some(id))
     }
@@ -182,7 +185,7 @@ impl Table {
 
     /// Whether the message at the key's head is dead or deleted.
     fn is_blocked(&self, key: &StoredKey<MessageId>) -> bool {
-        let is_live = |id| self.rows.get(id).is_some_and(|row| row.waits() || row.state == State::Processing);
+        let is_live = |id| self.rows.get(id).is_some_and(|row| row.is_waiting() || row.state == State::Processing);
         key.head.as_ref().is_some_and(|id| !is_live(id))
     }
 
@@ -199,11 +202,11 @@ impl Table {
     pub(super) fn resume_key(&mut self, topic: &str, key: &str) -> bool {
         let now = self.now();
         let Some(key) = self.keys.get_mut(&(topic.to_owned(), key.to_owned())) else { return false };
-        let rested = key.free_at > now;
+        let was_paused = key.free_at > now;
         key.free_at = key.free_at.min(now);
         let head = key.head;
         let waiting = |row: &&mut Row| row.state == State::Pending && row.available_at > now;
-        let Some(row) = head.and_then(|head| self.rows.get_mut(&head)).filter(waiting) else { return rested };
+        let Some(row) = head.and_then(|head| self.rows.get_mut(&head)).filter(waiting) else { return was_paused };
         row.available_at = now;
         true
     }
@@ -223,20 +226,20 @@ impl Table {
     fn key_summary(&self, name: &KeyName, key: &StoredKey<MessageId>) -> KeySummary {
         let now = self.now();
         let row = key.head.and_then(|id| self.rows.get(&id));
-        let later = row.filter(|row| row.waits() && row.available_at > now);
-        let rests = key.free_at > now && row.is_none_or(|row| row.state != State::Dead);
+        let delayed_head = row.filter(|row| row.is_waiting() && row.available_at > now);
+        let is_paused = key.free_at > now && row.is_none_or(|row| row.state != State::Dead);
         let state = match (key.head, row) {
-            _ if rests => KeyState::Paused,
+            _ if is_paused => KeyState::Paused,
             (None, _) => KeyState::Ready,
-            (_, Some(_)) if later.is_some() => KeyState::Waiting,
-            (_, Some(row)) if row.waits() => KeyState::Ready,
+            (_, Some(_)) if delayed_head.is_some() => KeyState::Waiting,
+            (_, Some(row)) if row.is_waiting() => KeyState::Ready,
             (_, Some(row)) if row.state == State::Processing => KeyState::Processing,
             _ => KeyState::Blocked,
         };
         let behind = self
             .rows
             .iter()
-            .filter(|(id, row)| row.waits() && row.key_name().as_ref() == Some(name) && key.head != Some(**id));
+            .filter(|(id, row)| row.is_waiting() && row.key_name().as_ref() == Some(name) && key.head != Some(**id));
         KeySummary {
             topic: name.0.clone(),
             key: name.1.clone(),
@@ -246,20 +249,19 @@ impl Table {
                 (Some(_), Some(row)) => row.dead_at.unwrap_or(row.created_at),
                 _ => key.free_at.min(now),
             },
-            reason: match rests {
-                true => key.cause.clone(),
-                false => row.and_then(|row| row.reason.clone()),
-            },
+            reason: if is_paused { key.cause.clone() } else { row.and_then(|row| row.reason.clone()) },
             error: row.and_then(|row| row.last_error.clone()),
-            due_in_ms: match rests {
-                true => Some((key.free_at - now) as u64),
-                false => later.map(|row| (row.available_at - now) as u64),
+            due_in_ms: if is_paused {
+                Some((key.free_at - now) as u64)
+            } else {
+                delayed_head.map(|row| (row.available_at - now) as u64)
             },
             depth: (behind.count() as u64).min(KEY_DEPTH_MAX),
         }
     }
 
-    pub(super) fn unorder(&mut self, topic: &str, limit: u32) -> u64 {
+    /// Implements [`crate::OutboxAdmin::unorder`].
+    pub(super) fn unhold_topic(&mut self, topic: &str, limit: u32) -> u64 {
         let held = self.rows.values_mut().filter(|row| row.topic == topic && row.state == State::Held);
         let changed = held.take(limit as usize).map(|row| row.state = State::Pending).count() as u64;
         if changed > 0 {
@@ -270,18 +272,18 @@ impl Table {
         (before - self.keys.len()) as u64
     }
 
-    pub(super) fn spaced(&self) -> Vec<SpacedTopic> {
+    pub(super) fn rate_limited_topics(&self) -> Vec<SpacedTopic> {
         let now = self.now();
-        let is_spaced = |key: &StoredKey<MessageId>| {
-            key.head.is_none() && key.free_at > now && key.cause.as_deref() == Some(RestCause::Rate.as_str())
+        let is_rate_limited = |key: &StoredKey<MessageId>| {
+            key.head.is_none() && key.free_at > now && key.cause.as_deref() == Some(KeyPauseCause::Rate.as_str())
         };
         let has_due = |name: &KeyName| {
             self.rows
                 .values()
-                .any(|row| row.waits() && row.available_at <= now && row.key_name().as_ref() == Some(name))
+                .any(|row| row.is_waiting() && row.available_at <= now && row.key_name().as_ref() == Some(name))
         };
         let mut first: BTreeMap<&str, i64> = BTreeMap::new();
-        for (name, key) in self.keys.iter().filter(|(name, key)| is_spaced(key) && has_due(name)) {
+        for (name, key) in self.keys.iter().filter(|(name, key)| is_rate_limited(key) && has_due(name)) {
             if !self.paused.contains(&name.0) {
                 let until = first.entry(&name.0).or_insert(key.free_at);
                 *until = key.free_at.min(*until);
@@ -291,11 +293,12 @@ impl Table {
         first.into_iter().map(|(topic, until)| SpacedTopic { topic: topic.into(), wait: wait(until) }).collect()
     }
 
-    pub(super) fn resting_keys(&self, topic: &str, now: i64) -> u64 {
-        let is_sick =
-            |key: &StoredKey<MessageId>| key.cause.as_deref().is_some_and(|cause| cause != RestCause::Rate.as_str());
-        let rests = |key: &StoredKey<MessageId>| key.free_at > now && is_sick(key) && !self.is_blocked(key);
-        self.keys.iter().filter(|(name, key)| name.0 == topic && rests(key)).count() as u64
+    /// Counts the topic's paused keys, except those that are blocked or only rate-limited.
+    pub(super) fn paused_keys(&self, topic: &str, now: i64) -> u64 {
+        let has_other_cause =
+            |key: &StoredKey<MessageId>| key.cause.as_deref().is_some_and(|cause| cause != KeyPauseCause::Rate.as_str());
+        let is_paused = |key: &StoredKey<MessageId>| key.free_at > now && has_other_cause(key) && !self.is_blocked(key);
+        self.keys.iter().filter(|(name, key)| name.0 == topic && is_paused(key)).count() as u64
     }
 
     pub(super) fn blocked_keys(&self, topic: &str) -> u64 {

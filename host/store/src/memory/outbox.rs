@@ -14,15 +14,15 @@ use outboxd_core::{
 use super::keys::KeyName;
 use super::{MemoryStore, Row, Table, is_live};
 use crate::change::Change;
-use crate::claiming::{ClaimState, Claims, Taken, by_kind, claim};
+use crate::claiming::{ClaimState, ClaimOperations, ClaimedMessage, split_by_key_limits, claim};
 use crate::delivery::{Claimed, DeliveryStore, Notes, Scan, Settled, Successors, Waiting, WaitingPage};
 use crate::effects::Effects;
 use crate::key_updates::KeyUpdate;
 use crate::lookahead::Edge;
-use crate::retries::{SleeperRow, Times, past};
+use crate::retries::{DelayedMessageRow, MessageTimes, decode_previous};
 use crate::row::milliseconds;
 use crate::text::Text;
-use crate::turns::{ArrangeMode, ended};
+use crate::key_slots::{ArrangeMode, lanes_with_freed_slots};
 use crate::{ClaimTerms, Due, SleeperPage, StoreError, Wake};
 
 #[async_trait]
@@ -36,7 +36,7 @@ impl DeliveryStore for MemoryStore {
         let end = table.now() + milliseconds(lease);
         Ok(held
             .iter()
-            .map(|held| match table.held(held.id, held.lease_id) {
+            .map(|held| match table.leased_row(held.id, held.lease_id) {
                 Some(row) => {
                     row.available_at = end;
                     LeaseStatus::Held
@@ -48,14 +48,14 @@ impl DeliveryStore for MemoryStore {
 
     async fn save(&self, held: Held, checkpoint: &Checkpoint) -> Result<LeaseStatus, StoreError> {
         let mut table = self.table();
-        let row = table.held(held.id, held.lease_id);
+        let row = table.leased_row(held.id, held.lease_id);
         let Some(row) = row else { return Ok(LeaseStatus::Lost) };
         row.checkpoint = Some(checkpoint.clone());
         Ok(LeaseStatus::Held)
     }
 
     async fn saved(&self, held: Held) -> Result<(LeaseStatus, Option<Checkpoint>), StoreError> {
-        Ok(match self.table().held(held.id, held.lease_id) {
+        Ok(match self.table().leased_row(held.id, held.lease_id) {
             Some(row) => (LeaseStatus::Held, row.checkpoint.clone()),
             None => (LeaseStatus::Lost, None),
         })
@@ -101,6 +101,7 @@ impl DeliveryStore for MemoryStore {
             *due = due_at.min(*due);
         }
         let mut topics: Vec<_> = oldest.into_iter().map(|(topic, due_at)| (now - due_at, topic.to_owned())).collect();
+        // Most overdue first, and then by name.
         topics.sort_by(|(a, a_topic), (b, b_topic)| (b, a_topic).cmp(&(a, b_topic)));
         Ok(topics)
     }
@@ -133,7 +134,7 @@ impl DeliveryStore for MemoryStore {
         notes: &Notes,
         successors: Option<&Successors>,
     ) -> Result<Settled, StoreError> {
-        let changes = Change::settles(settlements, self.on_delivered, notes)?;
+        let changes = Change::for_settle(settlements, self.on_delivered, notes)?;
         let effects = Effects::of(settlements, notes);
         let publishes = effects.publishes();
         let settled = self.apply(settlements, changes, effects, successors, |row| row.lapses = 0);
@@ -144,7 +145,7 @@ impl DeliveryStore for MemoryStore {
     }
 
     async fn release(&self, released: &[Settlement], notes: &Notes) -> Result<Vec<LeaseStatus>, StoreError> {
-        let changes = Change::releases(released, notes)?;
+        let changes = Change::for_release(released, notes)?;
         let refund = |row: &mut Row| row.attempts = row.attempts.saturating_sub(1);
         Ok(self.apply(released, changes, Effects::default(), None, refund).statuses)
     }
@@ -152,16 +153,16 @@ impl DeliveryStore for MemoryStore {
     async fn waiting(&self, kind: Waiting, page: SleeperPage<'_>) -> Result<WaitingPage, StoreError> {
         let table = self.table();
         let now = table.now();
-        let sleeps = |row: &Row| {
+        let is_delayed = |row: &Row| {
             let is_in_window = (now + 1..=now + milliseconds(page.within)).contains(&row.available_at);
             let is_wanted =
                 row.reason.as_ref().is_some_and(|reason| kind == Waiting::Failed || reason == kind.reason());
             row.state == State::Pending && is_in_window && is_wanted && row.topic == page.topic
         };
-        let rows = table.rows.iter().filter(|(_, row)| sleeps(row));
+        let rows = table.rows.iter().filter(|(_, row)| is_delayed(row));
         let rows = rows.map(|(id, row)| (Position { due_us: row.available_at * 1000, id: *id }, row));
         let rows: BTreeMap<Position, &Row> = rows.filter(|(position, _)| *position > page.start()).collect();
-        let rows = rows.into_iter().take(page.limit as usize).map(|(position, row)| SleeperRow {
+        let rows = rows.into_iter().take(page.limit as usize).map(|(position, row)| DelayedMessageRow {
             id: Text(position.id.to_string()),
             due_us: position.due_us,
             last_entry: row.last_entry().map(Text),
@@ -187,8 +188,8 @@ impl DeliveryStore for MemoryStore {
 }
 
 #[async_trait]
-impl Claims for MemoryStore {
-    async fn take(&self, lanes: &[Lane], terms: ClaimTerms, _: &Starts) -> Result<Vec<Taken>, StoreError> {
+impl ClaimOperations for MemoryStore {
+    async fn lease_due(&self, lanes: &[Lane], terms: ClaimTerms, _: &Starts) -> Result<Vec<ClaimedMessage>, StoreError> {
         let mut table = self.table();
         let now = table.now();
         let mut claims = Vec::new();
@@ -206,10 +207,10 @@ impl Claims for MemoryStore {
     }
 
     async fn arrange(&self, lanes: &[Lane], mode: ArrangeMode, pick: Pick, _: &Starts) -> Result<u64, StoreError> {
-        Ok(self.table().arrange(&by_kind(lanes).1, mode, pick))
+        Ok(self.table().arrange(&split_by_key_limits(lanes).1, mode, pick))
     }
 
-    /// Its window has every due message.
+    /// The memory store always reads every due message, so there is no further window.
     async fn window_start(&self, _: &str, _: Position, _: Edge) -> Result<Option<Position>, StoreError> {
         Ok(None)
     }
@@ -222,7 +223,7 @@ impl Claims for MemoryStore {
 impl Table {
     fn may_claim(&self, id: MessageId, row: &Row, lane: &Lane, terms: ClaimTerms, now: i64) -> bool {
         *row.topic == *lane.topic
-            && self.due(row, now)
+            && self.is_due_and_not_paused(row, now)
             && (!terms.only_first() || row.is_first_attempt())
             && !self.is_cancelled(id, row)
             && self.may_start(id, lane.order, now)
@@ -236,7 +237,7 @@ fn lease_of_successor(successors: &Successors, id: MessageId) -> LeaseId {
 }
 
 impl MemoryStore {
-    fn lease(&self, table: &mut Table, Held { id, lease_id }: Held, lane: &Lane, lease: Duration) -> Option<Taken> {
+    fn lease(&self, table: &mut Table, Held { id, lease_id }: Held, lane: &Lane, lease: Duration) -> Option<ClaimedMessage> {
         let now = table.now();
         let key_failures = if lane.order == Order::None { 0 } else { table.key_failures(id) };
         let row = table.rows.get_mut(&id)?;
@@ -250,19 +251,21 @@ impl MemoryStore {
         row.state = State::Processing;
         row.available_at = now + milliseconds(lease);
         row.lease_id = Some(lease_id);
-        let claim = claimed(id, row, now, self.payload_max);
-        let times = Times { created_at_ms: row.created_at, expires_at_ms: row.expires_at, now_ms: now };
-        let past = past(row.is_first_attempt(), row.last_entry().as_deref(), times);
-        Some((Claim { lapsed, order: lane.order, key_failures, ..claim }, past))
+        let claim = claim_from_row(id, row, now, self.payload_max);
+        let times = MessageTimes { created_at_ms: row.created_at, expires_at_ms: row.expires_at, now_ms: now };
+        let previous = decode_previous(row.is_first_attempt(), row.last_entry().as_deref(), times);
+        Some((Claim { lapsed, order: lane.order, key_failures, ..claim }, previous))
     }
 
-    /// Claims the heads of those keys that are successors.
-    fn claim_successors(&self, table: &mut Table, keys: &[KeyName], successors: &Successors) -> Vec<Taken> {
+    /// Claims the head of each of these keys, if it qualifies as a successor.
+    fn claim_successors(&self, table: &mut Table, keys: &[KeyName], successors: &Successors) -> Vec<ClaimedMessage> {
         let terms = ClaimTerms { lease: successors.lease, lapses_max: 0, pick: Pick::FirstAttempts };
         let claim_head = |name: &KeyName| {
             let lane = successors.lane(&name.0)?;
             let id = table.keys.get(name)?.head?;
-            table.may_claim(id, table.rows.get(&id)?, lane, terms, table.now()).then_some(())?;
+            if !table.may_claim(id, table.rows.get(&id)?, lane, terms, table.now()) {
+                return None;
+            }
             self.lease(table, Held { id, lease_id: lease_of_successor(successors, id) }, lane, terms.lease)
         };
         let mut claims = Vec::from_iter(keys.iter().filter_map(claim_head));
@@ -270,21 +273,22 @@ impl MemoryStore {
         claims
     }
 
-    /// Writes each change whose lease is still held, and returns the statuses in the order of `asked`.
+    /// Writes each change whose lease is still held, and calls `update_counters` on its row.
+    /// Returns the statuses in the order of `settlements`.
     fn apply(
         &self,
-        asked: &[Settlement],
+        settlements: &[Settlement],
         changes: Vec<Change>,
         effects: Effects,
         successors: Option<&Successors>,
-        also: impl Fn(&mut Row),
+        update_counters: impl Fn(&mut Row),
     ) -> Settled {
         let mut table = self.table();
         let now = table.now();
         table.write_effects(effects);
         let (mut held, mut changed) = (Vec::new(), Vec::new());
         for change in changes {
-            let row = table.held(change.id, change.lease_id);
+            let row = table.leased_row(change.id, change.lease_id);
             if row.is_none() {
                 continue;
             }
@@ -309,28 +313,28 @@ impl MemoryStore {
             row.last_error = change.error;
             row.delivered_at = (state == State::Delivered).then_some(now);
             row.dead_at = (state == State::Dead).then_some(now);
+            // Consecutive times that a message is held back share one history entry.
             if row.carryover.held_back && change.entry.carryover.held_back {
                 row.history.pop();
             }
             if row.history.len() >= HISTORY_ENTRIES_MAX {
                 row.history.remove(0);
             }
-            row.history.push(change.entry.at(now));
+            row.history.push(change.entry.to_stored(now));
             row.wait = change.entry.wait;
             row.carryover = change.entry.carryover;
-            also(row);
+            update_counters(row);
         }
-        table.pass_turns(&ended(asked), &keys);
-        let status = |one: &Settlement| match held.contains(&(one.id, one.lease_id)) {
-            true => LeaseStatus::Held,
-            false => LeaseStatus::Lost,
+        table.pass_on_freed_slots(&lanes_with_freed_slots(settlements), &keys);
+        let status = |settlement: &Settlement| {
+            if held.contains(&(settlement.id, settlement.lease_id)) { LeaseStatus::Held } else { LeaseStatus::Lost }
         };
         let successors = successors.map(|successors| self.claim_successors(&mut table, &keys, successors));
-        Settled { statuses: asked.iter().map(status).collect(), successors: successors.unwrap_or_default() }
+        Settled { statuses: settlements.iter().map(status).collect(), successors: successors.unwrap_or_default() }
     }
 }
 
-fn claimed(id: MessageId, row: &Row, now: i64, payload_max: u64) -> Claim {
+fn claim_from_row(id: MessageId, row: &Row, now: i64, payload_max: u64) -> Claim {
     let mut claim = Claim {
         message: Message {
             id,

@@ -1,4 +1,4 @@
-//! Implements searches and the audit log for the memory store.
+//! Implements searches, the audit log and rollups for the memory store.
 
 use std::collections::BTreeSet;
 
@@ -8,7 +8,7 @@ use outboxd_core::{Checkpoint, MessageId, State};
 use super::admin::{detail, is_discarded, summary};
 use super::{MemoryStore, Row};
 use crate::admin::needle::Needle;
-use crate::admin::record_rows::scanned;
+use crate::admin::record_rows::read_scan;
 use crate::{
     Extent, HistoryEntry, Intervention, Listed, MessageDetail, MessageStatus, OutboxRecords, Period, Scanned, Search,
     StoreError, Tallies, Tally,
@@ -28,8 +28,8 @@ impl OutboxRecords for MemoryStore {
             scope.reverse();
         }
         let now = table.now();
-        let rows = scope.into_iter().zip(1..).map(|((id, row), place)| (id.0, place, matches(search, *id, row, now)));
-        Ok(scanned(rows.filter(|(_, place, matches)| *matches || *place >= i64::from(window)), window, limit))
+        let rows = scope.into_iter().zip(1..).map(|((id, row), position)| (id.0, position, matches(search, *id, row, now)));
+        Ok(read_scan(rows.filter(|(_, position, matches)| *matches || *position >= i64::from(window)), window, limit))
     }
 
     async fn listed(&self, ids: &[MessageId], extent: Extent) -> Result<Vec<Listed>, StoreError> {
@@ -84,8 +84,10 @@ impl OutboxRecords for MemoryStore {
         for id in ids {
             let Some(row) = table.rows.get_mut(id) else { continue };
             let is_head = table.keys.values().any(|key| key.head == Some(*id));
-            let is_free = row.key.is_none() || row.available_at > now + 1000 && !is_head;
-            if row.state == State::Pending && row.attempts == 0 && row.reason.is_some() && is_free {
+            // As a dead letter, a key's head would block the key. A message that is due within a
+            // second may be about to become the head.
+            let cannot_block_key = row.key.is_none() || row.available_at > now + 1000 && !is_head;
+            if row.state == State::Pending && row.attempts == 0 && row.reason.is_some() && cannot_block_key {
                 (row.state, row.dead_at) = (State::Dead, Some(now));
                 count += 1;
             }
@@ -96,43 +98,43 @@ impl OutboxRecords for MemoryStore {
     async fn keep(&self, intervention: &Intervention) -> Result<(), StoreError> {
         let mut table = self.table();
         let at_ms = table.now();
-        match table.interventions.iter_mut().find(|kept| kept.id == intervention.id) {
-            Some(kept) => kept.changed = intervention.changed,
-            None => table.interventions.push(Intervention { at_ms, ..intervention.clone() }),
+        match table.audit_log.iter_mut().find(|entry| entry.id == intervention.id) {
+            Some(entry) => entry.changed = intervention.changed,
+            None => table.audit_log.push(Intervention { at_ms, ..intervention.clone() }),
         }
         Ok(())
     }
 
     async fn interventions(&self, limit: u32) -> Result<Vec<Intervention>, StoreError> {
-        Ok(self.table().interventions.iter().rev().take(limit as usize).cloned().collect())
+        Ok(self.table().audit_log.iter().rev().take(limit as usize).cloned().collect())
     }
 
     async fn add_tallies(&self, tallies: &[Tally]) -> Result<(), StoreError> {
         let mut table = self.table();
         let now = table.now();
-        table.tallies.add(now, tallies);
+        table.rollups.add(now, tallies);
         Ok(())
     }
 
     async fn tallies(&self, period: Period) -> Result<Tallies, StoreError> {
         let table = self.table();
-        Ok(table.tallies.read(table.now(), period))
+        Ok(table.rollups.read(table.now(), period))
     }
 }
 
 fn matches(search: &Search, id: MessageId, row: &Row, now: i64) -> bool {
-    fn among(list: &[impl AsRef<str>], value: Option<&String>) -> bool {
+    fn matches_list(list: &[impl AsRef<str>], value: Option<&String>) -> bool {
         list.is_empty() || value.is_some_and(|value| list.iter().any(|listed| listed.as_ref() == value))
     }
     let contains = |needle: Needle| {
-        let always = [serde_json::json!(row.headers).to_string(), String::from_utf8_lossy(&row.payload).into_owned()];
-        let mut parts = always.iter().chain([&row.key, &row.dedup_key, &row.last_error].into_iter().flatten());
+        let headers_and_payload = [serde_json::json!(row.headers).to_string(), String::from_utf8_lossy(&row.payload).into_owned()];
+        let mut parts = headers_and_payload.iter().chain([&row.key, &row.dedup_key, &row.last_error].into_iter().flatten());
         parts.any(|part| needle.is_in(part)) || needle.text.len() >= 8 && id.to_string().ends_with(&needle.text)
     };
     search.takes(row.state)
-        && among(&search.topics, Some(&row.topic))
-        && among(&search.keys, row.key.as_ref())
-        && among(&search.reason_words(), row.reason.as_ref())
+        && matches_list(&search.topics, Some(&row.topic))
+        && matches_list(&search.keys, row.key.as_ref())
+        && matches_list(&search.reason_names(), row.reason.as_ref())
         && search.headers.iter().all(|(name, value)| row.headers.get(name) == Some(value))
         && search.id_end.as_ref().is_none_or(|end| id.to_string().ends_with(end))
         && (!search.failed || (row.state == State::Dead || row.reason.is_some()) && !is_discarded(row))

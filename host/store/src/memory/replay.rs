@@ -16,7 +16,7 @@ impl OutboxReplay for MemoryStore {
             let row = table.rows.get(id)?;
             let has_record = |kind| table.cancellations.contains_key(&(*id, kind));
             let is_expired = row.expires_at.is_some_and(|at| at <= table.now())
-                || [Kind::Started, Kind::Spared, Kind::Copied].into_iter().any(has_record);
+                || [Kind::Started, Kind::PastMaxWait, Kind::CopiesCancelled].into_iter().any(has_record);
             Some(ReplayFacts { id: *id, seq: row.seq as i64, headers: Vec::from_iter(row.headers.clone()), is_expired })
         };
         Ok(ids.iter().filter_map(facts).collect())
@@ -29,18 +29,18 @@ impl OutboxReplay for MemoryStore {
     async fn requeue(&self, messages: &[Requeue]) -> Result<u64, StoreError> {
         let mut table = self.table();
         let (now, mut count) = (table.now(), 0);
-        for one in messages {
-            let Some(row) = table.rows.get_mut(&one.id).filter(|row| row.state == one.state) else { continue };
+        for message in messages {
+            let Some(row) = table.rows.get_mut(&message.id).filter(|row| row.state == message.state) else { continue };
             if row.state == State::Delivered {
                 row.checkpoint = None;
             }
-            if one.frees_dedup_key {
+            if message.frees_dedup_key {
                 row.dedup_key = None;
             }
             (row.state, row.attempts, row.lapses, row.lease_id) = (State::Pending, 0, 0, None);
             (row.delivered_at, row.dead_at) = (None, None);
             row.expires_at = row.expires_at.filter(|at| *at > now);
-            row.available_at = now + milliseconds(one.after);
+            row.available_at = now + milliseconds(message.after);
             count += 1;
         }
         drop(table);

@@ -1,4 +1,5 @@
-//! Implements [`Database`] for MySQL and MariaDB.
+//! Implements [`Database`] for MySQL and MariaDB. It runs the statements of the shared code in
+//! `database/`, and has the admin operations that work differently on each database.
 
 use std::time::Duration;
 
@@ -8,15 +9,15 @@ use uuid::Uuid;
 
 use super::MySql;
 use super::literal::{Literal, Sql, fill, list};
-use super::privileges::{self, PRIVILEGE_LACKING};
-use super::session::answer;
-use super::turns::{FirstWaiting, Locked, hex, unhex, update_keys};
+use super::privileges::{self, SERVER_ACCESS_DENIED};
+use super::session::server_error;
+use super::key_slots::{FirstWaiting, LockedMessage, hex, unhex, update_keys};
 use crate::admin::purge::Undeletable;
 use crate::database::{AnyRow, Database, Parameter, Query, Reader};
 use crate::key_updates::KeyUpdate;
 use crate::privileges::{Need, Object, Privileges};
-use crate::refusals::Refusals;
-use crate::row::{KeyRow, StatsRow, SummaryRow, milliseconds};
+use crate::refusals::RefusalLog;
+use crate::row::{KeySummaryRow, StatsRow, SummaryRow, milliseconds};
 use crate::statement::CommonStatements;
 use crate::{
     Finished, KEY_DEPTH_MAX, MessageFilter, NewCopy, Operation, Period, RecipientSearch, Requeue, Scanned, Search,
@@ -33,33 +34,33 @@ impl Database for MySql {
         self.payload_max.try_into().unwrap_or(i64::MAX)
     }
 
-    fn undeletable(&self) -> (&Undeletable, &Refusals) {
-        (&self.left, &self.refusals)
+    fn undeletable(&self) -> (&Undeletable, &RefusalLog) {
+        (&self.undeletable, &self.refusals)
     }
 
     async fn rows_for<T: AnyRow>(&self, reader: Reader, query: Query) -> Result<Vec<T>, StoreError> {
         match reader {
-            Reader::Claim => self.claims.rows(bound(query)).await,
-            Reader::Settle => self.settles.rows(bound(query)).await,
-            Reader::Attempt => self.checkpoints.rows(bound(query)).await,
-            Reader::Maintenance | Reader::Operator => self.people.rows(bound(query)).await,
+            Reader::Claim => self.claims.rows(to_sql(query)).await,
+            Reader::Settle => self.settles.rows(to_sql(query)).await,
+            Reader::Attempt => self.checkpoints.rows(to_sql(query)).await,
+            Reader::Maintenance | Reader::Operator => self.admin.rows(to_sql(query)).await,
         }
     }
 
     async fn execute(&self, query: Query) -> Result<u64, StoreError> {
-        self.people.change(bound(query)).await
+        self.admin.execute(to_sql(query)).await
     }
 
     async fn execute_for_attempt(&self, query: Query) -> Result<u64, StoreError> {
-        self.checkpoints.change(bound(query)).await
+        self.checkpoints.execute(to_sql(query)).await
     }
 
     async fn execute_if(&self, first: Query, then: Query) -> Result<bool, StoreError> {
-        let (first, then) = (bound(first), bound(then));
-        let written = self.people.transact(move |session| {
+        let (first, then) = (to_sql(first), to_sql(then));
+        let written = self.admin.transact(move |session| {
             Box::pin(async move {
                 session.require_writable();
-                let has_matched = session.change(first).await? > 0;
+                let has_matched = session.execute(first).await? > 0;
                 if has_matched {
                     session.queue(then);
                 }
@@ -79,6 +80,7 @@ impl Database for MySql {
         after: Option<MessageId>,
         limit: u32,
     ) -> Result<Vec<SummaryRow>, StoreError> {
+        // The index `ended` is ordered by phase, so it skips the delivered messages.
         let (index, phases) = match state {
             Some(State::Pending | State::Processing) => ("ended", list(["live"])),
             Some(state @ (State::Held | State::Dead)) => ("ended", list([state.as_str()])),
@@ -87,33 +89,33 @@ impl Database for MySql {
             Some(State::Delivered) | None => ("primary", list(["live", "held", "dead", "delivered"])),
         };
         let (state, after) = (state.map(State::as_str), after.map(|id| id.0));
-        self.people.rows(fill!(self.sql.list_messages, fill!(index), phases, state, topic, reason, after, limit)).await
+        self.admin.rows(fill!(self.sql.list_messages, fill!(index), phases, state, topic, reason, after, limit)).await
     }
 
     async fn stats_rows(&self, rows_max: Option<i64>) -> Result<Vec<StatsRow>, StoreError> {
-        self.count(rows_max).await
+        self.count_messages(rows_max).await
     }
 
     async fn waits_query(&self, rows_max: i64) -> Result<Query, StoreError> {
-        let sql = fill!(self.sql.topic_waits, self.undelivered(Some(rows_max)).await?.0).to_string().into();
+        let sql = fill!(self.sql.topic_waits, self.undelivered_query(Some(rows_max)).await?.0).to_string().into();
         Ok(Query { sql, parameters: Vec::new() })
     }
 
-    async fn key_rows(&self, keys: Query) -> Result<Vec<KeyRow>, StoreError> {
-        let keys = bound(keys);
-        let keys = self.people.run(move |session| {
+    async fn key_rows(&self, keys: Query) -> Result<Vec<KeySummaryRow>, StoreError> {
+        let keys = to_sql(keys);
+        let reading = self.admin.run(move |session| {
             Box::pin(async move {
-                let mut keys: Vec<KeyRow> = session.rows(keys).await?;
-                for one in &keys {
-                    let head = one.head.as_deref().and_then(unhex);
-                    session.queue(fill!(session.sql.key_depth, one.topic.0, one.key.0, head, KEY_DEPTH_MAX));
+                let mut keys: Vec<KeySummaryRow> = session.rows(keys).await?;
+                for row in &keys {
+                    let head = row.head.as_deref().and_then(unhex);
+                    session.queue(fill!(session.sql.key_depth, row.topic.0, row.key.0, head, KEY_DEPTH_MAX));
                 }
                 let depths: Vec<(i64,)> = session.send().await?;
                 keys.iter_mut().zip(depths).for_each(|(key, (depth,))| key.depth = depth);
                 Ok(keys)
             })
         });
-        keys.await
+        reading.await
     }
 
     async fn choose(
@@ -130,14 +132,14 @@ impl Database for MySql {
 
     async fn discard_ids(&self, ids: &[MessageId], states: &[State], limit: u32) -> Result<u64, StoreError> {
         let states = list(states.iter().map(|state| state.as_str()));
-        let applies = fill!("state in (?1) and not (state = 'dead' and reason <=> 'discarded')", states);
-        let ids = uuids(&self.choose_where(ids, applies, "id", limit).await?);
-        let discarded = self.people.transact(move |session| {
+        let is_discardable = fill!("state in (?1) and not (state = 'dead' and reason <=> 'discarded')", states);
+        let ids = uuids(&self.choose_where(ids, is_discardable, "id", limit).await?);
+        let discarded = self.admin.transact(move |session| {
             Box::pin(async move {
-                let locked: Vec<Locked> =
+                let locked: Vec<LockedMessage> =
                     session.rows(fill!(session.sql.lock_messages, ids, states, fill!(""))).await?;
-                session.queue(fill!(session.sql.discard, list(locked.iter().map(|one| one.id))));
-                update_keys(session, &[], &locked, |one| Some(KeyUpdate::discarded(hex(one.id)))).await?;
+                session.queue(fill!(session.sql.discard, list(locked.iter().map(|message| message.id))));
+                update_keys(session, &[], &locked, |message| Some(KeyUpdate::discarded(hex(message.id)))).await?;
                 Ok(locked.len() as u64)
             })
         });
@@ -146,14 +148,14 @@ impl Database for MySql {
 
     async fn purge_batch(&self, state: Finished, age: Duration, limit: i64, skip: i64) -> Result<u64, StoreError> {
         let state = if state == Finished::Dead { "dead" } else { "delivered" };
-        let purged = self.people.transact(move |session| {
+        let purged = self.admin.transact(move |session| {
             Box::pin(async move {
                 let sql = session.sql;
                 let ids: Vec<Uuid> =
                     session.column(fill!(sql.purgeable_ids, state, milliseconds(age), limit, skip)).await?;
                 let ids: Vec<Uuid> =
                     session.column(fill!(sql.lock_messages, list(ids), state, fill!("skip locked"))).await?;
-                session.change(fill!(sql.delete_messages, list(ids))).await
+                session.execute(fill!(sql.delete_messages, list(ids))).await
             })
         });
         purged.await
@@ -161,21 +163,22 @@ impl Database for MySql {
 
     async fn purge_replace_keys(&self, older_than: Duration, limit: u32) -> Result<u64, StoreError> {
         let age_ms = milliseconds(older_than);
-        let old: Vec<(Vec<u8>, Vec<u8>)> = self.people.rows(fill!(self.sql.old_replace_keys, age_ms, limit)).await?;
+        let old: Vec<(Vec<u8>, Vec<u8>)> = self.admin.rows(fill!(self.sql.old_replace_keys, age_ms, limit)).await?;
         let deletes: Vec<Sql> =
             old.iter().map(|(topic, key)| fill!(self.sql.purge_replace_keys, topic, key, age_ms)).collect();
-        // Each commits by itself, so that none holds a key while it waits for another.
-        let purged = self.people.run(move |session| {
+        // Each delete commits by itself, so that none holds a lock on one key while it waits for
+        // another. `do 0` does nothing, and only sends the queued statements.
+        let purged = self.admin.run(move |session| {
             session.require_writable();
             deletes.into_iter().for_each(|delete| session.queue(delete));
-            Box::pin(session.change(fill!("do 0")))
+            Box::pin(session.execute(fill!("do 0")))
         });
         purged.await
     }
 
-    async fn remove_cancelled(&self, ids: &[MessageId]) -> Result<u64, StoreError> {
+    async fn delete_cancelled(&self, ids: &[MessageId]) -> Result<u64, StoreError> {
         let ids = uuids(ids);
-        let removed = self.people.transact(move |session| {
+        let removed = self.admin.transact(move |session| {
             Box::pin(async move {
                 let locked: Vec<Uuid> = session.column(fill!(session.sql.delete_cancelled, ids)).await?;
                 session.queue(fill!(session.sql.delete_messages, list(&locked)));
@@ -185,27 +188,28 @@ impl Database for MySql {
         removed.await
     }
 
-    async fn release_held(&self, topic: &str, limit: u32) -> Result<u64, StoreError> {
+    async fn unhold_topic(&self, topic: &str, limit: u32) -> Result<u64, StoreError> {
         let topic = topic.to_owned();
-        let changed = self.people.transact(move |session| {
+        let changed = self.admin.transact(move |session| {
             Box::pin(async move {
                 let sql = session.sql;
                 let held: Vec<Uuid> = session.column(fill!(sql.lock_held_of_topic, topic, limit)).await?;
-                let freed = session.change(fill!(sql.unhold_messages, list(held))).await?;
-                // The keys are forgotten only when all held messages were found.
+                let freed = session.execute(fill!(sql.unhold_messages, list(held))).await?;
+                // More held messages may remain, and the keys are deleted only after the last one.
                 if freed == u64::from(limit) {
                     return Ok(freed);
                 }
                 let keys: Vec<Vec<u8>> = session.column(fill!(sql.lock_keys_of_topic, topic, limit)).await?;
                 let keys: Vec<FirstWaiting> = session.rows(fill!(sql.first_waiting, topic, list(keys))).await?;
-                let over = list(keys.iter().filter(|(_, _, held)| held.is_none()).map(|(key, ..)| key));
-                Ok(freed + session.change(fill!(sql.delete_keys, topic, over)).await?)
+                let unused_keys = list(keys.iter().filter(|(_, _, held)| held.is_none()).map(|(key, ..)| key));
+                Ok(freed + session.execute(fill!(sql.delete_keys, topic, unused_keys)).await?)
             })
         });
         changed.await
     }
 
-    /// `pause_topic.sql` ignores errors, and would cut the topic.
+    /// Rejects a topic that is too long, since `pause_topic.sql` ignores errors and would truncate
+    /// it.
     fn check_topic(&self, topic: &str) -> Result<(), StoreError> {
         match topic.len() {
             ..=1000 => Ok(()),
@@ -227,7 +231,7 @@ impl Database for MySql {
         let slot_now = |period: Period| {
             fill!("timestampdiff(second, '1970-01-01', utc_timestamp()) * 1000 div ?1", period.slot_ms())
         };
-        // Relays lock the rows in one order.
+        // All relays lock the rows in the same order, to avoid deadlocks.
         let mut tallies: Vec<&Tally> = tallies.iter().collect();
         tallies.sort_by_key(|tally| (&tally.topic, &tally.cause));
         let rows = Period::ALL.into_iter().flat_map(|period| {
@@ -240,18 +244,18 @@ impl Database for MySql {
             fill!("slot_ms = ?1 and slot <= ?2 - ?3", period.slot_ms(), slot_now(period), period.slots())
         };
         let add = fill!(self.sql.add_rollups, Sql::any(Period::ALL.into_iter().map(old)), list(rows));
-        if tallies.is_empty() { Ok(()) } else { self.people.change(add).await.map(drop) }
+        if tallies.is_empty() { Ok(()) } else { self.admin.execute(add).await.map(drop) }
     }
 
     async fn requeue_messages(&self, messages: &[Requeue]) -> Result<u64, StoreError> {
         // Rows are locked in the order of their IDs, like everywhere else.
         let mut messages = messages.to_vec();
-        messages.sort_by_key(|one| one.id);
-        let statement = |one: &Requeue| {
-            fill!(self.sql.requeue, one.id.0, one.state.as_str(), one.frees_dedup_key, milliseconds(one.after))
+        messages.sort_by_key(|message| message.id);
+        let statement = |message: &Requeue| {
+            fill!(self.sql.requeue, message.id.0, message.state.as_str(), message.frees_dedup_key, milliseconds(message.after))
         };
         let statements = messages.iter().map(statement).collect();
-        self.change_all(statements).await
+        self.execute_all(statements).await
     }
 
     async fn write_copies(&self, copies: &[NewCopy]) -> Result<u64, StoreError> {
@@ -260,7 +264,7 @@ impl Database for MySql {
             fill!(self.sql.insert_replay_copies, copy.id.0, copy.original.0, copy.topic, copy.key, headers, after_ms)
         };
         let statements = copies.iter().map(statement).collect();
-        self.change_all(statements).await
+        self.execute_all(statements).await
     }
 
     fn privileges(&self) -> Option<&Privileges> {
@@ -271,14 +275,14 @@ impl Database for MySql {
         let Object::Table { name, column } = need.object else { return Ok(None) };
         let table = self.privileges.table.in_mysql(&self.privileges.name(name));
         let privileges = need.privileges;
-        self.people.run(move |session| Box::pin(privileges::role_that_lacks(session, privileges, table, column))).await
+        self.admin.run(move |session| Box::pin(privileges::role_that_lacks(session, privileges, table, column))).await
     }
 
     async fn snapshot_holder(&self) -> Result<Option<SnapshotHolder>, StoreError> {
-        let holder = self.people.run(|session| {
+        let holder = self.admin.run(|session| {
             Box::pin(async move {
                 match session.rows(fill!(session.sql.oldest_snapshot)).await {
-                    Err(error) if answer(&error).is_some_and(|answer| answer.number() == PRIVILEGE_LACKING) => Ok(None),
+                    Err(error) if server_error(&error).is_some_and(|error| error.number() == SERVER_ACCESS_DENIED) => Ok(None),
                     holders => Ok(holders?.pop()),
                 }
             })
@@ -297,16 +301,17 @@ impl MySql {
         limit: u32,
     ) -> Result<Vec<MessageId>, StoreError> {
         let chosen =
-            self.people.rows(fill!(self.sql.choose_for_action, uuids(ids), condition, fill!(order), limit)).await?;
+            self.admin.rows(fill!(self.sql.choose_for_action, uuids(ids), condition, fill!(order), limit)).await?;
         Ok(chosen.into_iter().map(|(id,)| MessageId(id)).collect())
     }
 
     /// Runs the statements in one transaction, and returns how many rows they matched.
-    async fn change_all(&self, statements: Vec<Sql>) -> Result<u64, StoreError> {
-        let changed = self.people.transact(move |session| {
+    async fn execute_all(&self, statements: Vec<Sql>) -> Result<u64, StoreError> {
+        let changed = self.admin.transact(move |session| {
             Box::pin(async move {
                 statements.into_iter().for_each(|statement| session.queue(statement));
-                session.change(fill!("do 1")).await
+                // This statement does nothing, and only sends the queued ones.
+                session.execute(fill!("do 1")).await
             })
         });
         changed.await
@@ -325,7 +330,8 @@ impl Literal for Parameter {
     }
 }
 
-fn bound(Query { sql, parameters }: Query) -> Sql {
+/// Writes a query's parameters into its SQL.
+fn to_sql(Query { sql, parameters }: Query) -> Sql {
     Sql::new(&sql, &Vec::from_iter(parameters.iter().map(|value| value as &dyn Literal)))
 }
 

@@ -1,4 +1,5 @@
-//! Claims in two round trips: one locks and reads due messages, the other leases them and commits.
+//! Claims messages in two round trips. The first locks and reads the due messages, and the second
+//! leases them and commits.
 
 use async_trait::async_trait;
 use outboxd_core::due_bounds::Starts;
@@ -9,34 +10,35 @@ use uuid::Uuid;
 
 use super::MySql;
 use super::literal::{fill, list};
-use super::session::{Session, answer};
-use super::turns::{Promoted, arrange_lanes, due_with_keys, has_slot, start};
-use crate::claiming::{ClaimState, Claims, Taken, by_kind};
+use super::session::{Session, server_error};
+use super::key_slots::{Promoted, arrange_lanes, due_with_keys, from_position, has_slot};
+use crate::claiming::{ClaimState, ClaimOperations, ClaimedMessage, split_by_key_limits};
 use crate::delivery::Successors;
 use crate::error::mysql_error;
 use crate::lookahead::Edge;
-use crate::row::{ClaimRow, milliseconds, of_lanes};
-use crate::turns::{ArrangeMode, window};
+use crate::row::{ClaimRow, milliseconds, finish_claims};
+use crate::key_slots::{ArrangeMode, window_size};
 use crate::{ClaimTerms, StoreError};
 
 #[async_trait]
-impl Claims for MySql {
-    async fn take(&self, lanes: &[Lane], claim: ClaimTerms, starts: &Starts) -> Result<Vec<Taken>, StoreError> {
-        let terms = Terms { lease_id: Uuid::new_v4(), claim, payload_max: self.payload_max };
-        let (asked, starts, silence_max) = (lanes.to_vec(), starts.clone(), claim.lease.min(self.silence_max));
+impl ClaimOperations for MySql {
+    async fn lease_due(&self, lanes: &[Lane], claim: ClaimTerms, starts: &Starts) -> Result<Vec<ClaimedMessage>, StoreError> {
+        let terms = LeaseTerms { lease_id: Uuid::new_v4(), claim, payload_max: self.payload_max };
+        let (owned_lanes, starts, idle_timeout) = (lanes.to_vec(), starts.clone(), claim.lease.min(self.idle_timeout));
         let claims = self.claims.run(move |session| {
             Box::pin(async move {
-                session.begin(silence_max);
-                let claims = terms.lock(session, &asked, &starts).await?;
+                session.begin(idle_timeout);
+                let claims = terms.lock(session, &owned_lanes, &starts).await?;
                 terms.lease(session, &claims);
                 session.commit();
-                match refusal(session).await? {
+                match send_and_catch_rejection(session).await? {
                     None => Ok(claims),
+                    // The database has rejected at least one of the messages.
                     Some(_) => terms.lease_each(session, claims).await,
                 }
             })
         });
-        Ok(of_lanes(claims.await?, lanes, self.payload_max))
+        Ok(finish_claims(claims.await?, lanes, self.payload_max))
     }
 
     async fn arrange(&self, lanes: &[Lane], mode: ArrangeMode, pick: Pick, starts: &Starts) -> Result<u64, StoreError> {
@@ -48,7 +50,7 @@ impl Claims for MySql {
     }
 
     async fn window_start(&self, topic: &str, start: Position, edge: Edge) -> Result<Option<Position>, StoreError> {
-        let ((direction, offset), start) = (edge.order(), self::start(&self.sql, start));
+        let ((direction, offset), start) = (edge.order(), from_position(&self.sql, start));
         let mut found: Vec<(i64, Uuid)> =
             self.claims.rows(fill!(self.sql.window_start, topic, start, offset, fill!(direction))).await?;
         Ok(found.pop().map(|(due_us, id)| Position { due_us, id: MessageId(id) }))
@@ -59,22 +61,23 @@ impl Claims for MySql {
     }
 }
 
-/// Queues the leases of the successors among the `promoted` messages, and returns them.
+/// Claims a settle's successors, which are among the `promoted` messages that have just been given
+/// their key's slot. It only queues their leases, which the caller sends with its commit.
 pub(super) async fn claim_successors(
     session: &mut Session<'_>,
     successors: &Successors,
     promoted: &Promoted,
     payload_max: u64,
-) -> sqlx::Result<Vec<Taken>> {
+) -> sqlx::Result<Vec<ClaimedMessage>> {
     let claim = ClaimTerms { lease: successors.lease, lapses_max: 0, pick: Pick::FirstAttempts };
-    let terms = Terms { lease_id: successors.lease_id.0, claim, payload_max };
+    let terms = LeaseTerms { lease_id: successors.lease_id.0, claim, payload_max };
     let sql = session.sql;
     let columns = fill!(sql.claimed_columns, terms.lease_id, payload_max);
-    let of_lane = |lane: &Lane| {
+    let read_lane = |lane: &Lane| {
         let ids = promoted.get(lane.topic.as_bytes()).filter(|ids| !ids.is_empty())?;
         Some(fill!(sql.claim_by_key, columns, lane.topic, list(ids), claim.lapses_max, has_slot(sql, lane)))
     };
-    let reads = Vec::from_iter(successors.lanes.iter().filter_map(of_lane));
+    let reads = Vec::from_iter(successors.lanes.iter().filter_map(read_lane));
     if reads.is_empty() {
         return Ok(Vec::new());
     }
@@ -82,58 +85,61 @@ pub(super) async fn claim_successors(
     let rows: Vec<ClaimRow> = session.send().await?;
     let claims = Vec::from_iter(rows.into_iter().filter(ClaimRow::is_first_attempt).filter_map(|row| row.read().ok()));
     terms.lease(session, &claims);
-    Ok(of_lanes(claims, &successors.lanes, payload_max))
+    Ok(finish_claims(claims, &successors.lanes, payload_max))
 }
 
 /// The values that all messages of a claim share.
 #[derive(Clone, Copy)]
-struct Terms {
+struct LeaseTerms {
     lease_id: Uuid,
     claim: ClaimTerms,
     payload_max: u64,
 }
 
-impl Terms {
+impl LeaseTerms {
     /// Locks the messages that may start.
-    async fn lock(self, session: &mut Session<'_>, lanes: &[Lane], starts: &Starts) -> sqlx::Result<Vec<Taken>> {
-        let (sql, (plain, by_key)) = (session.sql, by_kind(lanes));
+    async fn lock(self, session: &mut Session<'_>, lanes: &[Lane], starts: &Starts) -> sqlx::Result<Vec<ClaimedMessage>> {
+        let (sql, (plain, by_key)) = (session.sql, split_by_key_limits(lanes));
         let columns = fill!(sql.claimed_columns, self.lease_id, self.payload_max);
         let ClaimTerms { lapses_max, pick, .. } = self.claim;
         let mut rows: Vec<ClaimRow> = Vec::new();
         for lane in &by_key {
             let due =
-                due_with_keys(session, lane, window(&by_key, ArrangeMode::Idle), lapses_max, pick, starts).await?;
-            let ids: Vec<Uuid> = due.iter().filter(|one| one.has_turn).map(|one| one.id).collect();
-            // Another relay may be claiming the first ones.
-            let (mut rest, full) = (&ids[..], rows.len() + lane.slots as usize);
-            while rows.len() < full && !rest.is_empty() {
-                let (next, later) = rest.split_at(rest.len().min(full - rows.len()));
+                due_with_keys(session, lane, window_size(&by_key, ArrangeMode::Idle), lapses_max, pick, starts).await?;
+            let ids: Vec<Uuid> = due.iter().filter(|message| message.has_turn).map(|message| message.id).collect();
+            // Another relay may have locked some of these messages, so continue with the next ones
+            // until the lane is full.
+            let (mut remaining, rows_max) = (&ids[..], rows.len() + lane.slots as usize);
+            while rows.len() < rows_max && !remaining.is_empty() {
+                let (next, later) = remaining.split_at(remaining.len().min(rows_max - rows.len()));
                 let lock = fill!(sql.claim_by_key, columns, lane.topic, list(next), lapses_max, has_slot(sql, lane));
                 rows.extend(session.rows(lock).await?);
-                rest = later;
+                remaining = later;
             }
         }
         for lane in plain {
-            let (only_first, start) = (self.claim.only_first(), start(sql, starts.of(&lane.topic)));
+            let (only_first, start) = (self.claim.only_first(), from_position(sql, starts.of(&lane.topic)));
             session.queue(fill!(sql.claim, columns, lane.topic, lane.slots, lapses_max, only_first, start));
         }
         rows.extend(session.send().await?);
         rows.into_iter().map(|row| row.read().map_err(sqlx::Error::decode)).collect()
     }
 
-    fn lease(self, session: &mut Session<'_>, claims: &[Taken]) {
+    /// Queues the statement that leases these messages.
+    fn lease(self, session: &mut Session<'_>, claims: &[ClaimedMessage]) {
         if !claims.is_empty() {
             let ids = list(claims.iter().map(|(claim, _)| claim.message.id.0));
             session.queue(fill!(session.sql.lease, ids, self.lease_id, milliseconds(self.claim.lease)));
         }
     }
 
-    /// Leases messages one by one, and sets aside those that an application's constraint or trigger rejects.
-    async fn lease_each(self, session: &mut Session<'_>, claims: Vec<Taken>) -> sqlx::Result<Vec<Taken>> {
+    /// Leases messages one by one, and quarantines those that an application's constraint or
+    /// trigger rejects.
+    async fn lease_each(self, session: &mut Session<'_>, claims: Vec<ClaimedMessage>) -> sqlx::Result<Vec<ClaimedMessage>> {
         let (mut leased, mut refused) = (Vec::new(), Vec::new());
         for claim in claims {
             self.lease(session, std::slice::from_ref(&claim));
-            match refusal(session).await? {
+            match send_and_catch_rejection(session).await? {
                 None => leased.push(claim),
                 Some(error) => refused.push((claim.0.message, error)),
             }
@@ -142,10 +148,11 @@ impl Terms {
             warn!("a message of topic {:?} cannot be claimed and is set aside: {error}", message.topic);
         }
         for (message, error) in refused {
+            // If no message of the topic could be leased, this one is not the cause.
             let is_at_fault = leased.iter().any(|(claim, _)| claim.message.topic == message.topic);
             session.queue(fill!(session.sql.quarantine_unclaimable, message.id.0, error, is_at_fault));
-            // A message that cannot even be set aside stays due.
-            refusal(session).await?;
+            // A message that can't even be quarantined stays due.
+            send_and_catch_rejection(session).await?;
         }
         session.commit();
         Ok(leased)
@@ -153,9 +160,9 @@ impl Terms {
 }
 
 /// Sends the queued statements. If a row is rejected, this returns the error and leaves the transaction open.
-async fn refusal(session: &mut Session<'_>) -> sqlx::Result<Option<String>> {
+async fn send_and_catch_rejection(session: &mut Session<'_>) -> sqlx::Result<Option<String>> {
     let Err(error) = session.send::<()>().await else { return Ok(None) };
-    match answer(&error).map(mysql_error) {
+    match server_error(&error).map(mysql_error) {
         Some(StoreError::Refused(refusal)) => Ok(Some(refusal)),
         _ => Err(error),
     }

@@ -1,4 +1,4 @@
-//! The groups of connections to MySQL or MariaDB.
+//! Defines the [`MySql`] store, and the groups of connections that run its statements.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -8,59 +8,63 @@ use sqlx::mysql::{MySqlConnection, MySqlRow};
 use super::Statements;
 use super::driver::{MySqlConnector, connector};
 use super::literal::{Sql, fill};
-use super::session::{Readable, SILENCE_S_MAX, Session, answer, whole_seconds};
-use super::wake::Probe;
+use super::session::{Readable, IDLE_TIMEOUT_S, Session, server_error, whole_seconds};
+use super::wake::NewMessagePoll;
 use crate::admin::purge::Undeletable;
 use crate::claiming::ClaimState;
 use crate::connections::{Connections, Opener, SETTLE_LOCK_TIMEOUT};
 use crate::effects::BinaryGate;
 use crate::error::mysql_error;
 use crate::job::{Output, Work};
-use crate::refusals::Refusals;
+use crate::refusals::RefusalLog;
 use crate::row::milliseconds;
 use crate::servers::admission::Class;
 use crate::servers::poll::Member;
 use crate::statement::Names;
 use crate::wake::Signal;
-use crate::way::Way;
+use crate::connection_health::ConnectionHealth;
 use crate::{Notify, OnDelivered, Privileges, StoreError, StoreOptions};
 
-/// The pause before another try of a transaction that met a lock or lost a deadlock.
-const RETRY_PAUSE: Duration = Duration::from_millis(5);
+/// The delay before retrying a transaction that timed out on a lock or lost a deadlock.
+const RETRY_DELAY: Duration = Duration::from_millis(5);
 
-/// The outbox in MySQL or MariaDB. Groups of connections keep slow claims, checkpoints and people's commands from
-/// delaying settles and renewals.
+/// An outbox in MySQL or MariaDB.
+///
+/// Each kind of work has its own group of connections, so that slow claims, handlers' checkpoints
+/// and operators' commands can't delay settles and lease renewals.
 pub(crate) struct MySql {
     pub(super) sql: Arc<Statements>,
     pub(super) privileges: Privileges,
     pub(super) claims: Arc<Group>,
+    /// For polls that need a longer statement timeout than claims have.
     pub(super) long_sweeps: Group,
     pub(super) settles: Group,
     pub(super) checkpoints: Group,
-    pub(super) people: Group,
-    /// The longest silence within a transaction.
-    pub(super) silence_max: Duration,
+    pub(super) admin: Group,
+    /// How long a transaction may be idle before the server closes its connection.
+    pub(super) idle_timeout: Duration,
     pub(super) payload_max: u64,
     pub(super) on_delivered: OnDelivered,
     pub(super) signal: Arc<Signal>,
-    pub(super) probe: Option<Probe>,
-    /// Its place in a batched poll, if it is one of many outboxes.
+    pub(super) new_message_poll: Option<NewMessagePoll>,
+    /// The outbox's membership in the batched poll, if the process has many outboxes.
     pub(super) member: Option<Arc<Member>>,
-    pub(super) refusals: Refusals,
-    pub(super) left: Undeletable,
+    pub(super) refusals: RefusalLog,
+    pub(super) undeletable: Undeletable,
     pub(super) claim_state: ClaimState,
     pub(super) binary_gate: BinaryGate,
 }
 
 impl MySql {
-    /// Opens no connection yet: each statement connects if it must.
+    /// Creates the store without connecting. Connections are opened when statements need them.
     pub(crate) fn connect(options: &StoreOptions) -> Result<Self, StoreError> {
         let (sql, connector) = (Arc::new(Statements::new(&Names::mysql(&options.table))), connector(options)?);
-        let way = Way::to_server(options.connection_age_max, Instant::now());
-        let group = |options: &StoreOptions, _: Class| Group::new(options, connector.clone(), &sql, &way);
+        let health = ConnectionHealth::for_server(options.connection_age_max, Instant::now());
+        let group = |options: &StoreOptions, _: Class| Group::new(options, connector.clone(), &sql, &health);
         Ok(Self::assemble(options, sql.clone(), None, group))
     }
 
+    /// Builds the store. `group` creates the connections for each class of work.
     pub(super) fn assemble(
         options: &StoreOptions,
         sql: Arc<Statements>,
@@ -78,16 +82,16 @@ impl MySql {
             settles: group(&settles, Class::Settle),
             checkpoints: group(options, Class::Checkpoint),
             privileges: Privileges::mysql(options),
-            people: group(options, Class::Admin),
+            admin: group(options, Class::Admin),
             sql,
-            silence_max: options.statement_timeout,
+            idle_timeout: options.statement_timeout,
             payload_max: options.payload_max,
             on_delivered: options.on_delivered,
             signal: member.as_ref().map(|member| member.signal.clone()).unwrap_or_default(),
-            probe: (options.notify == Notify::Listen).then(Probe::default),
+            new_message_poll: (options.notify == Notify::Listen).then(NewMessagePoll::default),
             member,
-            refusals: Refusals::default(),
-            left: Undeletable::default(),
+            refusals: RefusalLog::default(),
+            undeletable: Undeletable::default(),
             claim_state: Default::default(),
             binary_gate: BinaryGate::default(),
         }
@@ -106,21 +110,21 @@ pub(super) struct Group {
 }
 
 impl Group {
-    fn new(options: &StoreOptions, connector: MySqlConnector, sql: &Arc<Statements>, way: &Way) -> Self {
+    fn new(options: &StoreOptions, connector: MySqlConnector, sql: &Arc<Statements>, health: &ConnectionHealth) -> Self {
         let StoreOptions { statement_timeout, lock_timeout, connections_max, .. } = *options;
-        let shared = (connector, sql.clone(), settings(sql, statement_timeout, lock_timeout));
+        let captured = (connector, sql.clone(), settings(sql, statement_timeout, lock_timeout));
         let open: Opener<MySqlConnection> = Box::new(move || {
-            let (connector, sql, settings) = shared.clone();
+            let (connector, sql, settings) = captured.clone();
             Box::pin(async move {
                 let mut connection = connector.open().await?.connection;
-                Session::new(&mut connection, &sql).change(settings).await?;
+                Session::new(&mut connection, &sql).execute(settings).await?;
                 Ok(connection)
             })
         });
-        Group::over(Connections::new(open, way.clone(), connections_max, options.give_up_after()), options, sql)
+        Group::with_connections(Connections::new(open, health.clone(), connections_max, options.client_timeout()), options, sql)
     }
 
-    pub(super) fn over(
+    pub(super) fn with_connections(
         connections: Connections<MySqlConnection>,
         options: &StoreOptions,
         sql: &Arc<Statements>,
@@ -141,30 +145,32 @@ impl Group {
 
     async fn run_job(&self, mut work: RepeatableJob) -> Result<Output, StoreError> {
         let (sql, lock_timeout) = (self.sql.clone(), self.lock_timeout);
-        let tried = self.connections.run(move |connection| {
+        // An outer error closes the connection. An inner one, after a rollback, keeps it open.
+        let running = self.connections.run(move |connection| {
             Box::pin(async move {
                 let (mut session, started) = (Session::new(connection, &sql), Instant::now());
                 loop {
-                    let done = match work(&mut session).await {
-                        Ok(done) => session.send_raw().await.map(|_| done),
+                    let result = match work(&mut session).await {
+                        Ok(output) => session.send_raw().await.map(|_| output),
                         failed => failed,
                     };
-                    let said = done.as_ref().err().and_then(answer).map(mysql_error);
-                    let Some(error @ (StoreError::Locked(_) | StoreError::Refused(_))) = said else {
-                        return done.map(Ok);
+                    let store_error = result.as_ref().err().and_then(server_error).map(mysql_error);
+                    let Some(error @ (StoreError::Locked(_) | StoreError::Refused(_))) = store_error else {
+                        return result.map(Ok);
                     };
-                    // A closed connection would free its locks too late for the next try.
+                    // Roll back explicitly, since closing the connection would free its locks too
+                    // late for the next try.
                     if session.roll_back().await.is_err() {
-                        return done.map(Ok);
+                        return result.map(Ok);
                     }
                     if matches!(error, StoreError::Refused(_)) || started.elapsed() >= lock_timeout {
                         return Ok(Err(error));
                     }
-                    tokio::time::sleep(RETRY_PAUSE).await;
+                    tokio::time::sleep(RETRY_DELAY).await;
                 }
             })
         });
-        tried.await?
+        running.await?
     }
 
     /// Runs `work` as one transaction.
@@ -173,13 +179,13 @@ impl Group {
         T: Send + 'static,
         F: for<'s, 'c> FnOnce(&'s mut Session<'c>) -> Work<'s, T> + Clone + Send + 'static,
     {
-        let silence_max = self.statement_timeout;
+        let idle_timeout = self.statement_timeout;
         self.run(move |session| {
             Box::pin(async move {
-                session.begin(silence_max);
-                let done = work(session).await?;
+                session.begin(idle_timeout);
+                let result = work(session).await?;
                 session.commit();
-                Ok(done)
+                Ok(result)
             })
         })
         .await
@@ -198,16 +204,16 @@ impl Group {
     }
 
     /// Runs a statement on a writable server and returns how many rows it matched.
-    pub(super) async fn change(&self, statement: Sql) -> Result<u64, StoreError> {
+    pub(super) async fn execute(&self, statement: Sql) -> Result<u64, StoreError> {
         self.run(move |session| {
             session.require_writable();
-            Box::pin(session.change(statement))
+            Box::pin(session.execute(statement))
         })
         .await
     }
 }
 
-/// The statements that set a session up.
+/// Returns the SQL that applies a session's settings.
 pub(super) fn settings(sql: &Statements, statement_timeout: Duration, lock_timeout: Duration) -> Sql {
     let (statement_s, lock_s) = (whole_seconds(statement_timeout), whole_seconds(lock_timeout));
     fill!(
@@ -215,6 +221,6 @@ pub(super) fn settings(sql: &Statements, statement_timeout: Duration, lock_timeo
         milliseconds(statement_timeout).clamp(1, i32::MAX.into()),
         statement_s,
         lock_s,
-        SILENCE_S_MAX
+        IDLE_TIMEOUT_S
     )
 }

@@ -1,4 +1,8 @@
-//! Counts messages without reading all of a large table.
+//! Counts each topic's messages by state, without reading all of a large table.
+//!
+//! A topic's undelivered messages are in one of three *phases*: live (pending or processing), held
+//! or dead. Small phases are counted exactly. Large ones are estimated from a sample (`sample.rs`),
+//! and so are the delivered messages if there are many.
 
 use super::MySql;
 use super::literal::{Sql, fill};
@@ -6,7 +10,8 @@ use super::sample::{COUNTED_MAX, sample};
 use crate::StoreError;
 use crate::row::StatsRow;
 
-/// The rows that are read from each range of a phase whose count is estimated. They supply its oldest message and its last error.
+/// How many due and how many future rows are read from a large phase. They supply its oldest
+/// message and its last error, which a sample would miss.
 const ESTIMATED_ROWS: i64 = 2000;
 
 /// A topic's live, held or dead messages.
@@ -16,39 +21,42 @@ pub(super) struct Phase {
 }
 
 impl MySql {
-    pub(super) async fn count(&self, rows_max: Option<i64>) -> Result<Vec<StatsRow>, StoreError> {
-        let (undelivered, large) = self.undelivered(rows_max).await?;
-        let (delivered, first_delivered, first, last): (i64, i64, i64, i64) =
-            self.people.rows(fill!(self.sql.sample_bounds, COUNTED_MAX)).await?.pop().unwrap_or_default();
-        let has_many = delivered == COUNTED_MAX;
-        let (sampled, step) = match (has_many, large.is_empty()) {
+    /// Counts the messages, and estimates the phases that have more than `rows_max`.
+    pub(super) async fn count_messages(&self, rows_max: Option<i64>) -> Result<Vec<StatsRow>, StoreError> {
+        let (undelivered, large) = self.undelivered_query(rows_max).await?;
+        let (delivered, first_delivered_seq, first_seq, last_seq): (i64, i64, i64, i64) =
+            self.admin.rows(fill!(self.sql.sample_bounds, COUNTED_MAX)).await?.pop().unwrap_or_default();
+        let has_many_delivered = delivered == COUNTED_MAX;
+        let (in_sample, scale) = match (has_many_delivered, large.is_empty()) {
             (false, true) => (fill!("false"), 1),
-            (true, true) => sample(first_delivered, last),
-            (_, false) => sample(first, last),
+            (true, true) => sample(first_delivered_seq, last_seq),
+            (_, false) => sample(first_seq, last_seq),
         };
         let is_large = Sql::any(large.iter().map(Phase::condition));
-        let stats = fill!(self.sql.stats, COUNTED_MAX, sampled, step, undelivered, has_many, is_large);
-        let mut rows: Vec<StatsRow> = self.people.rows(stats).await?;
+        let stats = fill!(self.sql.stats, COUNTED_MAX, in_sample, scale, undelivered, has_many_delivered, is_large);
+        let mut rows: Vec<StatsRow> = self.admin.rows(stats).await?;
         for phase in &large {
             let row = rows.iter_mut().find(|row| row.topic.0.as_bytes() == phase.topic);
-            row.into_iter().for_each(|row| phase.raise(row, rows_max.unwrap_or(0)));
+            row.into_iter().for_each(|row| phase.raise_estimate(row, rows_max.unwrap_or(0)));
         }
         Ok(rows)
     }
 
-    /// Returns a query of the undelivered messages. It reads only a part of the phases that have more than `rows_max`, and
-    /// those are returned too.
-    pub(super) async fn undelivered(&self, rows_max: Option<i64>) -> Result<(Sql, Vec<Phase>), StoreError> {
+    /// Returns a query that selects the undelivered messages, and the phases that have more than
+    /// `rows_max` messages. The query reads only a part of those large phases.
+    pub(super) async fn undelivered_query(&self, rows_max: Option<i64>) -> Result<(Sql, Vec<Phase>), StoreError> {
         let phases: Vec<(Vec<u8>, Vec<u8>, bool)> = match rows_max {
-            Some(rows_max) => self.people.rows(fill!(self.sql.topic_phases, rows_max)).await?,
+            Some(rows_max) => self.admin.rows(fill!(self.sql.topic_phases, rows_max)).await?,
             None => Vec::new(),
         };
         let of_size = |is_large: bool| {
-            let phases = phases.iter().filter(move |phase| phase.2 == is_large);
+            let phases = phases.iter().filter(move |(_, _, has_many)| *has_many == is_large);
             phases.map(|(topic, name, _)| Phase { topic: topic.clone(), name: name.clone() })
         };
-        // The server fetches every column that a statement names, even in a branch that isn't taken.
-        let undelivered = match self.people.rows(fill!(self.sql.has_few_undelivered)).await?[..] {
+        // Histories are read only if there are few messages. The column must be left out of the
+        // statement, since the server fetches every column that it names, even in a branch that
+        // isn't taken.
+        let undelivered = match self.admin.rows(fill!(self.sql.has_few_undelivered)).await?[..] {
             [(true,)] => self.sql.undelivered_rows.clone(),
             _ => self.sql.undelivered_rows.with([("last_history_entry", "null".into())]),
         };
@@ -58,14 +66,14 @@ impl MySql {
             return Ok((select("ended", fill!("m.phase in ('live', 'held', 'dead')")), large));
         }
         let ranges = large.iter().flat_map(|phase| {
-            ["<=", ">"].map(|due| fill!("?1 and m.available_at ?2 utc_timestamp(6)", phase.condition(), fill!(due)))
+            ["<=", ">"].map(|operator| fill!("?1 and m.available_at ?2 utc_timestamp(6)", phase.condition(), fill!(operator)))
         });
-        let add = |all: Sql, range| {
+        let add_range = |all: Sql, range| {
             let order = fill!("order by m.topic, m.phase, m.available_at");
             fill!("?1 union all (?2 ?3 limit ?4)", all, select("due", range), order, ESTIMATED_ROWS)
         };
         let small = Sql::any(of_size(false).map(|phase| phase.condition()));
-        Ok((ranges.fold(select("due", small), add), large))
+        Ok((ranges.fold(select("due", small), add_range), large))
     }
 }
 
@@ -74,14 +82,15 @@ impl Phase {
         fill!("m.topic = ?1 and m.phase = ?2", self.topic, self.name)
     }
 
-    /// Raises an estimate to the number of messages that the index is known to have.
-    fn raise(&self, row: &mut StatsRow, least: i64) {
+    /// Raises the estimate for this phase to `minimum`, the number of messages that it is known to
+    /// have.
+    fn raise_estimate(&self, row: &mut StatsRow, minimum: i64) {
         match &self.name[..] {
-            b"live" => row.pending = row.pending.max(least),
-            b"held" => row.held = row.held.max(least),
-            _ if (1..least).contains(&row.dead) => {
-                row.discarded = row.discarded * least / row.dead;
-                row.dead = least;
+            b"live" => row.pending = row.pending.max(minimum),
+            b"held" => row.held = row.held.max(minimum),
+            _ if (1..minimum).contains(&row.dead) => {
+                row.discarded = row.discarded * minimum / row.dead;
+                row.dead = minimum;
             }
             _ => {}
         }

@@ -1,4 +1,5 @@
-//! Examines a MySQL or MariaDB on one connection, which is set up as relays set theirs.
+//! The checks of `outboxd doctor` for MySQL and MariaDB. They run on one connection, which has the
+//! same settings as a relay's.
 
 use std::time::{Duration, SystemTime};
 
@@ -8,21 +9,24 @@ use super::Statements;
 use super::connect::settings;
 use super::driver::connector;
 use super::literal::fill;
-use super::privileges::PRIVILEGE_LACKING;
+use super::privileges::SERVER_ACCESS_DENIED;
 use super::procedures;
 use super::repair::compare;
-use super::server::server;
-use super::session::{Session, answer};
-use crate::doctor::{Finding, Verdict, clock, compared};
-use crate::error::within;
+use super::server::check_server;
+use super::session::{Session, server_error};
+use crate::doctor::{Finding, Verdict, clock, comparison_findings};
+use crate::error::with_timeout;
 use crate::from_row::from_row;
 use crate::statement::Names;
 use crate::{SnapshotHolder, StoreError, StoreOptions};
 
 from_row! {
+    /// The row of `doctor_server.sql`.
     struct Server {
         read_only: bool,
+        /// Whether each commit is flushed to disk.
         flushes: bool,
+        /// Whether the binary log is on, but isn't synced at each commit.
         binlog_lags: bool,
         logs_statements: bool,
         logs_mixed: bool,
@@ -33,36 +37,39 @@ from_row! {
 
 pub(crate) async fn examine(options: &StoreOptions, snapshot_max: Duration) -> Vec<Finding> {
     let mut findings = Vec::new();
-    let at_most = options.give_up_after().max(Duration::from_secs(10));
-    if let Err(error) = within(at_most, look(options, snapshot_max, &mut findings)).await {
-        let advice = match findings.is_empty() {
-            true => "check the server, the URL, and its user and password",
-            false => "the remaining checks were skipped",
+    let at_most = options.client_timeout().max(Duration::from_secs(10));
+    if let Err(error) = with_timeout(at_most, run_checks(options, snapshot_max, &mut findings)).await {
+        let advice = if findings.is_empty() {
+            "check the server, the URL, and its user and password"
+        } else {
+            "the remaining checks were skipped"
         };
         findings.push(Finding::fail("database", error.to_string(), advice));
     }
     findings
 }
 
-async fn look(options: &StoreOptions, snapshot_max: Duration, findings: &mut Vec<Finding>) -> Result<(), StoreError> {
+/// Adds the findings of all checks. After an error, `findings` keeps those that were made before
+/// it.
+async fn run_checks(options: &StoreOptions, snapshot_max: Duration, findings: &mut Vec<Finding>) -> Result<(), StoreError> {
     let sql = Statements::new(&Names::mysql(&options.table));
     let mut connection = connector(options)?.open().await?.connection;
     let session = &mut Session::new(&mut connection, &sql);
-    findings.push(Finding::ok("database", server(session).await?));
+    findings.push(Finding::ok("database", check_server(session).await?));
     session.queue(settings(&sql, options.statement_timeout, options.lock_timeout));
-    let asked = SystemTime::now();
+    let sent_at = SystemTime::now();
     let server: Server = session.row(fill!(sql.doctor_server)).await?;
-    findings.push(clock(server.now_ms, asked, SystemTime::now()));
+    findings.push(clock(server.now_ms, sent_at, SystemTime::now()));
     findings.extend([server.durability(), server.writable(), server.packets(options.payload_max)]);
-    let mut compared = compared(compare(session, &options.table).await);
-    let is_there = compared[0].verdict != Verdict::Fail;
+    let mut compared = comparison_findings(compare(session, &options.table).await);
+    let is_schema_usable = compared[0].verdict != Verdict::Fail;
     findings.append(&mut compared);
-    if is_there {
+    if is_schema_usable {
         let procedures = procedures::examine(session, &options.table).await;
         findings.push(procedures.unwrap_or_else(|error| Finding::unknown("procedures", &error)));
     }
     findings.push(snapshot(session, snapshot_max).await.unwrap_or_else(|error| Finding::unknown("snapshot", &error)));
-    // An error while closing changes nothing: all answers are there.
+    // The findings are complete, so an error while closing is ignored.
     let _ = connection.close().await;
     Ok(())
 }
@@ -96,33 +103,32 @@ impl Server {
         }
     }
 
-    /// A payload may take twice its size in a statement.
+    /// Checks that the largest payload fits into a packet. It may take twice its size there, since
+    /// values are written in hexadecimal.
     fn packets(&self, payload_max: u64) -> Finding {
         let needed = payload_max.saturating_mul(2).saturating_add(1 << 20).max(16 << 20);
         let found = format!("max_allowed_packet is {} bytes", self.packet_max);
-        match self.packet_max as u64 >= needed {
-            true => Finding::ok("packets", found),
-            false => {
-                Finding::warn("packets", found, format!("set it to {needed}: a larger statement ends its connection"))
-            }
+        if self.packet_max as u64 >= needed {
+            return Finding::ok("packets", found);
         }
+        Finding::warn("packets", found, format!("set it to {needed}: a larger statement ends its connection"))
     }
 }
 
-async fn snapshot(session: &mut Session<'_>, longest: Duration) -> Result<Finding, StoreError> {
+/// Warns if the oldest open transaction is older than `age_max`.
+async fn snapshot(session: &mut Session<'_>, age_max: Duration) -> Result<Finding, StoreError> {
     const CHECK: &str = "snapshot";
     let holder = match session.rows::<SnapshotHolder>(fill!(session.sql.oldest_snapshot)).await {
-        Err(error) if answer(&error).is_some_and(|answer| answer.number() == PRIVILEGE_LACKING) => {
+        Err(error) if server_error(&error).is_some_and(|error| error.number() == SERVER_ACCESS_DENIED) => {
             return Ok(Finding::warn(CHECK, "this account can't see open transactions", "grant process on *.* to it"));
         }
         holders => holders?.pop(),
     };
     let Some(holder) = holder else { return Ok(Finding::ok(CHECK, "none is open")) };
     let found = format!("the oldest is held {}", holder.told());
-    Ok(match holder.age_s > Some(longest.as_secs_f64()) {
-        true => {
-            Finding::warn(CHECK, found, "end it (kill CONNECTION): until then, claims get slower with every message")
-        }
-        false => Finding::ok(CHECK, found),
-    })
+    if holder.age_s > Some(age_max.as_secs_f64()) {
+        let advice = "end it (kill CONNECTION): until then, claims get slower with every message";
+        return Ok(Finding::warn(CHECK, found, advice));
+    }
+    Ok(Finding::ok(CHECK, found))
 }

@@ -1,4 +1,5 @@
-//! Turns MySQL URLs into connectors.
+//! Adapts sqlx's MySQL driver to the shared [`Connector`], which opens connections to the server in
+//! a database URL.
 
 use std::net::{IpAddr, SocketAddr};
 use std::str::FromStr;
@@ -9,7 +10,7 @@ use outboxd_core::mysql_url;
 use sqlx::ConnectOptions;
 use sqlx::mysql::{MySqlConnectOptions, MySqlConnection, MySqlSslMode};
 
-use crate::connections::{Writable, close_at_once};
+use crate::connections::{DatabaseConnection, close_at_once};
 use crate::connector::{Connector, Driver, Server};
 use crate::{StoreError, StoreOptions};
 
@@ -33,10 +34,11 @@ impl Driver for MySqlConnection {
 
     fn at_address(server: &Server<Self>, address: IpAddr) -> MySqlConnectOptions {
         let options = server.options.clone().host(&address.to_string());
-        match server.url.contains("tls-sni-servername=") {
-            true => options,
-            false => options.tls_sni_servername(server.options.get_host()),
+        if server.url.contains("tls-sni-servername=") {
+            return options;
         }
+        // TLS must still verify the host name, not the address.
+        options.tls_sni_servername(server.options.get_host())
     }
 
     fn url_at(server: &Server<Self>, address: IpAddr) -> String {
@@ -60,7 +62,7 @@ impl Driver for MySqlConnection {
 }
 
 #[async_trait]
-impl Writable for MySqlConnection {
+impl DatabaseConnection for MySqlConnection {
     async fn is_writable(&mut self) -> sqlx::Result<bool> {
         let query =
             sqlx::raw_sql("select 1 from dual where concat(@@read_only) in ('0', 'OFF') and not @@innodb_read_only");
@@ -71,7 +73,7 @@ impl Writable for MySqlConnection {
         sqlx::raw_sql(sqlx::AssertSqlSafe(settings)).execute(self).await.map(drop)
     }
 
-    fn hang_up(self) {
+    fn close_without_waiting(self) {
         close_at_once(self);
     }
 }

@@ -1,4 +1,5 @@
-//! Publishes a settle's follow-ups on MySQL. `settle.sql` itself deletes checkpoints.
+//! Publishes a settle's copies and follow-ups on MySQL. The other effect of a settle, deleting
+//! checkpoints, is part of `settle.sql`.
 
 use outboxd_core::{Draft, Held};
 use serde_json::json;
@@ -11,12 +12,12 @@ use crate::row::milliseconds;
 /// The most copies in one statement. Each is a query in a union, for which the server needs memory.
 const COPIES_MAX: usize = 200;
 
-/// Queues the follow-ups of the messages whose lease `is_held`.
+/// Queues the copies and follow-ups of the messages whose lease is still held.
 pub(super) fn publish(session: &mut Session<'_>, effects: &Effects, is_held: impl Fn(&Held) -> bool) {
     let sql = session.sql;
     let copies = Vec::from_iter(effects.copies.iter().filter(|(held, _)| is_held(held)));
-    for some in copies.chunks(COPIES_MAX) {
-        let rows = Sql::union_all(some.iter().map(|(held, NewCopy { topic, key, headers, dedup_scope })| {
+    for chunk in copies.chunks(COPIES_MAX) {
+        let rows = Sql::union_all(chunk.iter().map(|(held, NewCopy { topic, key, headers, dedup_scope })| {
             fill!(sql.new_copy_row, held.id.0, topic, key, json!(headers).to_string(), dedup_scope)
         }));
         let dedup_key = fill!(sql.copy_dedup_key);

@@ -1,7 +1,8 @@
-//! Writes values into statements.
+//! Writes values into the text of statements, instead of binding them as parameters.
 //!
-//! Prepared statements take no lists, and each costs a round trip. Here a value becomes a number or a hexadecimal literal,
-//! so no text can be read as SQL, in any `sql_mode` or character set.
+//! Prepared statements take no lists, and each costs a round trip. To prevent SQL injection, a
+//! value is written as a number or a hexadecimal literal. So no string can be read as SQL, in any
+//! `sql_mode` or character set.
 
 use std::fmt::Write;
 
@@ -11,10 +12,14 @@ use uuid::Uuid;
 #[derive(Clone, Debug)]
 pub(super) struct Sql(String);
 
-/// Makes an [`Sql`] of one of our own texts and the values of its `?1` to `?9`.
+/// Builds an [`Sql`] from a template and the values for its placeholders `?1` to `?9`.
+///
+/// The template is not escaped, so it must never come from a user. A value that is an [`Sql`]
+/// itself is inserted as SQL, so `fill!(outer, fill!("asc"))` inserts a keyword.
 macro_rules! fill {
     ($text:expr $(, $value:expr)* $(,)?) => {{
-        // The values must not live until the end of the caller's statement, which may wait.
+        // The `let` drops the references to the values here. Otherwise they would live until the
+        // end of the caller's statement, which may contain an `await`.
         let filled = $crate::mysql::literal::Sql::new(&$text, &[$(&$value),*]);
         filled
     }};
@@ -22,25 +27,27 @@ macro_rules! fill {
 pub(super) use fill;
 
 impl Sql {
-    /// Puts the values in and leaves comments out. Quoted names stay as they are.
+    /// Replaces the placeholders with the values, and removes `--` comments. Names in backticks are
+    /// copied unchanged.
     pub(super) fn new(text: &str, values: &[&dyn Literal]) -> Self {
         let (mut sql, mut rest) = (String::with_capacity(text.len()), text);
         while let Some(at) = rest.find(['?', '`', '-']) {
             sql.push_str(&rest[..at]);
             rest = &rest[at..];
-            let read = match rest.as_bytes() {
+            let consumed = match rest.as_bytes() {
                 [b'?', number @ b'1'..=b'9', ..] => {
                     values[usize::from(number - b'1')].write(&mut sql);
                     2
                 }
                 [b'-', b'-', b' ' | b'\n', ..] => rest.find('\n').unwrap_or(rest.len()),
+                // A quoted name, or a single character without a special meaning.
                 _ => {
                     let end = rest.strip_prefix('`').and_then(|name| name.find('`')).map_or(1, |end| end + 2);
                     sql.push_str(&rest[..end]);
                     end
                 }
             };
-            rest = &rest[read..];
+            rest = &rest[consumed..];
         }
         Sql(sql + rest)
     }
@@ -61,15 +68,14 @@ impl std::fmt::Display for Sql {
     }
 }
 
-/// A string for a statement that people read: quoted if none of its characters can end a literal, otherwise hexadecimal.
-pub(super) fn legible(text: &str) -> Sql {
-    match text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_.` ".contains(&byte)) {
-        true => Sql(format!("'{text}'")),
-        false => fill!("_utf8mb4 ?1", text),
-    }
+/// Returns a string literal for SQL that an operator may read. It is quoted if it has only harmless
+/// characters, and hexadecimal otherwise.
+pub(super) fn readable_literal(text: &str) -> Sql {
+    let is_harmless = text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_.` ".contains(&byte));
+    if is_harmless { Sql(format!("'{text}'")) } else { fill!("_utf8mb4 ?1", text) }
 }
 
-/// A value that can stand in a statement.
+/// A value that can be written into a statement.
 pub(super) trait Literal {
     fn write(&self, sql: &mut String);
 }
@@ -147,20 +153,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn no_character_of_a_text_reaches_the_statement() {
+    fn strings_are_written_in_hexadecimal() {
         let sql = fill!("?2 - ?1 in (?3) or ?1 in (?4)", 7_i64, "'?1\\", list([Some("a"), None]), list::<u32>([]));
 
         assert_eq!(sql.0, "x'273f315c' - 7 in (x'61',null) or 7 in (null)");
     }
 
     #[test]
-    fn only_a_plain_string_is_written_legibly() {
-        assert_eq!(legible("`shop`.`outbox_publish`").0, "'`shop`.`outbox_publish`'");
-        assert_eq!(legible("a'\\").0, "_utf8mb4 x'61275c'");
+    fn only_a_harmless_string_is_quoted() {
+        assert_eq!(readable_literal("`shop`.`outbox_publish`").0, "'`shop`.`outbox_publish`'");
+        assert_eq!(readable_literal("a'\\").0, "_utf8mb4 x'61275c'");
     }
 
     #[test]
-    fn names_stay_and_comments_go() {
+    fn quoted_names_are_kept_and_comments_are_removed() {
         assert_eq!(fill!("-- ?1 `\nfrom `a?1``--b` limit ?1", 5_u32).0, "\nfrom `a?1``--b` limit 5");
         assert_eq!(fill!("do 'migrate --print'").0, "do 'migrate --print'");
     }

@@ -1,5 +1,8 @@
-//! Migrates without a transaction, since each change of the schema commits by itself. Every statement can therefore run
-//! twice, and the version is recorded last: a migration that breaks off begins again.
+//! Creates and upgrades the schema on MySQL and MariaDB.
+//!
+//! A migration can't be a transaction here, since each schema change commits by itself. So every
+//! statement is safe to run twice, and the version is recorded last. An interrupted migration
+//! simply starts again.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,17 +18,18 @@ use super::literal::fill;
 use super::privileges::TABLE_ACCESS_DENIED;
 use super::procedures::{self, Drops};
 use super::repair::compare;
-use super::server::server;
-use super::session::{Session, answer};
+use super::server::check_server;
+use super::session::{Session, server_error};
 use crate::error::MYSQL_TABLE_MISSING;
 use crate::row::VersionRow;
-use crate::schema::{Migrated, Migration, foreign, plan};
+use crate::schema::{Migrated, Migration, foreign_table_error, plan};
 use crate::statement::Names;
 use crate::text::Text;
 use crate::{Printed, Procedures, StoreError, StoreOptions, Verdict};
 
-/// The file of version 5 ends by dropping and creating the procedures, which would revoke the grants on them. That part is
-/// left out: see [`procedures`].
+/// Returns the migrations. The file of version 5 ends by dropping and creating the procedures,
+/// which would revoke the grants on them. That part is left out, and [`procedures`] installs them
+/// instead.
 pub(super) fn migrations() -> [Migration<'static>; 4] {
     let file = include_str!("../../../../migrations/mysql/0005_outbox.sql");
     let tables = file.split_once("\ndrop procedure").map_or(file, |(tables, _)| tables);
@@ -41,18 +45,20 @@ pub(super) fn migrations() -> [Migration<'static>; 4] {
     ]
 }
 
-/// Supersedes the views in the migrations.
+/// The current definitions of the views, which replace those in the migrations.
 pub(super) const VIEWS: &str = include_str!("../../../../migrations/mysql/repeatable/views.sql");
 
-/// The revision that records those views. It is numbered like a procedure's.
+/// The revision of [`VIEWS`]. It is recorded in the versions table, and shares its numbering with
+/// the procedures' revisions.
 const VIEWS_REVISION: u32 = 27;
 
 /// How long a migration waits for another one. It is less than the minute that a whole migration may take.
 pub(super) const LOCK_WAIT_S: u64 = 50;
 
-/// A column that tells each of our tables from somebody else's. Tables are never adopted.
-const OWN: [(&str, &str); 6] = [
-    ("{versions}", "works_with"),
+/// Each of outboxd's tables, with a column that distinguishes it from an application's table of the
+/// same name. Existing tables are never adopted on MySQL.
+const OWN_TABLES: [(&str, &str); 6] = [
+    VERSIONS_TABLE,
     ("{table}", "lapses"),
     ("{control}", "paused_at"),
     ("{keys}", "is_free"),
@@ -60,16 +66,18 @@ const OWN: [(&str, &str); 6] = [
     ("{endpoints}", "previous_secret_expires_at"),
 ];
 
+const VERSIONS_TABLE: (&str, &str) = ("{versions}", "works_with");
+
 pub(crate) async fn migrate(options: &StoreOptions) -> Result<Migrated, StoreError> {
-    Ok(connected(options, async |session| update(session, &options.table, Occasion::Start).await).await?.0)
+    Ok(with_session(options, async |session| update_schema(session, &options.table, Caller::StartingRelay).await).await?.0)
 }
 
 pub(crate) async fn migrate_explicitly(options: &StoreOptions) -> Result<(Migrated, Procedures), StoreError> {
-    connected(options, async |session| update(session, &options.table, Occasion::Command).await).await
+    with_session(options, async |session| update_schema(session, &options.table, Caller::MigrateCommand).await).await
 }
 
 pub(crate) async fn check_version(options: &StoreOptions) -> Result<Migrated, StoreError> {
-    Ok(connected(options, async |session| update(session, &options.table, Occasion::Check).await).await?.0)
+    Ok(with_session(options, async |session| update_schema(session, &options.table, Caller::VersionCheck).await).await?.0)
 }
 
 pub(crate) async fn enable_features(options: &StoreOptions) -> Result<(), StoreError> {
@@ -78,11 +86,11 @@ pub(crate) async fn enable_features(options: &StoreOptions) -> Result<(), StoreE
     let mut session = Session::new(&mut connection, &sql);
     session.queue(settings(&sql, Duration::from_secs(60), options.lock_timeout));
     session.require_writable();
-    let enabled = session.change(fill!(sql.enable_features)).await;
+    let enabled = session.execute(fill!(sql.enable_features)).await;
     let _ = connection.close().await;
     match enabled {
-        // The owner's privileges before schema 6 did not include this one.
-        Err(error) if answer(&error).is_some_and(|answer| answer.number() == TABLE_ACCESS_DENIED) => {
+        // Before schema 6, the owner didn't need this privilege, so the account may lack it.
+        Err(error) if server_error(&error).is_some_and(|error| error.number() == TABLE_ACCESS_DENIED) => {
             let versions = options.table.in_mysql(&options.table.derived("versions"));
             Err(StoreError::Broken(format!("this account needs \"grant update on {versions}\"")))
         }
@@ -90,59 +98,63 @@ pub(crate) async fn enable_features(options: &StoreOptions) -> Result<(), StoreE
     }
 }
 
-/// Who asks, which decides what may change.
+/// Who has started the migration, which decides what it may change.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Occasion {
+enum Caller {
     /// A relay with `migrate = "off"` changes nothing.
-    Check,
+    VersionCheck,
     /// A starting relay never drops a procedure.
-    Start,
+    StartingRelay,
     /// `outboxd migrate`.
-    Command,
+    MigrateCommand,
 }
 
-pub(super) async fn connected<T>(
+/// Opens a connection, checks the server, and runs `work` with the settings for a migration.
+pub(super) async fn with_session<T>(
     options: &StoreOptions,
     work: impl AsyncFnOnce(&mut Session<'_>) -> Result<T, StoreError>,
 ) -> Result<T, StoreError> {
     let sql = Statements::new(&Names::mysql(&options.table));
     let mut connection = connector(options)?.open().await?.connection;
     let mut session = Session::new(&mut connection, &sql);
-    server(&mut session).await?;
+    check_server(&mut session).await?;
     session.queue(settings(&sql, Duration::from_secs(60), options.lock_timeout));
-    let done = work(&mut session).await;
-    // An error while closing changes nothing: the answer is known.
+    let result = work(&mut session).await;
+    // The result is already known, so an error while closing is ignored.
     let _ = connection.close().await;
-    done
+    result
 }
 
-async fn update(
+/// Brings the tables, the views and the procedures up to date, as far as `caller` may.
+async fn update_schema(
     session: &mut Session<'_>,
     table: &TableName,
-    occasion: Occasion,
+    caller: Caller,
 ) -> Result<(Migrated, Procedures), StoreError> {
     let comparison = compare(session, table).await?;
-    // A migration creates the table of versions first, and a restore creates it last.
-    let is_begun = !comparison.is_recorded && is_there(session, &Names::mysql(table), OWN[0]).await?;
+    // An empty versions table means that a migration was interrupted, since a migration creates
+    // that table first. A restore that is in progress creates it last.
+    let was_interrupted = !comparison.is_recorded && own_table_exists(session, &Names::mysql(table), VERSIONS_TABLE).await?;
     let plan = match comparison.plan() {
-        _ if occasion != Occasion::Check && is_begun => apply(session, table).await?,
-        Ok(plan) if occasion != Occasion::Check && plan.from < plan.to => apply(session, table).await?,
+        _ if caller != Caller::VersionCheck && was_interrupted => apply(session, table).await?,
+        Ok(plan) if caller != Caller::VersionCheck && plan.from < plan.to => apply(session, table).await?,
         Ok(plan) if plan.from == 0 => return Ok((plan, Procedures::default())),
         plan => plan.inspect(|_| comparison.log())?,
     };
-    if occasion == Occasion::Command {
-        lock(session, table, LOCK_WAIT_S).await?;
+    if caller == Caller::MigrateCommand {
+        lock_migrations(session, table, LOCK_WAIT_S).await?;
         if session.rows::<()>(fill!(session.sql.has_revision, VIEWS_REVISION)).await?.is_empty() {
-            // The old views still work for most applications, so a missing privilege fails no deployment.
-            if let Some(error) = procedures::attempt(session, fill!(views(table))).await? {
+            // The old views still work for most applications, so a missing privilege doesn't fail
+            // the deployment.
+            if let Some(error) = procedures::try_execute(session, fill!(replace_views_sql(table))).await? {
                 warn!("the views of table {table} are outdated, and this account cannot replace them: {error}");
             }
         }
         return Ok((plan, procedures::install(session, table, Drops::Allowed).await?));
     }
-    // Relays do not call the procedures, so no trouble with them stops a relay.
-    if occasion == Occasion::Start {
-        match lock(session, table, 1).await {
+    // Relays don't call the procedures, so a problem with them never stops a relay.
+    if caller == Caller::StartingRelay {
+        match lock_migrations(session, table, 1).await {
             Ok(()) => {
                 let installed = procedures::install(session, table, Drops::Never).await.unwrap_or_default().installed;
                 installed.iter().for_each(|name| info!("procedure {name} was installed"));
@@ -161,8 +173,9 @@ async fn update(
 }
 
 /// Waits for other migrations of the table. The lock is held until the connection closes.
-pub(super) async fn lock(session: &mut Session<'_>, table: &TableName, wait_s: u64) -> Result<(), StoreError> {
-    // The lock of a relay that freezes ends with its connection.
+pub(super) async fn lock_migrations(session: &mut Session<'_>, table: &TableName, wait_s: u64) -> Result<(), StoreError> {
+    // If this process freezes, the server closes its connection after 20 seconds, which releases
+    // the lock.
     session.queue(fill!("set wait_timeout = 20"));
     match session.row(fill!(session.sql.lock_migrations, table.schema(), table.table(), wait_s)).await? {
         (true,) => Ok(()),
@@ -170,11 +183,13 @@ pub(super) async fn lock(session: &mut Session<'_>, table: &TableName, wait_s: u
     }
 }
 
+/// Runs the migrations that are missing.
 async fn apply(session: &mut Session<'_>, table: &TableName) -> Result<Migrated, StoreError> {
     let (sql, names) = (session.sql, Names::mysql(table));
-    lock(session, table, LOCK_WAIT_S).await?;
-    for own in OWN {
-        is_there(session, &names, own).await?;
+    lock_migrations(session, table, LOCK_WAIT_S).await?;
+    // This fails if an application's table has one of the names.
+    for own_table in OWN_TABLES {
+        own_table_exists(session, &names, own_table).await?;
     }
     let comparison = compare(session, table).await?;
     let recorded = plan(comparison.applied.filter(|_| comparison.is_recorded), table)?;
@@ -182,9 +197,10 @@ async fn apply(session: &mut Session<'_>, table: &TableName) -> Result<Migrated,
     session.queue(fill!(sql.create_versions_table));
     let missing: Vec<_> = migrations().into_iter().filter(|migration| migration.version > recorded.from).collect();
     for migration in &missing {
-        session.queue(fill!(names.write_into(migration.text.trim_end_matches([';', '\n']))));
+        session.queue(fill!(names.render(migration.text.trim_end_matches([';', '\n']))));
     }
-    // Newest first, so that a new outbox cannot be left looking like an upgraded one.
+    // Record the newest version first. Otherwise an interruption could make a new outbox look like
+    // an upgraded one, without the features that new outboxes start with.
     for migration in missing.iter().rev() {
         session.queue(fill!(
             sql.record_migration,
@@ -193,7 +209,7 @@ async fn apply(session: &mut Session<'_>, table: &TableName) -> Result<Migrated,
         ));
     }
     if !missing.is_empty() {
-        session.queue(fill!(views(table)));
+        session.queue(fill!(replace_views_sql(table)));
     }
     session.send::<()>().await?;
     if comparison.applied.is_none() {
@@ -202,10 +218,10 @@ async fn apply(session: &mut Session<'_>, table: &TableName) -> Result<Migrated,
     Ok(recorded)
 }
 
-/// The statements that replace the views and record that.
-fn views(table: &TableName) -> Arc<str> {
+/// Returns the statements that replace the views and record their revision.
+fn replace_views_sql(table: &TableName) -> Arc<str> {
     let record = format!("insert ignore into {{versions}} (version, works_with) values (-{VIEWS_REVISION}, 0)");
-    Names::mysql(table).write_into(&format!("{VIEWS}\n{record}"))
+    Names::mysql(table).render(&format!("{VIEWS}\n{record}"))
 }
 
 /// Reads the last version row.
@@ -213,24 +229,26 @@ pub(super) async fn read_schema_version(
     session: &mut Session<'_>,
     table: &TableName,
 ) -> Result<Option<VersionRow>, StoreError> {
-    match is_there(session, &Names::mysql(table), OWN[0]).await? {
-        true => Ok(session.rows(fill!(session.sql.schema_version)).await?.pop()),
-        false => Ok(None),
+    if !own_table_exists(session, &Names::mysql(table), VERSIONS_TABLE).await? {
+        return Ok(None);
     }
+    Ok(session.rows(fill!(session.sql.schema_version)).await?.pop())
 }
 
-/// Whether one of our tables exists. Fails if somebody else's has its name.
-async fn is_there(session: &mut Session<'_>, names: &Names, (table, column): (&str, &str)) -> Result<bool, StoreError> {
-    let table = names.write_into(table);
+/// Returns whether one of outboxd's tables exists. Fails if the table lacks `column`, and is
+/// therefore an application's.
+async fn own_table_exists(session: &mut Session<'_>, names: &Names, (table, column): (&str, &str)) -> Result<bool, StoreError> {
+    let table = names.render(table);
     match session.column::<Text>(fill!("show columns from ?1", fill!(table))).await {
-        Ok(columns) if columns.iter().any(|there| there.0 == column) => Ok(true),
-        Ok(_) => Err(StoreError::Broken(foreign(&table, column))),
-        Err(error) if answer(&error).is_some_and(|answer| answer.number() == MYSQL_TABLE_MISSING) => Ok(false),
+        Ok(columns) if columns.iter().any(|name| name.0 == column) => Ok(true),
+        Ok(_) => Err(StoreError::Broken(foreign_table_error(&table, column))),
+        Err(error) if server_error(&error).is_some_and(|error| error.number() == MYSQL_TABLE_MISSING) => Ok(false),
         Err(error) => Err(error.into()),
     }
 }
 
-/// Printed migrations also run on existing outboxes, so they have to find out whether the outbox is new.
+/// Records the versions at the end of printed migrations. Those also run on existing outboxes, so
+/// the SQL itself has to find out whether the outbox is new.
 const RECORD_PRINTED: &str = "\
 -- A new outbox has no older relays, so it starts with every feature enabled.
 insert ignore into {versions} (version, works_with)
@@ -247,11 +265,11 @@ pub(crate) fn print(table: &TableName, printed: Printed) -> String {
     let names = Names::mysql(table);
     let sql = Statements::new(&names);
     let tables = migrations().map(|migration| migration.text).join("\n");
-    let (tables, records) = (names.write_into(&tables), names.write_into(RECORD_PRINTED));
-    let definitions = format!("{tables}\n{};\n\n{}\n{records}", views(table), procedures::definitions(table));
+    let (tables, records) = (names.render(&tables), names.render(RECORD_PRINTED));
+    let definitions = format!("{tables}\n{};\n\n{}\n{records}", replace_views_sql(table), procedures::definitions(table));
     let statements =
-        format!("{};\n\n{definitions}{}", sql.create_versions_table.trim_end(), procedures::records(&sql, table));
-    let statements = procedures::in_own_mode(&sql, table, &statements);
+        format!("{};\n\n{definitions}{}", sql.create_versions_table.trim_end(), procedures::record_revisions(&sql, table));
+    let statements = procedures::with_sql_mode(&sql, table, &statements);
     match printed {
         Printed::Statements => statements,
         Printed::Transaction => procedures::for_command_line(&statements),

@@ -1,8 +1,18 @@
-//! MySQL and MariaDB, by the same statements.
+//! The store for MySQL and MariaDB, which use the same statements.
 //!
-//! An update returns no rows here, so each operation is a short transaction: lock rows, then write them by their ids. Locks
-//! follow the plan, so each statement names its index. An `order by` names the whole index, or MySQL sorts all rows; its
-//! columns are compared with `_binary` texts, or MariaDB does.
+//! `connect.rs` defines [`MySql`]. `outbox.rs` implements the operations that relays use, and
+//! `admin.rs` those that operators use. The statements are in `sql/`. Values are written into them
+//! with `fill!` (`literal.rs`), and `session.rs` sends several in one round trip.
+//!
+//! MySQL shapes the statements in these ways:
+//!
+//! - An update can't return rows, so each operation is a short transaction that locks rows and then
+//!   writes them by their IDs.
+//! - The plan decides which rows get locked, so each statement names its index.
+//! - An `order by` lists all columns of the index, or MySQL would sort all rows. Those columns are
+//!   compared with `_binary` strings, or MariaDB would sort them too.
+//! - There are no partial indexes, so indexes include the generated column `phase`. It is the
+//!   message's state, with `live` for both pending and processing.
 
 mod admin;
 mod claim;
@@ -11,6 +21,7 @@ mod counts;
 mod doctor;
 mod driver;
 mod effects;
+mod key_slots;
 mod literal;
 mod migrate;
 mod outbox;
@@ -22,7 +33,6 @@ mod search;
 mod server;
 mod session;
 mod shared;
-mod turns;
 mod wake;
 
 pub(crate) use connect::MySql;

@@ -1,4 +1,5 @@
-//! Implements [`DeliveryStore`] for MySQL and MariaDB.
+//! Implements [`DeliveryStore`] for MySQL and MariaDB. These are the operations that a relay uses
+//! to poll, renew and settle. Claims are in `claim.rs`.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
@@ -14,7 +15,7 @@ use super::MySql;
 use super::claim::claim_successors;
 use super::effects::publish;
 use super::literal::{Sql, fill, list};
-use super::turns::{Locked, hex, start, update_keys};
+use super::key_slots::{LockedMessage, from_position, hex, update_keys};
 use crate::change::{Change, DELETED};
 use crate::claiming::claim;
 use crate::delivery::{Claimed, DeliveryStore, Notes, Scan, Settled, Successors, Waiting, WaitingPage};
@@ -23,7 +24,7 @@ use crate::invalid_topics::{self, without_invalid};
 use crate::key_updates::KeyUpdate;
 use crate::polling;
 use crate::row::{fence, milliseconds};
-use crate::turns::ended;
+use crate::key_slots::lanes_with_freed_slots;
 use crate::{ClaimTerms, Due, OnDelivered, SleeperPage, StoreError, Wake};
 
 /// The most history entries in one statement, since each row scans all of them for its own.
@@ -39,12 +40,12 @@ impl DeliveryStore for MySql {
     async fn renew(&self, held: &[Held], lease: Duration) -> Result<Vec<LeaseStatus>, StoreError> {
         let renew = |(lease_id, ids): (Uuid, Sql)| fill!(self.sql.renew, ids, lease_id, milliseconds(lease));
         let writes = Writes { statements: by_lease(held).map(renew).collect(), ..Writes::default() };
-        Ok(self.write_held(held, writes).await?.statuses)
+        Ok(self.write_if_leased(held, writes).await?.statuses)
     }
 
     async fn save(&self, held: Held, checkpoint: &Checkpoint) -> Result<LeaseStatus, StoreError> {
         let save = fill!(self.sql.save_checkpoint, held.id.0, held.lease_id.0, checkpoint.to_column());
-        self.checkpoints.change(save).await.map(lease_status)
+        self.checkpoints.execute(save).await.map(lease_status)
     }
 
     async fn saved(&self, held: Held) -> Result<(LeaseStatus, Option<Checkpoint>), StoreError> {
@@ -71,8 +72,8 @@ impl DeliveryStore for MySql {
             }
             return member.wait(at_most).await;
         }
-        if let Some(probe) = &self.probe {
-            probe.ensure(&self.claims, fill!(self.sql.latest_seqs), &self.signal);
+        if let Some(poll) = &self.new_message_poll {
+            poll.ensure_started(&self.claims, fill!(self.sql.latest_seqs), &self.signal);
         }
         self.signal.wait(at_most).await
     }
@@ -106,13 +107,14 @@ impl DeliveryStore for MySql {
         let effects = Effects::of(settlements, notes);
         self.binary_gate.check(&effects, self).await?;
         let effects = effects.with_stable_ids(self).await?;
-        let changes = Change::settles(settlements, self.on_delivered, notes)?;
-        let settled = match self.change(settlements, changes, &effects, successors).await {
+        let changes = Change::for_settle(settlements, self.on_delivered, notes)?;
+        let settled = match self.write_changes(settlements, changes, &effects, successors).await {
+            // If the database rejects deleting a message, retry and keep it as delivered.
             Err(StoreError::Refused(error)) if self.on_delivered == OnDelivered::Delete && successors.is_none() => {
-                let changes = Change::settles(settlements, OnDelivered::Keep, notes)?;
-                let kept = self.change(settlements, changes, &effects, None).await?;
+                let changes = Change::for_settle(settlements, OnDelivered::Keep, notes)?;
+                let settled = self.write_changes(settlements, changes, &effects, None).await?;
                 self.refusals.log("a delivered message cannot be deleted and is kept", &error);
-                kept
+                settled
             }
             settled => settled.map_err(|error| effects.refusal(error))?,
         };
@@ -124,13 +126,13 @@ impl DeliveryStore for MySql {
     }
 
     async fn release(&self, released: &[Settlement], notes: &Notes) -> Result<Vec<LeaseStatus>, StoreError> {
-        Ok(self.change(released, Change::releases(released, notes)?, &Effects::default(), None).await?.statuses)
+        Ok(self.write_changes(released, Change::for_release(released, notes)?, &Effects::default(), None).await?.statuses)
     }
 
     async fn waiting(&self, kind: Waiting, page: SleeperPage<'_>) -> Result<WaitingPage, StoreError> {
         let (Position { due_us, id }, within_ms) = (page.start(), milliseconds(page.within));
         kind.page(
-            self.people
+            self.admin
                 .rows(fill!(self.sql.delayed_messages, page.topic, due_us, id.0, within_ms, page.limit, kind.reason()))
                 .await?,
             page.limit,
@@ -138,7 +140,7 @@ impl DeliveryStore for MySql {
     }
 
     async fn wake(&self, _: &str, messages: &[Position]) -> Result<u64, StoreError> {
-        let (ids, due_us) = (list(messages.iter().map(|one| one.id.0)), list(messages.iter().map(|one| one.due_us)));
+        let (ids, due_us) = (list(messages.iter().map(|message| message.id.0)), list(messages.iter().map(|message| message.due_us)));
         let lock = fill!(self.sql.lock_delayed, ids, due_us);
         let woken = self.claims.transact(move |session| {
             Box::pin(async move {
@@ -151,13 +153,13 @@ impl DeliveryStore for MySql {
     }
 }
 
-/// The writes of one transaction on messages under a lease.
+/// Everything that one transaction writes for messages that are leased.
 #[derive(Default)]
 struct Writes {
     /// Each statement that writes a message is fenced by its lease ID.
     statements: Vec<Sql>,
     effects: Effects,
-    /// The updates to keys.
+    /// How each message's result changes its key.
     updates: HashMap<Held, KeyUpdate<String>>,
     /// The ordered topics in which slots are freed.
     ended: Vec<Lane>,
@@ -165,64 +167,70 @@ struct Writes {
 }
 
 impl MySql {
+    /// Runs `due_topics.sql`, and returns each topic's due time and name.
     async fn poll(&self, poll: &Poll) -> Result<Vec<(i64, String)>, StoreError> {
+        // A topic with a start position gets its own subquery, which reads from there. All other
+        // topics are read from their beginning.
         let add = |parts: Sql, (topic, position): (_, Position)| {
             fill!(
                 "?1 ?2",
                 parts,
-                fill!(self.sql.due_topic_from_position, topic, start(&self.sql, position), position.due_us)
+                fill!(self.sql.due_topic_from_position, topic, from_position(&self.sql, position), position.due_us)
             )
         };
         let bounded = poll.starts.0.iter().map(|(topic, position)| (topic, *position)).fold(fill!(""), add);
-        let is_unbounded = match poll.starts.0.is_empty() {
-            true => fill!("true"),
-            false => fill!("topic not in (?1)", list(poll.starts.0.keys())),
+        let is_unbounded = if poll.starts.0.is_empty() {
+            fill!("true")
+        } else {
+            fill!("topic not in (?1)", list(poll.starts.0.keys()))
         };
-        // An idle relay only reads, so nothing else would make it leave a primary that was demoted.
+        // An idle relay only reads, so without this check it would stay connected to a primary that
+        // was demoted.
         let due = fill!("?1; ?2", fill!(self.sql.require_writable), fill!(self.sql.due_topics, is_unbounded, bounded));
         let group = if poll.is_long() { &self.long_sweeps } else { &*self.claims };
         let topics = polling::run(&self.claim_state.bounds, poll, group.rows(due)).await?;
         let dead_letter = |topic: Vec<u8>| {
-            self.claims.change(fill!(self.sql.dead_letter_invalid_topic, topic, invalid_topics::ERROR))
+            self.claims.execute(fill!(self.sql.dead_letter_invalid_topic, topic, invalid_topics::ERROR))
         };
         Ok(without_invalid(topics, &self.refusals, dead_letter).await)
     }
 
-    async fn change(
+    /// Writes the changes of a settle or a release in one transaction.
+    async fn write_changes(
         &self,
         settlements: &[Settlement],
         changes: Vec<Change>,
         effects: &Effects,
         successors: Option<&Successors>,
     ) -> Result<Settled, StoreError> {
-        let has_keys = settlements.iter().any(|one| one.has_key);
+        let has_keys = settlements.iter().any(|settlement| settlement.has_key);
         let updates = changes.iter().filter(|change| has_keys && change.updates_key());
         let updates = updates
-            .map(|one| (Held { id: one.id, lease_id: one.lease_id }, KeyUpdate::of(hex(one.id.0), one)))
+            .map(|change| (Held { id: change.id, lease_id: change.lease_id }, KeyUpdate::of(hex(change.id.0), change)))
             .collect();
         let held: Vec<Held> = settlements.iter().map(fence).collect();
         let (statements, effects) = (self.statements(&changes), effects.clone());
         let successors = successors.cloned();
-        self.write_held(&held, Writes { statements, effects, updates, ended: ended(settlements), successors }).await
+        self.write_if_leased(&held, Writes { statements, effects, updates, ended: lanes_with_freed_slots(settlements), successors }).await
     }
 
     /// Builds a settle's statements. Changes that differ only in their history entries share one.
     fn statements(&self, changes: &[Change]) -> Vec<Sql> {
-        let ids = |changes: &[&Change]| list(changes.iter().map(|one| one.id.0));
-        let groups = grouped(changes, |one| (one.lease_id.0, one.state, one.after_ms, one.reason, &one.error));
+        let ids = |changes: &[&Change]| list(changes.iter().map(|change| change.id.0));
+        let groups = group_by(changes, |change| (change.lease_id.0, change.state, change.after_ms, change.reason, &change.error));
         let mut statements = vec![fill!(self.sql.set_settle_time)];
-        for ((lease_id, state, after_ms, reason, error), alike) in groups {
+        for ((lease_id, state, after_ms, reason, error), similar) in groups {
             if state == DELETED {
-                statements.push(fill!(self.sql.settle_delete, ids(&alike), lease_id));
+                statements.push(fill!(self.sql.settle_delete, ids(&similar), lease_id));
                 continue;
             }
-            statements.extend(alike.chunks(ENTRIES_MAX).map(|some| {
-                let entries = list(some.iter().map(|one| one.entry.text()));
-                let is_release = some[0].is_release();
-                let is_held_back = some[0].entry.carryover.held_back;
+            statements.extend(similar.chunks(ENTRIES_MAX).map(|chunk| {
+                let entries = list(chunk.iter().map(|change| change.entry.to_json()));
+                let is_release = chunk[0].is_release();
+                let is_held_back = chunk[0].entry.carryover.held_back;
                 fill!(
                     self.sql.settle,
-                    ids(some),
+                    ids(chunk),
                     lease_id,
                     state,
                     after_ms,
@@ -237,23 +245,24 @@ impl MySql {
         statements
     }
 
-    /// Locks the messages whose lease is held, and writes. It takes one round trip unless there are keys or follow-ups.
-    async fn write_held(&self, held: &[Held], writes: Writes) -> Result<Settled, StoreError> {
+    /// Locks the messages whose lease is still held, and runs `writes` for them. It takes one round
+    /// trip, unless it must update keys or publish messages.
+    async fn write_if_leased(&self, held: &[Held], writes: Writes) -> Result<Settled, StoreError> {
         let locks: Vec<Sql> =
             by_lease(held).map(|(lease_id, ids)| fill!(self.sql.lock_leased, ids, lease_id)).collect();
-        let (writes, silence_max) = (Arc::new(writes), self.silence_max);
+        let (writes, idle_timeout) = (Arc::new(writes), self.idle_timeout);
         let payload_max = self.payload_max;
         let written = self.settles.run(move |session| {
             Box::pin(async move {
-                session.begin(silence_max);
+                session.begin(idle_timeout);
                 locks.into_iter().for_each(|lock| session.queue(lock));
-                let mut found = HashSet::new();
+                let mut still_held = HashSet::new();
                 let mut claims = Vec::new();
                 if !writes.updates.is_empty() || writes.effects.publishes() {
-                    let locked: Vec<Locked> = session.send().await?;
-                    found.extend(locked.iter().filter_map(Locked::held));
-                    publish(session, &writes.effects, |held| found.contains(held));
-                    let update_of = |one: &Locked| writes.updates.get(&one.held()?).cloned();
+                    let locked: Vec<LockedMessage> = session.send().await?;
+                    still_held.extend(locked.iter().filter_map(LockedMessage::lease));
+                    publish(session, &writes.effects, |held| still_held.contains(held));
+                    let update_of = |message: &LockedMessage| writes.updates.get(&message.lease()?).cloned();
                     let promoted = update_keys(session, &writes.ended, &locked, update_of).await?;
                     if let Some(successors) = &writes.successors {
                         claims = claim_successors(session, successors, &promoted, payload_max).await?;
@@ -261,27 +270,27 @@ impl MySql {
                 }
                 writes.statements.iter().for_each(|statement| session.queue(statement.clone()));
                 session.commit();
-                found.extend(session.send().await?.iter().filter_map(Locked::held));
-                Ok((found, claims))
+                still_held.extend(session.send().await?.iter().filter_map(LockedMessage::lease));
+                Ok((still_held, claims))
             })
         });
-        let (found, successors) = written.await?;
-        let status = |one| if found.contains(one) { LeaseStatus::Held } else { LeaseStatus::Lost };
+        let (still_held, successors) = written.await?;
+        let status = |lease| if still_held.contains(lease) { LeaseStatus::Held } else { LeaseStatus::Lost };
         Ok(Settled { statuses: held.iter().map(status).collect(), successors })
     }
 }
 
-/// Lists the ids of each lease. The messages of one claim share theirs.
+/// Groups the message IDs by lease ID. All messages of one claim have the same lease ID.
 fn by_lease(held: &[Held]) -> impl Iterator<Item = (Uuid, Sql)> {
-    grouped(held, |one| one.lease_id.0)
+    group_by(held, |lease| lease.lease_id.0)
         .into_iter()
-        .map(|(lease_id, held)| (lease_id, list(held.iter().map(|one| one.id.0))))
+        .map(|(lease_id, held)| (lease_id, list(held.iter().map(|lease| lease.id.0))))
 }
 
-fn grouped<'a, T, K: Ord>(all: &'a [T], group: impl Fn(&'a T) -> K) -> BTreeMap<K, Vec<&'a T>> {
+fn group_by<'a, T, K: Ord>(items: &'a [T], key_of: impl Fn(&'a T) -> K) -> BTreeMap<K, Vec<&'a T>> {
     let mut groups: BTreeMap<K, Vec<&T>> = BTreeMap::new();
-    for one in all {
-        groups.entry(group(one)).or_default().push(one);
+    for item in items {
+        groups.entry(key_of(item)).or_default().push(item);
     }
     groups
 }

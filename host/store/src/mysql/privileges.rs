@@ -3,14 +3,14 @@
 use sqlx::mysql::MySqlDatabaseError;
 
 use super::literal::fill;
-use super::session::{Session, answer};
+use super::session::{Session, server_error};
 use crate::error::MYSQL_TABLE_MISSING;
 use crate::text::Text;
 
 /// The error numbers for a missing privilege on a table, on a column, and on the server.
 pub(super) const TABLE_ACCESS_DENIED: u16 = 1142;
 const COLUMN_ACCESS_DENIED: u16 = 1143;
-pub(super) const PRIVILEGE_LACKING: u16 = 1227;
+pub(super) const SERVER_ACCESS_DENIED: u16 = 1227;
 
 /// Tries each privilege with a statement that changes no row, and returns the account if one is denied.
 pub(super) async fn role_that_lacks(
@@ -31,7 +31,7 @@ pub(super) async fn role_that_lacks(
         session.queue(fill!(probe, fill!(table), fill!(column)));
     }
     let Err(error) = session.send_raw().await else { return Ok(None) };
-    match answer(&error).map(MySqlDatabaseError::number) {
+    match server_error(&error).map(MySqlDatabaseError::number) {
         Some(TABLE_ACCESS_DENIED | COLUMN_ACCESS_DENIED) => {}
         Some(MYSQL_TABLE_MISSING) => return Ok(None),
         _ => return Err(error),

@@ -1,19 +1,20 @@
-//! Compares an outbox's tables and views with what its version needs, and repairs the difference. `procedures/` does the same
-//! for the procedures.
+//! Compares the schema with the tables and views that its version should have, and recreates those
+//! that are missing or damaged. `procedures/` does the same for the procedures.
 
 use std::sync::LazyLock;
 
 use outboxd_core::TableName;
 
-use super::literal::{fill, legible};
-use super::migrate::{LOCK_WAIT_S, VIEWS, connected, lock, migrations, read_schema_version};
-use super::session::{Session, answer};
+use super::literal::{fill, readable_literal};
+use super::migrate::{LOCK_WAIT_S, VIEWS, with_session, lock_migrations, migrations, read_schema_version};
+use super::session::{Session, server_error};
 use crate::error::MYSQL_TABLE_MISSING;
-use crate::objects::{self, Comparison, Found, Object};
+use crate::objects::{self, Comparison, CatalogRow, Object};
 use crate::schema::REPEATABLE_VERSION;
 use crate::statement::Names;
 use crate::{StoreError, StoreOptions};
 
+/// The tables, indexes and views that an outbox must have, parsed from the migrations.
 static OBJECTS: LazyLock<Vec<Object>> = LazyLock::new(|| {
     let migrations = migrations().map(|migration| (migration.version, migration.text));
     objects::read(
@@ -25,31 +26,34 @@ static OBJECTS: LazyLock<Vec<Object>> = LazyLock::new(|| {
 });
 
 pub(super) async fn compare(session: &mut Session<'_>, table: &TableName) -> Result<Comparison, StoreError> {
-    let (recorded, wanted) = (read_schema_version(session, table).await?, Comparison::wanted(&OBJECTS, table));
-    let list = wanted.iter().map(|name| legible(name).to_string()).collect::<Vec<_>>().join(", ");
-    let found: Vec<Found> = session.rows(fill!(session.sql.catalog, table.schema().map(legible), fill!(list))).await?;
-    // The catalog leaves out what the account has no privilege on. Only the error tells that from a missing table.
+    let (recorded, wanted) = (read_schema_version(session, table).await?, Comparison::names_to_look_up(&OBJECTS, table));
+    let list = wanted.iter().map(|name| readable_literal(name).to_string()).collect::<Vec<_>>().join(", ");
+    let found: Vec<CatalogRow> = session.rows(fill!(session.sql.catalog, table.schema().map(readable_literal), fill!(list))).await?;
+    // The catalog omits tables on which the account has no privilege. Only the error of a query
+    // distinguishes such a table from a missing one.
     let mut hidden = Vec::new();
-    for name in wanted.iter().filter(|name| !found.is_empty() && found.iter().all(|one| one.name.0 != **name)) {
-        match session.change(fill!(format!("select 1 from {} where false", table.in_mysql(name)))).await {
-            Err(error) if answer(&error).is_none() => return Err(error.into()),
-            Err(error) if answer(&error).is_some_and(|answer| answer.number() == MYSQL_TABLE_MISSING) => {}
+    for name in wanted.iter().filter(|name| !found.is_empty() && found.iter().all(|object| object.name.0 != **name)) {
+        match session.execute(fill!(format!("select 1 from {} where false", table.in_mysql(name)))).await {
+            Err(error) if server_error(&error).is_none() => return Err(error.into()),
+            Err(error) if server_error(&error).is_some_and(|error| error.number() == MYSQL_TABLE_MISSING) => {}
             _ => hidden.push(name.as_str()),
         }
     }
     Ok(Comparison::new(&OBJECTS, (table, &Names::mysql(table)), recorded, &found, &|name| !hidden.contains(&name)))
 }
 
-/// Returns what was wrong. The migration that follows records a version that is missing.
+/// Repairs the schema, and returns a description of what was wrong, if anything. A missing version
+/// is recorded by the migration that follows.
 pub(crate) async fn repair(options: &StoreOptions) -> Result<Option<String>, StoreError> {
     let (table, names) = (&options.table, Names::mysql(&options.table));
-    connected(options, async |session| {
-        lock(session, table, LOCK_WAIT_S).await?;
+    with_session(options, async |session| {
+        lock_migrations(session, table, LOCK_WAIT_S).await?;
         let comparison = compare(session, table).await?;
         for damage in comparison.to_repair()? {
             session.require_writable();
-            let definition = names.write_into(&damage.object.definition);
-            session.change(fill!(format!("/*M! set statement max_statement_time = 0 for */ {definition}"))).await?;
+            let definition = names.render(&damage.object.definition);
+            // Only MariaDB runs this comment, which lifts its statement timeout.
+            session.execute(fill!(format!("/*M! set statement max_statement_time = 0 for */ {definition}"))).await?;
         }
         Ok(comparison.describe_repair())
     })

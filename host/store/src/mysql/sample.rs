@@ -1,28 +1,35 @@
-//! Estimates the messages of a large table from runs of places.
+//! Estimates a large table's counts by sampling ranges of `seq`.
+//!
+//! The values of `seq` are divided into equal *strides*. From each stride, the sample takes one
+//! short *run* of consecutive values.
 
 use super::literal::{Sql, fill};
 
-/// The most delivered messages that are counted, and the size of a sample.
+/// The most delivered messages that are counted exactly. It is also the size of a sample.
 pub(super) const COUNTED_MAX: i64 = 20_000;
 
-/// The length of a run. Each run is a range in the statement.
-const RUN: i64 = 10;
+/// The number of `seq` values in a run. Each run is one range in the statement.
+const RUN_LENGTH: i64 = 10;
 
-/// The runs under one enclosing range. The server would otherwise compare each row with thousands of runs.
-const GROUP: usize = 50;
+/// How many runs are grouped under one enclosing range. Without groups, the server would compare
+/// each row with thousands of runs.
+const RUNS_PER_GROUP: usize = 50;
 
-/// The condition of a sample between two places, and the number of messages that each one in it stands for.
+/// Returns the condition that selects a sample of the `seq` values from `first` to `last`, and the
+/// number of messages that each sampled one represents.
 pub(super) fn sample(first: i64, last: i64) -> (Sql, i64) {
-    let step = ((last - first) / COUNTED_MAX).max(1);
-    // The runs are not evenly spaced, since topics may come in turns. The sample is the same each time.
-    let draws = std::iter::successors(Some(1_i64), |drawn| Some(drawn * 48_271 % 2_147_483_647));
-    let strides = (first..=last).step_by((step * RUN) as usize);
+    let scale = ((last - first) / COUNTED_MAX).max(1);
+    // Each run starts at a pseudo-random offset in its stride, because topics may alternate in a
+    // regular pattern. The generator (MINSTD) has a fixed seed, so the sample is the same each
+    // time.
+    let random_numbers = std::iter::successors(Some(1_i64), |random| Some(random * 48_271 % 2_147_483_647));
+    let strides = (first..=last).step_by((scale * RUN_LENGTH) as usize);
     let starts: Vec<i64> =
-        strides.zip(draws).map(|(stride, drawn)| stride.saturating_add(drawn % step * RUN)).collect();
-    let runs = |first: i64, last: i64| fill!("seq between ?1 and ?2", first, last.saturating_add(RUN - 1));
-    let groups = starts.chunks(GROUP).map(|group| {
-        let each = Sql::any(group.iter().map(|start| runs(*start, *start)));
-        fill!("?1 and (?2)", runs(group[0], group[group.len() - 1]), each)
+        strides.zip(random_numbers).map(|(stride, random)| stride.saturating_add(random % scale * RUN_LENGTH)).collect();
+    let range_of_runs = |first: i64, last: i64| fill!("seq between ?1 and ?2", first, last.saturating_add(RUN_LENGTH - 1));
+    let groups = starts.chunks(RUNS_PER_GROUP).map(|group| {
+        let runs = Sql::any(group.iter().map(|start| range_of_runs(*start, *start)));
+        fill!("?1 and (?2)", range_of_runs(group[0], group[group.len() - 1]), runs)
     });
-    (Sql::any(groups), step)
+    (Sql::any(groups), scale)
 }

@@ -1,13 +1,16 @@
-//! Scans a window of messages. MySQL must be told which index to use.
+//! Searches messages for operators. Each call examines one *window*, a limited number of rows in
+//! the order of their IDs. MySQL must be told which index to use, so this module chooses it.
 
 use outboxd_core::{State, TopicPattern};
 
 use super::MySql;
 use super::literal::{Sql, fill, list};
-use crate::admin::record_rows::scanned;
+use crate::admin::record_rows::read_scan;
 use crate::{Copies, RecipientSearch, Scanned, Search, StoreError};
 
 impl MySql {
+    /// Scans one window. A search by key may need two scans, one for the delivered messages and one
+    /// for the others.
     pub(super) async fn scan_by_best_index(
         &self,
         search: &Search,
@@ -16,22 +19,24 @@ impl MySql {
         limit: u32,
     ) -> Result<Scanned, StoreError> {
         let keys = recipients.delivered_keys(search);
-        let others =
+        let undelivered_states =
             Vec::from_iter(State::ALL.into_iter().filter(|state| *state != State::Delivered && search.takes(*state)));
-        let has_one_index =
+        let needs_one_scan =
             recipients.copies == Copies::None || recipients.outbox_has_no_endpoints || !recipients.endpoints.is_empty();
-        if keys.is_empty() || others.is_empty() || has_one_index {
+        if keys.is_empty() || undelivered_states.is_empty() || needs_one_scan {
             return self.scan_index(search, recipients, keys, window, limit).await;
         }
-        // The index by key doesn't find an endpoint's copy by the key of its event.
+        // An endpoint's copy has the endpoint's ID as its key, so the index by key can't find it by
+        // its event's key. Undelivered messages are therefore scanned without that index.
         let delivered = Search { states: vec![State::Delivered], ..search.clone() };
         let delivered = self.scan_index(&delivered, recipients, keys, window, limit).await?;
-        let undelivered = Search { states: others, ..search.clone() };
+        let undelivered = Search { states: undelivered_states, ..search.clone() };
         let undelivered = self.scan_index(&undelivered, recipients, &[], window, limit).await?;
-        Ok(merged([delivered, undelivered], search.oldest_first, limit as usize))
+        Ok(merge_scans([delivered, undelivered], search.oldest_first, limit as usize))
     }
 
-    /// Examines only the rows with one of `indexed_keys`, if there are any.
+    /// Scans one window by one index. Unless `indexed_keys` is empty, it examines only the rows
+    /// with those keys.
     async fn scan_index(
         &self,
         search: &Search,
@@ -41,20 +46,23 @@ impl MySql {
         limit: u32,
     ) -> Result<Scanned, StoreError> {
         let Search { ids, time_ms, .. } = search;
-        let moment = |ms: i64| fill!("(timestamp '1970-01-01 00:00:00' + interval ?1 * 1000 microsecond)", ms);
-        let narrow = fill!(
+        let timestamp = |ms: i64| fill!("(timestamp '1970-01-01 00:00:00' + interval ?1 * 1000 microsecond)", ms);
+        let states_and_time = fill!(
             self.sql.search_scope,
-            list(search.state_words()),
+            list(search.state_names()),
             *time_ms == Search::ALWAYS,
-            moment(time_ms.start),
-            moment(time_ms.end)
+            timestamp(time_ms.start),
+            timestamp(time_ms.end)
         );
-        let (index, scope) = match search.is_wide() {
-            _ if !indexed_keys.is_empty() => ("waiting", fill!("s.`key` in (?1) and (?2)", list(indexed_keys), narrow)),
-            true => ("primary", fill!("true")),
-            false => ("ended", narrow),
+        // The index `waiting` begins with the key, and `ended` with the phase.
+        let (index, scope) = if !indexed_keys.is_empty() {
+            ("waiting", fill!("s.`key` in (?1) and (?2)", list(indexed_keys), states_and_time))
+        } else if search.is_wide() {
+            ("primary", fill!("true"))
+        } else {
+            ("ended", states_and_time)
         };
-        let matches = self.matches(search, recipients);
+        let matches = self.match_condition(search, recipients);
         let direction = fill!(search.direction());
         let scan = fill!(
             self.sql.scan,
@@ -68,13 +76,15 @@ impl MySql {
             matches,
             direction
         );
-        Ok(scanned(self.people.rows(scan).await?, window, limit))
+        Ok(read_scan(self.admin.rows(scan).await?, window, limit))
     }
 
-    fn matches(&self, search: &Search, recipients: &RecipientSearch) -> Sql {
+    /// Returns the condition that a message must meet to match the search.
+    fn match_condition(&self, search: &Search, recipients: &RecipientSearch) -> Sql {
         let add_header =
             |all: Sql, (name, value)| fill!(self.sql.has_header, all, format!("$.{}", serde_json::json!(name)), value);
         let contains = search.needle().map_or(fill!("true"), |needle| {
+            // Builds `replace(replace(…, from, to), from, to)` around the searched text.
             let calls = fill!("replace(".repeat(needle.replacements.len()));
             let add = |arguments: Sql, [from, to]: &[String; 2]| fill!("?1, ?2, ?3)", arguments, from, to);
             fill!(self.sql.contains_text, needle.text, calls, needle.replacements.iter().fold(fill!(""), add))
@@ -97,8 +107,8 @@ impl MySql {
             list(&recipients.endpoints)
         );
         let headers = search.headers.iter().fold(fill!("true"), add_header);
-        let states = list(search.state_words());
-        let reasons = list(search.reason_words());
+        let states = list(search.state_names());
+        let reasons = list(search.reason_names());
         fill!(
             self.sql.matches_search,
             states,
@@ -113,13 +123,14 @@ impl MySql {
     }
 }
 
-/// Joins two scans, as far as both have come.
-fn merged(scans: [Scanned; 2], oldest_first: bool, limit: usize) -> Scanned {
-    let place = |id: &outboxd_core::MessageId| if oldest_first { id.0.as_u128() } else { !id.0.as_u128() };
-    let mut stopped_at = scans.iter().filter_map(|scan| scan.stopped_at).min_by_key(place);
+/// Merges two scans. Matches beyond the point where either scan stopped are dropped, since the next
+/// window continues from that point.
+fn merge_scans(scans: [Scanned; 2], oldest_first: bool, limit: usize) -> Scanned {
+    let sort_key = |id: &outboxd_core::MessageId| if oldest_first { id.0.as_u128() } else { !id.0.as_u128() };
+    let mut stopped_at = scans.iter().filter_map(|scan| scan.stopped_at).min_by_key(sort_key);
     let mut ids = Vec::from_iter(scans.into_iter().flat_map(|scan| scan.ids));
-    ids.retain(|id| stopped_at.is_none_or(|last| place(id) <= place(&last)));
-    ids.sort_by_key(place);
+    ids.retain(|id| stopped_at.is_none_or(|last| sort_key(id) <= sort_key(&last)));
+    ids.sort_by_key(sort_key);
     // A message may have been delivered or replayed between the scans.
     ids.dedup();
     if ids.len() > limit {
@@ -136,7 +147,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn two_scans_are_joined_only_as_far_as_both_have_come() {
+    fn merged_scans_end_where_the_first_one_stopped() {
         let id = |number| MessageId(uuid::Uuid::from_u128(number));
         let scan = |ids: &[u128], last: Option<u128>| Scanned {
             ids: ids.iter().map(|n| id(*n)).collect(),
@@ -144,7 +155,7 @@ mod tests {
         };
         let both = || [scan(&[9, 7, 2], None), scan(&[8], Some(5))];
 
-        assert_eq!(merged(both(), false, 10), scan(&[9, 8, 7], Some(5)));
-        assert_eq!(merged(both(), false, 2), scan(&[9, 8], Some(8)));
+        assert_eq!(merge_scans(both(), false, 10), scan(&[9, 8, 7], Some(5)));
+        assert_eq!(merge_scans(both(), false, 2), scan(&[9, 8], Some(8)));
     }
 }

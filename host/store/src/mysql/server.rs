@@ -1,18 +1,20 @@
-//! Rejects servers on which the statements would not keep their promises.
+//! Rejects servers that lack features which the delivery guarantees depend on: old versions of
+//! MySQL and MariaDB, and TiDB.
 
 use super::literal::fill;
 use super::session::Session;
 use crate::StoreError;
 
 /// Returns the server's name and version. Fails if it is not supported.
-pub(super) async fn server(session: &mut Session<'_>) -> Result<String, StoreError> {
+pub(super) async fn check_server(session: &mut Session<'_>) -> Result<String, StoreError> {
     let (version,): (String,) = session.row(fill!("select version()")).await?;
     // TiDB can be configured to report any version, but it always has its own variables.
     let is_tidb = !session.rows::<()>(fill!("show variables like 'tidb_snapshot'")).await?.is_empty();
     supported(&version, is_tidb).map_err(StoreError::Broken)
 }
 
-/// MySQL enforces checks since 8.0.16, and MariaDB skips locked rows since 10.6.
+/// Returns the server's name and version, or why it is not supported. MySQL enforces check
+/// constraints since 8.0.16, and MariaDB supports `skip locked` since 10.6.
 fn supported(version: &str, is_tidb: bool) -> Result<String, String> {
     if is_tidb || version.to_lowercase().contains("tidb") {
         let reason = "it accepts \"for update skip locked\" but locks nothing, so relays would claim the same messages";
@@ -21,10 +23,10 @@ fn supported(version: &str, is_tidb: bool) -> Result<String, String> {
     let (name, oldest) = if version.contains("MariaDB") { ("MariaDB", "10.6") } else { ("MySQL", "8.0.16") };
     let version = version.split('-').next().unwrap_or_default();
     let numbers = |version: &str| version.split('.').map(|part| part.parse().unwrap_or(0)).collect::<Vec<u32>>();
-    match numbers(version) < numbers(oldest) {
-        true => Err(format!("this is {name} {version}; {oldest} or newer is needed")),
-        false => Ok(format!("{name} {version}")),
+    if numbers(version) < numbers(oldest) {
+        return Err(format!("this is {name} {version}; {oldest} or newer is needed"));
     }
+    Ok(format!("{name} {version}"))
 }
 
 #[cfg(test)]

@@ -1,8 +1,10 @@
-//! Sends statements, as many as possible in one round trip.
+//! Queues statements, and sends as many as possible in one round trip.
 //!
-//! Prepared statements cannot share one, so `literal.rs` writes the values into the SQL. Each transaction sets
-//! `wait_timeout` below the lease, so that the server frees the rows of a relay that freezes during a claim.
-//! `read_only` does not stop an administrator, so each write and poll checks it in the same packet.
+//! Prepared statements can't share a round trip, so `literal.rs` writes the values into the SQL.
+//!
+//! Each transaction lowers `wait_timeout`, and a claim to at most its lease, so that the server
+//! frees the rows of a relay that freezes during a claim. The server's `read_only` setting doesn't
+//! stop an administrator's account, so each write and each poll checks it in the same packet.
 
 use std::time::Duration;
 
@@ -12,11 +14,12 @@ use sqlx::{AssertSqlSafe, Decode, FromRow, Type};
 use super::Statements;
 use super::literal::{Literal, Sql, fill};
 
-/// The size at which statements go into another packet, well below the usual `max_allowed_packet`. Bytes.
+/// The size in bytes at which a new packet is started. It is well below the usual
+/// `max_allowed_packet`.
 const PACKET_BYTES: usize = 512 << 10;
 
-/// The server closes a connection after this silence outside a transaction. Seconds.
-pub(super) const SILENCE_S_MAX: u64 = 8 * 3600;
+/// How long a connection may be idle outside a transaction before the server closes it, in seconds.
+pub(super) const IDLE_TIMEOUT_S: u64 = 8 * 3600;
 
 /// A type that rows can be read as.
 pub(super) trait Readable: for<'r> FromRow<'r, MySqlRow> + Send + 'static {}
@@ -34,10 +37,10 @@ impl<'c> Session<'c> {
         Session { sql, connection, packets: Vec::new() }
     }
 
-    /// Queues the start of a transaction. The server ends it after a silence of `silence_max`, so the locks of a relay
-    /// that freezes or loses its network hide no messages for longer.
-    pub(super) fn begin(&mut self, silence_max: Duration) {
-        let seconds = whole_seconds(silence_max);
+    /// Queues the start of a transaction. The server ends it if it is idle for `idle_timeout`, so
+    /// the locks of a relay that freezes or loses its network can't hide messages for longer.
+    pub(super) fn begin(&mut self, idle_timeout: Duration) {
+        let seconds = whole_seconds(idle_timeout);
         self.queue(fill!("set wait_timeout = ?1; start transaction", seconds));
     }
 
@@ -46,18 +49,19 @@ impl<'c> Session<'c> {
         self.queue(fill!(self.sql.require_writable));
     }
 
-    /// Queues the end of a transaction. The server may have become read-only since its start.
+    /// Queues the commit. It first checks again that the server is writable, since that may have
+    /// changed during the transaction.
     pub(super) fn commit(&mut self) {
         self.require_writable();
-        self.queue(fill!("commit; set wait_timeout = ?1", SILENCE_S_MAX));
+        self.queue(fill!("commit; set wait_timeout = ?1", IDLE_TIMEOUT_S));
     }
 
     pub(super) async fn roll_back(&mut self) -> sqlx::Result<()> {
         self.packets.clear();
-        self.change(fill!("rollback; set wait_timeout = ?1", SILENCE_S_MAX)).await.map(drop)
+        self.execute(fill!("rollback; set wait_timeout = ?1", IDLE_TIMEOUT_S)).await.map(drop)
     }
 
-    /// Sends a statement with the next round trip.
+    /// Queues a statement for the next round trip.
     pub(super) fn queue(&mut self, statement: Sql) {
         let mut packet = self.packets.pop_if(|last| last.len() < PACKET_BYTES).unwrap_or_default();
         statement.write(&mut packet);
@@ -65,7 +69,7 @@ impl<'c> Session<'c> {
         self.packets.push(packet);
     }
 
-    /// Sends the queued statements and answers the rows of all.
+    /// Sends the queued statements, and returns the rows of all of them.
     pub(super) async fn send<T: Readable>(&mut self) -> sqlx::Result<Vec<T>> {
         self.send_raw().await?.iter().map(T::from_row).collect()
     }
@@ -78,6 +82,7 @@ impl<'c> Session<'c> {
         Ok(rows)
     }
 
+    /// Sends the queued statements and this one, and returns the rows of all of them.
     pub(super) async fn rows<T: Readable>(&mut self, statement: Sql) -> sqlx::Result<Vec<T>> {
         self.queue(statement);
         self.send().await
@@ -87,7 +92,7 @@ impl<'c> Session<'c> {
         self.rows(statement).await?.pop().ok_or(sqlx::Error::RowNotFound)
     }
 
-    /// Answers the first column of each row.
+    /// Like [`Session::rows`], but returns only the first column of each row.
     pub(super) async fn column<T>(&mut self, statement: Sql) -> sqlx::Result<Vec<T>>
     where
         T: for<'r> Decode<'r, sqlx::MySql> + Type<sqlx::MySql> + Send + 'static,
@@ -95,8 +100,8 @@ impl<'c> Session<'c> {
         Ok(self.rows::<(T,)>(statement).await?.into_iter().map(|(value,)| value).collect())
     }
 
-    /// Sends the queued statements and this one, and answers how many rows they matched.
-    pub(super) async fn change(&mut self, statement: Sql) -> sqlx::Result<u64> {
+    /// Sends the queued statements and this one, and returns how many rows they matched in total.
+    pub(super) async fn execute(&mut self, statement: Sql) -> sqlx::Result<u64> {
         self.queue(statement);
         let mut matched = 0;
         for packet in std::mem::take(&mut self.packets) {
@@ -106,12 +111,12 @@ impl<'c> Session<'c> {
     }
 }
 
-/// A duration for the server's settings: rounded up, between a second and a day.
+/// Converts a duration for a server setting. It is rounded up, and kept between a second and a day.
 pub(super) fn whole_seconds(duration: Duration) -> u64 {
     duration.as_millis().div_ceil(1000).clamp(1, 24 * 3600) as u64
 }
 
-/// The server's own answer in an error.
-pub(super) fn answer(error: &sqlx::Error) -> Option<&MySqlDatabaseError> {
+/// Returns the error that the server sent, or `None` for other errors, such as a lost connection.
+pub(super) fn server_error(error: &sqlx::Error) -> Option<&MySqlDatabaseError> {
     error.as_database_error()?.try_downcast_ref()
 }

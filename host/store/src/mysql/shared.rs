@@ -1,4 +1,5 @@
-//! What the outboxes with one MySQL URL share: connections and the batched poll.
+//! The resources that all outboxes with the same MySQL URL share: the connections, and the *batched
+//! poll*, which checks many outboxes for due work in one round trip.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -9,7 +10,7 @@ use sqlx::mysql::MySqlConnection;
 use super::connect::{Group, settings};
 use super::driver::connector;
 use super::literal::{Sql, fill};
-use super::wake::PAUSE;
+use super::wake::POLL_INTERVAL;
 use super::{MySql, Statements};
 use crate::connections::{Connections, Opener};
 use crate::row::milliseconds;
@@ -20,13 +21,15 @@ use crate::servers::poll::{Member, POLL_LOCK_TIMEOUT, Poller, Probe};
 use crate::servers::pool::{Borrower, DatabasePool, ServerPool, new_id};
 use crate::statement::Names;
 use crate::text::Text;
-use crate::way::Way;
+use crate::connection_health::ConnectionHealth;
 use crate::{Notify, Store, StoreError, StoreOptions};
 
-/// The time between two logins for polls, if the server has more databases than connections.
-const RECONNECT_PAUSE: Duration = Duration::from_millis(10);
+/// The delay between two new connections for polls, when the server has more databases than the
+/// relay may have connections.
+const RECONNECT_DELAY: Duration = Duration::from_millis(10);
 
-/// The share of the interval for each outbox of a server, until the interval reaches the poll interval.
+/// The interval of the batched poll grows by this much for each outbox on the server, up to the
+/// configured poll interval.
 const INTERVAL_PER_OUTBOX: Duration = Duration::from_millis(5);
 
 type Pool = Arc<DatabasePool<MySqlConnection>>;
@@ -35,11 +38,11 @@ pub(crate) struct Shared {
     pool: Pool,
     /// For the statements that name no table.
     sql: Arc<Statements>,
-    poller: Poller<Polls>,
+    poller: Poller<BatchedPoll>,
 }
 
 impl Shared {
-    /// Opens no connection yet.
+    /// Creates the shared resources without connecting.
     pub(crate) fn new(
         options: &StoreOptions,
         server: Arc<ServerPool<MySqlConnection>>,
@@ -50,12 +53,12 @@ impl Shared {
             let connector = connector.clone();
             Box::pin(async move { Ok(connector.open().await?.connection) })
         });
-        let way = Way::to_server(options.connection_age_max, Instant::now());
-        let pool = DatabasePool::new(server, open, way, options.give_up_after());
+        let health = ConnectionHealth::for_server(options.connection_age_max, Instant::now());
+        let pool = DatabasePool::new(server, open, health, options.client_timeout());
         let sql = Arc::new(Statements::new(&Names::mysql(&options.table)));
-        let impatient = StoreOptions { lock_timeout: POLL_LOCK_TIMEOUT, ..options.clone() };
-        let group = group(&pool, &impatient, &sql, new_id(), Class::Poll);
-        let polls = Polls { pool: pool.clone(), group, notify: options.notify };
+        let poll_options = StoreOptions { lock_timeout: POLL_LOCK_TIMEOUT, ..options.clone() };
+        let group = group(&pool, &poll_options, &sql, new_id(), Class::Poll);
+        let polls = BatchedPoll { pool: pool.clone(), group, notify: options.notify };
         Ok(Shared { pool, sql, poller: Poller::start(polls, poll_interval) })
     }
 }
@@ -63,8 +66,8 @@ impl Shared {
 fn group(pool: &Pool, options: &StoreOptions, sql: &Arc<Statements>, outbox: u64, class: Class) -> Group {
     let settings = settings(sql, options.statement_timeout, options.lock_timeout).to_string();
     let borrower =
-        Borrower::new(pool, outbox, class, settings.into(), options.connections_max, options.give_up_after());
-    Group::over(Connections::Shared(borrower), options, sql)
+        Borrower::new(pool, outbox, class, settings.into(), options.connections_max, options.client_timeout());
+    Group::with_connections(Connections::Shared(borrower), options, sql)
 }
 
 #[async_trait]
@@ -73,15 +76,15 @@ impl SharedDatabase for Shared {
         let (id, sql) = (new_id(), Arc::new(Statements::new(&Names::mysql(&options.table))));
         self.poller.add(&member, sql.batched_poll.clone());
         let group = |options: &StoreOptions, class| group(&self.pool, options, &sql, id, class);
-        Ok(Store::over(Arc::new(MySql::assemble(options, sql.clone(), Some(member), group))))
+        Ok(Store::from_backend(Arc::new(MySql::assemble(options, sql.clone(), Some(member), group))))
     }
 
     fn budget(&self) -> &Budget {
         self.pool.budget()
     }
 
-    async fn vacancy(&self, class: Class) -> Slot {
-        self.pool.vacancy(class).await
+    async fn reserve_slot(&self, class: Class) -> Slot {
+        self.pool.reserve_slot(class).await
     }
 
     async fn responds(&self, limit: Duration) -> Result<(), StoreError> {
@@ -98,38 +101,40 @@ impl SharedDatabase for Shared {
     }
 }
 
-struct Polls {
+/// Runs the batched poll.
+struct BatchedPoll {
     pool: Pool,
     group: Group,
     notify: Notify,
 }
 
 #[async_trait]
-impl Probe for Polls {
+impl Probe for BatchedPoll {
     type Part = Arc<str>;
 
     fn interval(&self, outboxes: usize) -> Duration {
         let on_server = u32::try_from(outboxes * self.pool.databases()).unwrap_or(u32::MAX);
         match self.notify {
-            Notify::Listen => INTERVAL_PER_OUTBOX.saturating_mul(on_server).max(PAUSE),
+            Notify::Listen => INTERVAL_PER_OUTBOX.saturating_mul(on_server).max(POLL_INTERVAL),
             Notify::PollOnly => Duration::MAX,
         }
     }
 
-    async fn turn(&self) {
-        self.pool.turn_to_poll(RECONNECT_PAUSE).await;
+    async fn wait_before_round(&self) {
+        self.pool.throttle_poll_reconnect(RECONNECT_DELAY).await;
     }
 
     async fn probe(&self, parts: &[Arc<str>], horizon: Duration) -> Result<Vec<Option<i64>>, StoreError> {
-        let each = parts.iter().zip(0_i64..).map(|(part, index)| fill!(part, index, milliseconds(horizon)));
-        let each: Vec<Sql> = each.collect();
+        let statements = parts.iter().zip(0_i64..).map(|(part, index)| fill!(part, index, milliseconds(horizon)));
+        let statements: Vec<Sql> = statements.collect();
         let polled = self.group.run(move |session| {
             session.require_writable();
-            each.into_iter().for_each(|statement| session.queue(statement));
+            statements.into_iter().for_each(|statement| session.queue(statement));
             Box::pin(session.send::<(i64, i64)>())
         });
+        // Each outbox that has work returns its index and its highest `seq`, which is its mark.
         let found = polled.await?;
-        let mark_of = |index: i64| found.iter().find(|(of, _)| *of == index).map(|(_, mark)| *mark);
+        let mark_of = |index: i64| found.iter().find(|(found_index, _)| *found_index == index).map(|(_, mark)| *mark);
         Ok((0_i64..).take(parts.len()).map(mark_of).collect())
     }
 }

@@ -1,13 +1,17 @@
-//! The objects that an outbox consists of. The list is read from the migrations, so it can't disagree with them.
+//! The list of tables, indexes, routines and other objects that an outbox consists of.
 //!
-//! Other tools clone, dump, empty and edit the application's database, so the version row alone proves nothing. A relay's start,
-//! `doctor` and `migrate` all use the [`Comparison`] of this list with the database's catalog.
+//! The list is parsed from the migrations, so it can't disagree with them. The parser understands
+//! only the SQL that they use, and `migrations/README.md` has the rules for that.
+//!
+//! Other tools clone, dump, empty and edit the application's database, so the recorded schema
+//! version alone proves nothing. A relay's start, `doctor` and `migrate` all use a [`Comparison`]
+//! of this list with the database's catalog.
 
 mod comparison;
 
-pub(crate) use comparison::{Comparison, Found, Problem, essence};
+pub(crate) use comparison::{Comparison, CatalogRow, Problem, normalized_body};
 
-/// What quotes the body of a routine on PostgreSQL.
+/// The dollar quote around the body of a routine on PostgreSQL.
 const BODY_QUOTE: &str = "$outboxd_body$";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,7 +48,8 @@ impl Kind {
     }
 }
 
-/// Names and statements keep their `{slots}`.
+/// One object that a migration creates. The `{slots}` in its names and its definition are not
+/// filled yet.
 #[derive(Debug)]
 pub(crate) struct Object {
     pub(crate) kind: Kind,
@@ -61,7 +66,8 @@ pub(crate) struct Object {
 }
 
 impl Object {
-    /// The part of a definition that the catalog has word for word: the body of a routine, or of an SQLite trigger.
+    /// Returns the part of the definition that the catalog stores verbatim: the body of a routine,
+    /// or of an SQLite trigger.
     fn body(&self) -> Option<&str> {
         match self.kind {
             Kind::Routine => self.definition.split(BODY_QUOTE).nth(1),
@@ -71,12 +77,13 @@ impl Object {
     }
 }
 
-/// SQLite rewrites only the start of a trigger's definition.
+/// Returns a trigger's definition without its start, which SQLite rewrites.
 fn trigger_body(definition: &str) -> Option<&str> {
     definition.split_once(" after insert on ").map(|(_, body)| body)
 }
 
-/// Lists what these files create, each given with its schema version. A later definition replaces an earlier one.
+/// Lists the objects that these SQL files create. Each file comes with its schema version. A later
+/// definition of an object replaces an earlier one.
 pub(crate) fn read<'a>(files: impl IntoIterator<Item = (i64, &'a str)>) -> Vec<Object> {
     let mut objects: Vec<Object> = Vec::new();
     for (version, text) in files {
@@ -98,9 +105,13 @@ fn statements(text: &str) -> Vec<String> {
         lines.find(|line| ["create ", "alter table "].iter().any(|word| line.trim().starts_with(word)))
     {
         let mut statement = first.trim().to_owned();
-        let is_complete = |statement: &str| match first.starts_with("create trigger") {
-            true => statement.ends_with("\nend;"),
-            false => statement.ends_with(';') && statement.matches(BODY_QUOTE).count() != 1,
+        // The bodies of triggers and routines contain semicolons that don't end the statement.
+        let is_complete = |statement: &str| {
+            if first.starts_with("create trigger") {
+                statement.ends_with("\nend;")
+            } else {
+                statement.ends_with(';') && statement.matches(BODY_QUOTE).count() != 1
+            }
         };
         while !is_complete(&statement)
             && let Some(line) = lines.next()
@@ -115,6 +126,8 @@ fn statements(text: &str) -> Vec<String> {
     statements
 }
 
+/// Returns the objects that a statement creates. For a table, that includes its columns, its
+/// primary key and its inline indexes.
 fn defined_by(statement: &str, version: i64) -> Vec<Object> {
     let object = |kind, name: &str, table: &str, definition: String, is_inline| {
         let [name, table] = [name, table].map(|name| name.trim_matches('`').replace("_unqualified", ""));
@@ -130,18 +143,19 @@ fn defined_by(statement: &str, version: i64) -> Vec<Object> {
         });
         return added.collect();
     }
+    // In a `create` statement, the kind is among the first few words, and the name follows it.
     let kinds = [Kind::Table, Kind::Sequence, Kind::Index, Kind::Routine, Kind::View, Kind::Trigger];
     let kind_at = |at: usize| Some((kinds.into_iter().find(|kind| kind.as_str() == words[at])?, words[at + 1]));
     let Some((kind, name)) = (0..words.len().min(8)).find_map(kind_at) else { return Vec::new() };
-    let on = words.windows(2).find(|pair| pair[0] == "on" && matches!(kind, Kind::Index | Kind::Trigger));
-    let mut objects = vec![object(kind, name, on.map_or("", |pair| pair[1]), statement.into(), false)];
+    let on_table = words.windows(2).find(|pair| pair[0] == "on" && matches!(kind, Kind::Index | Kind::Trigger));
+    let mut objects = vec![object(kind, name, on_table.map_or("", |pair| pair[1]), statement.into(), false)];
     let parts = statement.split_once('(').filter(|_| kind == Kind::Table).map(|(_, parts)| split_list(parts));
     for part in parts.unwrap_or_default() {
         let inline =
-            |kind, own: &str, added: &str| object(kind, own, name, format!("alter table {name} add {added}"), true);
+            |kind, part_name: &str, added: &str| object(kind, part_name, name, format!("alter table {name} add {added}"), true);
         match self::words(part)[..] {
             ["primary", "key", ..] => objects.push(inline(Kind::PrimaryKey, "", part)),
-            ["index", own, ..] | ["unique", "index", own, ..] => objects.push(inline(Kind::Index, own, part)),
+            ["index", part_name, ..] | ["unique", "index", part_name, ..] => objects.push(inline(Kind::Index, part_name, part)),
             ["unique" | "constraint", ..] | [] => {}
             [column, ..] => {
                 objects.push(inline(Kind::Column, column, &format!("column {part}")));
@@ -154,13 +168,14 @@ fn defined_by(statement: &str, version: i64) -> Vec<Object> {
     objects
 }
 
-/// Leaves out the words that may stand between a kind and a name.
+/// Splits SQL into words, leaving out those that may come between an object's kind and its name.
 fn words(sql: &str) -> Vec<&str> {
     let words = sql.split([' ', '\n', '(']);
     words.filter(|word| !["", "if", "not", "exists", "concurrently"].contains(word)).collect()
 }
 
-/// Splits a list at its own commas. It ends at a parenthesis that it has not opened.
+/// Splits a list at the commas that are outside parentheses. The list ends at the first unmatched
+/// closing parenthesis.
 fn split_list(list: &str) -> Vec<&str> {
     let (mut items, mut start, mut end, mut depth) = (Vec::new(), 0, list.len(), 0);
     for (at, character) in list.char_indices() {
@@ -171,7 +186,10 @@ fn split_list(list: &str) -> Vec<&str> {
                 end = at;
                 break;
             }
-            ',' if depth == 0 => items.push(list[std::mem::replace(&mut start, at + 1)..at].trim()),
+            ',' if depth == 0 => {
+                items.push(list[start..at].trim());
+                start = at + 1;
+            }
             _ => {}
         }
     }
@@ -193,7 +211,7 @@ create trigger {t} after insert on {keys_unqualified}\nbegin\n    select 1;\nend
 
         let objects = read([(1, first), (2, second)]);
 
-        let line = |one: &Object| format!("{} {} {} {}", one.version, one.kind.as_str(), one.table, one.name);
+        let line = |object: &Object| format!("{} {} {} {}", object.version, object.kind.as_str(), object.table, object.name);
         assert_eq!(
             Vec::from_iter(objects.iter().map(line)),
             [

@@ -1,4 +1,5 @@
-//! Implements [`Database`] for PostgreSQL.
+//! Implements [`Database`] for PostgreSQL. It runs the statements of the shared code in
+//! `database/`, and has the admin operations that work differently on each database.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,13 +12,13 @@ use sqlx::{AssertSqlSafe, FromRow, Row as _};
 use uuid::Uuid;
 
 use super::Postgres;
-use super::wake::Listener;
+use super::listener::Listener;
 use crate::admin::purge::Undeletable;
-use crate::admin::record_rows::scanned;
-use crate::admin::replay::{checkpoints_deleted, requeue_json};
+use crate::admin::record_rows::read_scan;
+use crate::admin::replay::{ignore_missing_checkpoint_column, requeue_json};
 use crate::database::{AnyRow, Database, Parameter, Query, Reader, query};
 use crate::privileges::{Need, Object, Privileges};
-use crate::refusals::Refusals;
+use crate::refusals::RefusalLog;
 use crate::row::{SummaryRow, count};
 use crate::statement::{CommonStatements, Statement};
 use crate::text::Text;
@@ -26,7 +27,7 @@ use crate::{
     RecipientSearch, Requeue, Scanned, Search, SnapshotHolder, StoreError, Tally,
 };
 
-type Bound = sqlx::query::Query<'static, sqlx::Postgres, PgArguments>;
+type BoundQuery = sqlx::query::Query<'static, sqlx::Postgres, PgArguments>;
 
 #[async_trait]
 impl Database for Postgres {
@@ -38,27 +39,27 @@ impl Database for Postgres {
         self.payload_max
     }
 
-    fn undeletable(&self) -> (&Undeletable, &Refusals) {
-        (&self.left, &self.refusals)
+    fn undeletable(&self) -> (&Undeletable, &RefusalLog) {
+        (&self.undeletable, &self.refusals)
     }
 
     async fn rows_for<T: AnyRow>(&self, reader: Reader, query: Query) -> Result<Vec<T>, StoreError> {
-        self.fetch(reader, self.bound(query)).await
+        self.fetch(reader, self.bind_parameters(query)).await
     }
 
     async fn execute(&self, query: Query) -> Result<u64, StoreError> {
-        let query = self.bound(query);
-        Ok(self.people.run(move |connection| Box::pin(query.execute(connection))).await?.rows_affected())
+        let query = self.bind_parameters(query);
+        Ok(self.admin.run(move |connection| Box::pin(query.execute(connection))).await?.rows_affected())
     }
 
     async fn execute_for_attempt(&self, query: Query) -> Result<u64, StoreError> {
-        let query = self.bound(query);
+        let query = self.bind_parameters(query);
         Ok(self.checkpoints.run(move |connection| Box::pin(query.execute(connection))).await?.rows_affected())
     }
 
     async fn execute_if(&self, first: Query, then: Query) -> Result<bool, StoreError> {
-        let (first, then) = (self.bound(first), self.bound(then));
-        let written = self.people.transact(move |connection| {
+        let (first, then) = (self.bind_parameters(first), self.bind_parameters(then));
+        let written = self.admin.transact(move |connection| {
             Box::pin(async move {
                 let has_matched = first.execute(&mut *connection).await?.rows_affected() > 0;
                 if has_matched {
@@ -74,9 +75,9 @@ impl Database for Postgres {
         self.signal.raise();
     }
 
-    fn made_dead(&self, rows: u64) {
+    fn count_dead_rows(&self, rows: u64) {
         if let Some(vacuum) = &self.vacuum {
-            vacuum.made_dead(rows);
+            vacuum.record_dead_rows(rows);
         }
     }
 
@@ -99,9 +100,9 @@ impl Database for Postgres {
 
     async fn discard_ids(&self, ids: &[MessageId], states: &[State], limit: u32) -> Result<u64, StoreError> {
         let states = Vec::from_iter(states.iter().map(State::to_string));
-        let discard = self.bound(query!(self.sql.discard, ids, states, limit));
-        let free_keys = self.bound(query!(self.sql.free_discarded_slots));
-        let discarded = self.people.transact(move |connection| {
+        let discard = self.bind_parameters(query!(self.sql.discard, ids, states, limit));
+        let free_keys = self.bind_parameters(query!(self.sql.free_discarded_slots));
+        let discarded = self.admin.transact(move |connection| {
             Box::pin(async move {
                 let rows = discard.fetch_all(&mut *connection).await?;
                 let ids: Vec<Uuid> = rows.iter().map(|row| row.try_get(0)).collect::<Result<_, _>>()?;
@@ -119,7 +120,7 @@ impl Database for Postgres {
         self.execute(query!(purge, age, limit, skip)).await
     }
 
-    async fn release_held(&self, topic: &str, limit: u32) -> Result<u64, StoreError> {
+    async fn unhold_topic(&self, topic: &str, limit: u32) -> Result<u64, StoreError> {
         let rows: Vec<(i64,)> = self.rows(query!(self.sql.unhold_topic, topic, limit)).await?;
         Ok(rows.first().map_or(0, |(changed,)| changed.unsigned_abs()))
     }
@@ -132,7 +133,7 @@ impl Database for Postgres {
         limit: u32,
     ) -> Result<Scanned, StoreError> {
         let scan = self.scan_query(&self.sql.scan, search, recipients, window, limit).await?;
-        Ok(scanned(self.fetch(Reader::Operator, scan).await?, window, limit))
+        Ok(read_scan(self.fetch(Reader::Operator, scan).await?, window, limit))
     }
 
     async fn scan_with_failures(
@@ -147,7 +148,7 @@ impl Database for Postgres {
             .await?
             .bind(Extent::CAUSES.error_chars);
         let rows: Vec<FailureRow> = self.fetch(Reader::Operator, scan).await?;
-        let scanned = scanned(rows.iter().map(|row| row.scanned), window, limit);
+        let scanned = read_scan(rows.iter().map(|row| row.scanned), window, limit);
         let matches =
             rows.into_iter().filter_map(|FailureRow { scanned: (.., matches), listed }| matches.then_some(listed));
         let listed = matches.take(scanned.ids.len()).collect();
@@ -161,20 +162,21 @@ impl Database for Postgres {
     }
 
     async fn write_rollups(&self, tallies: &[Tally]) -> Result<(), StoreError> {
-        let add = self.bound(query!(self.sql.add_rollups)).bind(Period::ALL.map(Period::slot_ms));
+        let add = self.bind_parameters(query!(self.sql.add_rollups)).bind(Period::ALL.map(Period::slot_ms));
         let add = add.bind(Period::ALL.map(Period::slots)).bind(json!(tallies).to_string());
-        self.people.run(move |connection| Box::pin(add.execute(connection))).await.map(drop)
+        self.admin.run(move |connection| Box::pin(add.execute(connection))).await.map(drop)
     }
 
     async fn requeue_messages(&self, messages: &[Requeue]) -> Result<u64, StoreError> {
-        let ids: Vec<MessageId> = messages.iter().map(|one| one.id).collect();
-        checkpoints_deleted(self.execute(query!(self.sql.clear_delivered_checkpoints, &ids[..])).await)?;
+        let ids: Vec<MessageId> = messages.iter().map(|message| message.id).collect();
+        ignore_missing_checkpoint_column(self.execute(query!(self.sql.clear_delivered_checkpoints, &ids[..])).await)?;
         self.execute(query!(self.sql.requeue, &ids[..], requeue_json(messages))).await
     }
 
     async fn confirm_no_endpoints(&self) -> Result<(), StoreError> {
         let problem = match self.rows_for(Reader::Attempt, query!(self.sql.endpoints_hidden)).await?.pop() {
             None => return Ok(()),
+            // The column says whether row level security is the cause.
             Some((true,)) => "row level security hides all endpoints from this role; \"outboxd doctor\" names the fix",
             Some((false,)) => {
                 "the endpoints table has no primary key; let a restore finish, or run \"outboxd migrate\""
@@ -210,7 +212,7 @@ impl Database for Postgres {
 }
 
 impl Postgres {
-    fn bound(&self, Query { sql, parameters }: Query) -> Bound {
+    fn bind_parameters(&self, Query { sql, parameters }: Query) -> BoundQuery {
         let unbound = sqlx::query(AssertSqlSafe(sql));
         parameters.into_iter().fold(unbound, |query, parameter| match parameter {
             Parameter::Text(text) => query.bind(text),
@@ -221,20 +223,22 @@ impl Postgres {
         })
     }
 
-    async fn fetch<T: for<'r> FromRow<'r, PgRow>>(&self, reader: Reader, query: Bound) -> Result<Vec<T>, StoreError> {
+    async fn fetch<T: for<'r> FromRow<'r, PgRow>>(&self, reader: Reader, query: BoundQuery) -> Result<Vec<T>, StoreError> {
         Ok(self.fetch_raw(reader, query).await?.iter().map(T::from_row).collect::<Result<_, _>>()?)
     }
 
-    async fn fetch_raw(&self, reader: Reader, query: Bound) -> Result<Vec<PgRow>, StoreError> {
+    async fn fetch_raw(&self, reader: Reader, query: BoundQuery) -> Result<Vec<PgRow>, StoreError> {
         let group = match reader {
             Reader::Claim => &self.claims,
             Reader::Settle => &self.settles,
             Reader::Attempt => &self.checkpoints,
-            Reader::Maintenance | Reader::Operator => &self.people,
+            Reader::Maintenance | Reader::Operator => &self.admin,
         };
         group.run(move |connection| Box::pin(query.fetch_all(connection))).await
     }
 
+    /// Binds the parameters of `scan.sql` or `scan_failures.sql`. The comment at the top of
+    /// `scan.sql` lists them in order.
     async fn scan_query(
         &self,
         scan: &Statement,
@@ -242,15 +246,15 @@ impl Postgres {
         recipients: &RecipientSearch,
         window: u32,
         limit: u32,
-    ) -> Result<Bound, StoreError> {
+    ) -> Result<BoundQuery, StoreError> {
         let keys = recipients.delivered_keys(search);
         let by_key = !keys.is_empty() && self.finds_keys().await?;
         let (sql, replacements) = search.statement(scan, |index| format!("($17::text[])[{}]", index + 1));
-        let query = self.bound(query!(sql, window, limit)).bind(search.is_wide() && !by_key);
-        let query = query.bind(search.state_words()).bind(search.ids.start()).bind(search.ids.end());
+        let query = self.bind_parameters(query!(sql, window, limit)).bind(search.is_wide() && !by_key);
+        let query = query.bind(search.state_names()).bind(search.ids.start()).bind(search.ids.end());
         let time_ms = Some(&search.time_ms).filter(|time_ms| **time_ms != Search::ALWAYS);
         let query = query.bind(time_ms.map(|time_ms| time_ms.start)).bind(search.time_ms.end);
-        let query = query.bind(&search.topics).bind(&search.keys).bind(search.reason_words());
+        let query = query.bind(&search.topics).bind(&search.keys).bind(search.reason_names());
         let query = query.bind(search.headers_json()).bind(search.needle().map(|needle| needle.text));
         let query = query.bind(&search.id_end).bind(search.failed).bind(search.not_due).bind(replacements);
         let query = query.bind(by_key).bind(keys.to_vec());
@@ -258,8 +262,9 @@ impl Postgres {
     }
 }
 
-/// A row of scan_failures.sql.
+/// A row of `scan_failures.sql`.
 struct FailureRow {
+    /// The message's ID, its position in the window, and whether it matches the search.
     scanned: (Uuid, i64, bool),
     listed: Listed,
 }

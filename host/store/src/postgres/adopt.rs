@@ -1,4 +1,8 @@
-//! Adopted tables: tells whether their columns are of the types that the statements expect. Pure, except for the queries.
+//! Checks an application's existing table before outboxd *adopts* it as the outbox.
+//!
+//! The statements expect certain types and defaults of the table's columns. Each column that
+//! differs becomes a [`ColumnProblem`], which includes the statement that fixes it. This module
+//! also rejects an application's table that has the name of one of outboxd's other tables.
 
 use outboxd_core::TableName;
 use sqlx::AssertSqlSafe;
@@ -10,54 +14,60 @@ use crate::from_row::from_row;
 use crate::statement::Names;
 
 from_row! {
-    /// A column as the server describes it.
+    /// A row of `table_columns.sql`.
     #[derive(Clone, Debug)]
     pub(super) struct Column {
         of_table: String,
         name: String,
+        /// The SQL type.
         kind: String,
         chars_max: Option<i32>,
         default_value: Option<String>,
     }
 }
 
-/// A column that does not fit, and the statement that fixes it.
+/// A column whose type or default isn't what the statements expect.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Odd {
+pub(super) struct ColumnProblem {
+    /// A description of the problem.
     pub(super) found: String,
+    /// The statement that fixes it. Its `{slots}` are not filled yet.
     pub(super) fix: String,
-    pub(super) by: By,
+    pub(super) fixed_by: FixedBy,
 }
 
-/// The party that may run the statement.
+/// Who may run the fix.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum By {
-    /// A migration: no application notices the change.
-    Us,
-    /// An operator: the change rewrites the table, or alters what the application meant.
-    Hand,
+pub(super) enum FixedBy {
+    /// A migration runs it, because no application notices the change.
+    Migration,
+    /// An operator must run it, because it rewrites the table or overrides a choice that the
+    /// application made.
+    Operator,
 }
 
-const TEXTS: &[&str] = &["text", "character varying", "character"];
-const NUMBERS: &[&str] = &["smallint", "integer", "bigint", "numeric"];
+const TEXT_TYPES: &[&str] = &["text", "character varying", "character"];
+const NUMBER_TYPES: &[&str] = &["smallint", "integer", "bigint", "numeric"];
 
-/// The types that the statements expect of each column, and the default that a producer may rely on.
-const MEANT: &[(&str, &[&str], Option<&str>)] = &[
-    // No statement fixes an id of another type: the migration itself refuses it.
+/// Each column's name, its accepted types with the preferred one first, and the default that
+/// producers may rely on.
+const EXPECTED_COLUMNS: &[(&str, &[&str], Option<&str>)] = &[
+    // The type of `id` isn't checked here. No statement can fix it, and the migration rejects it.
     ("id", &[], Some("{new_id}()")),
-    ("topic", TEXTS, None),
-    ("key", TEXTS, None),
+    ("topic", TEXT_TYPES, None),
+    ("key", TEXT_TYPES, None),
     ("headers", &["jsonb"], None),
-    ("dedup_key", TEXTS, None),
-    ("state", TEXTS, Some("'pending'")),
-    ("attempts", NUMBERS, Some("0")),
+    ("dedup_key", TEXT_TYPES, None),
+    ("state", TEXT_TYPES, Some("'pending'")),
+    ("attempts", NUMBER_TYPES, Some("0")),
     ("available_at", &["timestamp with time zone"], Some("now()")),
     ("lease_id", &["uuid"], None),
-    ("lapses", NUMBERS, Some("0")),
-    ("last_error", TEXTS, None),
-    ("reason", TEXTS, None),
+    ("lapses", NUMBER_TYPES, Some("0")),
+    ("last_error", TEXT_TYPES, None),
+    ("reason", TEXT_TYPES, None),
     ("expires_at", &["timestamp with time zone"], None),
-    // These times are only shown, and compared with others of the same column.
+    // These times need no time zone. They are only displayed, or compared with other values of the
+    // same column.
     ("created_at", &["timestamp with time zone", "timestamp without time zone", "date"], None),
     ("delivered_at", &["timestamp with time zone", "timestamp without time zone"], None),
     ("dead_at", &["timestamp with time zone", "timestamp without time zone"], None),
@@ -65,110 +75,112 @@ const MEANT: &[(&str, &[&str], Option<&str>)] = &[
     ("seq", &["bigint", "integer"], None),
 ];
 
-/// The characters of the longest text that statements write into a column, except errors, which are cut to their
-/// column. The number for last_error is that of the text that a claim writes.
+/// The minimum length of a text column, which is that of the longest value that the statements
+/// write to it. Errors are truncated to fit, so for `last_error` only the fixed text that a claim
+/// writes counts.
 const CHARS_MIN: [(&str, i32); 3] = [("state", 10), ("reason", 11), ("last_error", 40)];
 
-/// Finds the odd ones among the columns of the messages' table. The statements keep their `{braces}`.
-fn judge(columns: &[Column]) -> Vec<Odd> {
-    let known = columns.iter().filter_map(|column| {
-        let (_, kinds, default) = MEANT.iter().find(|(name, ..)| *name == column.name)?;
+/// Compares the columns of the outbox table with [`EXPECTED_COLUMNS`], and ignores all others.
+fn find_problems(columns: &[Column]) -> Vec<ColumnProblem> {
+    let problems = columns.iter().filter_map(|column| {
+        let (_, types, default) = EXPECTED_COLUMNS.iter().find(|(name, ..)| *name == column.name)?;
         let name = &column.name;
-        if let Some(meant) = kinds.first().filter(|_| !kinds.contains(&column.kind.as_str())) {
-            return Some(wrong_type(column, meant, *default));
+        if let Some(expected) = types.first().filter(|_| !types.contains(&column.kind.as_str())) {
+            return Some(wrong_type(column, expected, *default));
         }
         if let Some(chars_max) = column.chars_max
-            && CHARS_MIN.iter().any(|(short, chars_min)| short == name && chars_max < *chars_min)
+            && CHARS_MIN.iter().any(|(listed, chars_min)| listed == name && chars_max < *chars_min)
         {
-            return Some(Odd {
+            return Some(ColumnProblem {
                 found: format!("{name} takes {chars_max} characters, too few for the values that a relay writes there"),
                 fix: format!("alter table {{table}} alter column {name} type text"),
-                by: By::Us,
+                fixed_by: FixedBy::Migration,
             });
         }
         match (&column.default_value, default) {
             // With another default, producers' messages would be inserted as delivered, or in an unknown state.
-            (Some(given), Some(meant)) if name == "state" && !given.starts_with(meant) => Some(Odd {
+            (Some(actual), Some(expected)) if name == "state" && !actual.starts_with(expected) => Some(ColumnProblem {
                 found: format!(
-                    "the default of state is {given}, so a message that is inserted without a state is never delivered"
+                    "the default of state is {actual}, so a message that is inserted without a state is never delivered"
                 ),
-                fix: format!("alter table {{table}} alter column state set default {meant}"),
-                by: By::Hand,
+                fix: format!("alter table {{table}} alter column state set default {expected}"),
+                fixed_by: FixedBy::Operator,
             }),
-            (None, Some(meant)) => Some(Odd {
+            (None, Some(expected)) => Some(ColumnProblem {
                 found: format!("{name} has no default, and a message that lacks it is not delivered"),
-                fix: format!("alter table {{table}} alter column {name} set default {meant}"),
-                by: By::Us,
+                fix: format!("alter table {{table}} alter column {name} set default {expected}"),
+                fixed_by: FixedBy::Migration,
             }),
             _ => None,
         }
     });
-    known.collect()
+    problems.collect()
 }
 
-fn wrong_type(column: &Column, meant: &str, default: Option<&str>) -> Odd {
+fn wrong_type(column: &Column, expected: &str, default: Option<&str>) -> ColumnProblem {
     let Column { name, kind, .. } = column;
     let (why, using) = match kind.as_str() {
         "timestamp without time zone" => (
             ", which means a different instant in each time zone",
-            // The application alone knows the right time zone.
+            // UTC is only a guess, since only the application knows the right time zone.
             format!("{name} at time zone 'UTC'"),
         ),
-        _ => ("", format!("{name}::{meant}")),
+        _ => ("", format!("{name}::{expected}")),
     };
-    let (before, after) = match default {
+    let (drop_default, set_default) = match default {
         Some(default) => {
             (format!("alter column {name} drop default, "), format!(", alter column {name} set default {default}"))
         }
         None => Default::default(),
     };
     let zone = if why.is_empty() { "" } else { " (with the time zone that your application writes in)" };
-    Odd {
-        found: format!("{name} is of type {kind}{why}, not {meant}{zone}"),
-        fix: format!("alter table {{table}} {before}alter column {name} type {meant} using {using}{after}"),
-        by: By::Hand,
+    ColumnProblem {
+        found: format!("{name} is of type {kind}{why}, not {expected}{zone}"),
+        fix: format!("alter table {{table}} {drop_default}alter column {name} type {expected} using {using}{set_default}"),
+        fixed_by: FixedBy::Operator,
     }
 }
 
-/// The columns of the tables that nobody but outboxd makes.
-const OWN: [(&str, &[&str]); 4] = [
+/// The tables that only outboxd creates, and the columns that identify each.
+const OWN_TABLES: [(&str, &[&str]); 4] = [
     ("{versions}", &["version", "works_with"]),
     ("{control}", &["topic", "key", "paused_at"]),
     ("{keys}", &["topic", "key", "head", "free_at"]),
     ("{sleepers}", &["relay", "until"]),
 ];
 
-/// Fails if somebody else's table has the name of one of ours.
-pub(super) async fn refuse_foreign(connection: &mut PgConnection, names: &Names) -> Result<(), StoreError> {
-    let own = OWN.map(|(part, needed)| (names.write_into(part).to_string(), needed));
-    let there = columns(connection, names, own.iter().map(|(table, _)| table.clone()).collect()).await?;
-    for (table, needed) in own {
-        let there: Vec<&str> =
-            there.iter().filter(|column| column.of_table == table).map(|column| column.name.as_str()).collect();
-        let lacking = needed.iter().find(|needed| !there.is_empty() && !there.contains(needed));
-        if let Some(lacking) = lacking {
-            return Err(StoreError::Broken(crate::schema::foreign(&table, lacking)));
+/// Fails if an application's table has the name of one of [`OWN_TABLES`].
+pub(super) async fn reject_foreign_tables(connection: &mut PgConnection, names: &Names) -> Result<(), StoreError> {
+    let own_tables = OWN_TABLES.map(|(slot, needed)| (names.render(slot).to_string(), needed));
+    let existing = read_columns(connection, names, own_tables.iter().map(|(table, _)| table.clone()).collect()).await?;
+    for (table, needed) in own_tables {
+        let existing: Vec<&str> =
+            existing.iter().filter(|column| column.of_table == table).map(|column| column.name.as_str()).collect();
+        // A table that doesn't exist has no columns.
+        let missing = needed.iter().find(|needed| !existing.is_empty() && !existing.contains(needed));
+        if let Some(missing) = missing {
+            return Err(StoreError::Broken(crate::schema::foreign_table_error(&table, missing)));
         }
     }
     Ok(())
 }
 
 /// Fails if an existing table can't serve as an outbox, or its producers seem to rely on change data capture.
-pub(super) async fn refuse_unsuitable(
+pub(super) async fn reject_unsuitable_table(
     connection: &mut PgConnection,
     names: &Names,
     table: &TableName,
 ) -> Result<(), StoreError> {
     const ADVICE: &str = "choose another name with --table, and fill it by a trigger (docs/guides/debezium.md)";
-    let there = columns(connection, names, vec![names.write_into("{table}").to_string()]).await?;
-    let has = |name: &str| there.iter().any(|column| column.name == name);
+    let existing = read_columns(connection, names, vec![names.render("{table}").to_string()]).await?;
+    let has = |name: &str| existing.iter().any(|column| column.name == name);
     let refuse = |why: String| Err(StoreError::Broken(format!("table {table} cannot be adopted: {why}")));
-    if let Some(lacking) = ["topic", "id", "payload"].into_iter().find(|name| !has(name)) {
-        return refuse(format!("column {lacking:?} does not exist; {ADVICE}"));
+    if let Some(missing) = ["topic", "id", "payload"].into_iter().find(|name| !has(name)) {
+        return refuse(format!("column {missing:?} does not exist; {ADVICE}"));
     }
     let was_emptied = sqlx::query_scalar(AssertSqlSafe(Statements::new(names).was_emptied.clone())).persistent(false);
     if !has("state") && was_emptied.fetch_one(connection).await? {
-        let fix = names.write_into("alter table {table} add column state text not null default 'pending'");
+        let fix = names.render("alter table {table} add column state text not null default 'pending'");
         return refuse(format!(
             "all its rows were deleted, and a row that its producer deletes is never delivered; {ADVICE}, or if producers keep their rows, run: {fix}"
         ));
@@ -176,12 +188,12 @@ pub(super) async fn refuse_unsuitable(
     Ok(())
 }
 
-/// The odd columns of the messages' table.
-pub(super) async fn examine(connection: &mut PgConnection, names: &Names) -> Result<Vec<Odd>, StoreError> {
-    Ok(judge(&columns(connection, names, vec![names.write_into("{table}").to_string()]).await?))
+/// Reads the columns of the outbox table, and returns their problems.
+pub(super) async fn column_problems(connection: &mut PgConnection, names: &Names) -> Result<Vec<ColumnProblem>, StoreError> {
+    Ok(find_problems(&read_columns(connection, names, vec![names.render("{table}").to_string()]).await?))
 }
 
-async fn columns(connection: &mut PgConnection, names: &Names, tables: Vec<String>) -> Result<Vec<Column>, StoreError> {
+async fn read_columns(connection: &mut PgConnection, names: &Names, tables: Vec<String>) -> Result<Vec<Column>, StoreError> {
     let sql = AssertSqlSafe(Statements::new(names).table_columns.clone());
     Ok(sqlx::query_as(sql).bind(tables).persistent(false).fetch_all(connection).await?)
 }
@@ -196,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn a_table_of_our_own_and_columns_that_nobody_reads_are_left_alone() {
+    fn expected_and_unknown_columns_have_no_problems() {
         let fine = [
             column("state", "text", Some("'pending'::text")),
             column("attempts", "integer", Some("0")),
@@ -204,19 +216,19 @@ mod tests {
             column("aggregate", "money", None),
         ];
 
-        assert_eq!(judge(&fine), []);
+        assert_eq!(find_problems(&fine), []);
     }
 
     #[test]
-    fn a_missing_default_is_set_and_another_state_is_asked_about() {
-        let odd = judge(&[column("attempts", "integer", None), column("state", "text", Some("'new'::text"))]);
+    fn a_migration_fixes_a_missing_default_and_an_operator_a_different_one() {
+        let problems = find_problems(&[column("attempts", "integer", None), column("state", "text", Some("'new'::text"))]);
 
-        let fixes: Vec<_> = odd.iter().map(|odd| (odd.fix.as_str(), odd.by)).collect();
+        let fixes: Vec<_> = problems.iter().map(|problem| (problem.fix.as_str(), problem.fixed_by)).collect();
         assert_eq!(
             fixes,
             [
-                ("alter table {table} alter column attempts set default 0", By::Us),
-                ("alter table {table} alter column state set default 'pending'", By::Hand)
+                ("alter table {table} alter column attempts set default 0", FixedBy::Migration),
+                ("alter table {table} alter column state set default 'pending'", FixedBy::Operator)
             ]
         );
     }
@@ -225,19 +237,19 @@ mod tests {
     fn a_column_that_is_too_short_for_a_state_is_made_longer() {
         let state = |chars_max| Column { chars_max, ..column("state", "character varying", Some("'pending'")) };
 
-        assert_eq!(judge(&[state(Some(20)), state(None)]), []);
-        assert_eq!(judge(&[state(Some(9))])[0].fix, "alter table {table} alter column state type text");
+        assert_eq!(find_problems(&[state(Some(20)), state(None)]), []);
+        assert_eq!(find_problems(&[state(Some(9))])[0].fix, "alter table {table} alter column state type text");
     }
 
     #[test]
-    fn a_time_without_a_zone_is_named_with_the_statement_that_fixes_it() {
-        let odd = judge(&[column("available_at", "timestamp without time zone", Some("now()"))]);
+    fn a_timestamp_without_a_time_zone_is_reported_with_its_fix() {
+        let problems = find_problems(&[column("available_at", "timestamp without time zone", Some("now()"))]);
 
         assert_eq!(
-            odd[0].fix,
+            problems[0].fix,
             "alter table {table} alter column available_at drop default, alter column available_at type timestamp with time zone \
              using available_at at time zone 'UTC', alter column available_at set default now()"
         );
-        assert!(odd[0].found.contains("the time zone that your application writes in"));
+        assert!(problems[0].found.contains("the time zone that your application writes in"));
     }
 }

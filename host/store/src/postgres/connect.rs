@@ -1,4 +1,4 @@
-//! Assembles the store for PostgreSQL.
+//! Defines the [`Postgres`] store, and builds it from its options.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -8,36 +8,40 @@ use super::driver::connector;
 use super::group::Group;
 use super::settings::Purpose;
 use super::vacuum::Vacuum;
-use super::wake::Listener;
+use super::listener::Listener;
 use crate::admin::purge::Undeletable;
 use crate::cancellations::LongLease;
 use crate::claiming::ClaimState;
 use crate::effects::BinaryGate;
-use crate::refusals::Refusals;
+use crate::refusals::RefusalLog;
 use crate::servers::poll::Member;
 use crate::wake::Signal;
-use crate::way::Way;
+use crate::connection_health::ConnectionHealth;
 use crate::{OnDelivered, Privileges, StoreError, StoreOptions};
 
-/// The outbox in PostgreSQL. Groups of connections keep slow claims, handlers' checkpoints and people's commands from
-/// delaying settles and renewals; the listener and the vacuum have one connection each.
+/// An outbox in PostgreSQL.
+///
+/// Each kind of work has its own group of connections, so that slow claims, handlers' checkpoints
+/// and operators' commands can't delay settles and lease renewals. The listener and the vacuum have
+/// one connection each.
 pub(crate) struct Postgres {
     pub(crate) sql: Statements,
     pub(crate) claims: Group,
+    /// For polls that need a longer statement timeout than claims have.
     pub(crate) long_sweeps: Group,
     pub(crate) settles: Group,
     pub(crate) checkpoints: Group,
-    pub(crate) people: Group,
+    pub(crate) admin: Group,
     pub(crate) privileges: Privileges,
     pub(crate) payload_max: i64,
     pub(crate) on_delivered: OnDelivered,
     pub(crate) signal: Arc<Signal>,
     pub(crate) listener: Option<Listener>,
-    /// Its place in a batched poll, if it is one of many outboxes.
+    /// The outbox's membership in the batched poll, if the process has many outboxes.
     pub(crate) member: Option<Arc<Member>>,
     pub(super) vacuum: Option<Arc<Vacuum>>,
-    pub(crate) refusals: Refusals,
-    pub(crate) left: Undeletable,
+    pub(crate) refusals: RefusalLog,
+    pub(crate) undeletable: Undeletable,
     pub(crate) claim_state: ClaimState,
     pub(crate) binary_gate: BinaryGate,
     pub(crate) long_lease: LongLease,
@@ -53,32 +57,33 @@ pub(super) struct Parts {
 }
 
 impl Postgres {
-    /// Opens no connection yet: each statement connects if it must.
+    /// Creates the store without connecting. Connections are opened when statements need them.
     pub(crate) fn connect(options: &StoreOptions) -> Result<Self, StoreError> {
         let signal = Arc::new(Signal::default());
         let listener = options.listens().then(|| Listener::start(options, signal.clone())).transpose()?;
         let connector = connector(options)?;
-        let way = Way::to_server(options.connection_age_max, Instant::now());
-        let group = |options: &StoreOptions, purpose| Group::new(options, connector.clone(), &way, purpose);
+        let health = ConnectionHealth::for_server(options.connection_age_max, Instant::now());
+        let group = |options: &StoreOptions, purpose| Group::new(options, connector.clone(), &health, purpose);
         let sql = Statements::of(options);
         let vacuum = Vacuum::new(options, &sql)?;
         Ok(Self::assemble(options, Parts { sql, signal, listener, member: None, vacuum }, group))
     }
 
+    /// Builds the store. `group` creates the connections for each purpose.
     pub(super) fn assemble(
         options: &StoreOptions,
         parts: Parts,
         group: impl Fn(&StoreOptions, Purpose) -> Group,
     ) -> Self {
         let Parts { sql, signal, listener, member, vacuum } = parts;
-        let group = |options: &StoreOptions, purpose| group(options, purpose).guarded(options, purpose);
+        let group = |options: &StoreOptions, purpose| group(options, purpose).with_shard_guard(options, purpose);
         Postgres {
             sql,
             claims: group(options, Purpose::Claims),
             long_sweeps: group(&options.for_long_sweeps(), Purpose::Claims),
             settles: group(options, Purpose::Settles),
             checkpoints: group(options, Purpose::Checkpoints),
-            people: group(options, Purpose::People),
+            admin: group(options, Purpose::Admin),
             privileges: Privileges::postgres(options, options.shard.is_some()),
             payload_max: i64::try_from(options.payload_max).unwrap_or(i64::MAX),
             on_delivered: options.on_delivered,
@@ -86,8 +91,8 @@ impl Postgres {
             listener,
             member,
             vacuum,
-            refusals: Refusals::default(),
-            left: Undeletable::default(),
+            refusals: RefusalLog::default(),
+            undeletable: Undeletable::default(),
             claim_state: Default::default(),
             binary_gate: BinaryGate::default(),
             long_lease: LongLease::default(),

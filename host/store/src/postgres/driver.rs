@@ -1,4 +1,5 @@
-//! Turns PostgreSQL URLs into connectors.
+//! Adapts sqlx's PostgreSQL driver to the shared [`Connector`], which opens connections to the
+//! servers in a database URL.
 
 use std::net::{IpAddr, SocketAddr};
 use std::str::FromStr;
@@ -9,7 +10,7 @@ use outboxd_core::PostgresUrl;
 use sqlx::ConnectOptions;
 use sqlx::postgres::{PgConnectOptions, PgConnection, PgSslMode};
 
-use crate::connections::{Writable, close_at_once};
+use crate::connections::{DatabaseConnection, close_at_once};
 use crate::connector::{Authorize, Connector, Driver, Server};
 use crate::{PasswordSource, Pooler, StoreError, StoreOptions};
 
@@ -19,7 +20,7 @@ pub(crate) fn connector(options: &StoreOptions) -> Result<PgConnector, StoreErro
     Connector::new(&options.url, options.url_reader.as_ref(), &options.seen_addresses, authorize(options))
 }
 
-/// The connector for LISTEN.
+/// Returns the connector for LISTEN, which may have a URL of its own.
 pub(super) fn listen_connector(options: &StoreOptions) -> Result<PgConnector, StoreError> {
     match &options.listen_url {
         Some(url) => {
@@ -34,21 +35,22 @@ fn authorize(options: &StoreOptions) -> Option<Authorize<PgConnection>> {
     Some(Box::new(move |server| Box::pin(with_password(server, source.clone()))))
 }
 
-/// The server asks for such a password in clear text, so it is never sent without TLS.
+/// Adds the current password from `source` to the URL. The server asks for such a password in clear
+/// text, so this also requires TLS.
 async fn with_password(
-    plain: Server<PgConnection>,
+    without_password: Server<PgConnection>,
     source: Arc<dyn PasswordSource>,
 ) -> Result<Server<PgConnection>, StoreError> {
-    let Server { url, options, .. } = plain;
+    let Server { url, options, .. } = without_password;
     let password = source.password(options.get_host(), options.get_port(), options.get_username()).await?;
     let password: String = password.bytes().map(|byte| format!("%{byte:02X}")).collect();
-    let is_optional = matches!(options.get_ssl_mode(), PgSslMode::Disable | PgSslMode::Allow | PgSslMode::Prefer);
+    let is_tls_optional = matches!(options.get_ssl_mode(), PgSslMode::Disable | PgSslMode::Allow | PgSslMode::Prefer);
     let (separator, tls) =
-        (if url.contains('?') { '&' } else { '?' }, if is_optional { "&sslmode=require" } else { "" });
+        (if url.contains('?') { '&' } else { '?' }, if is_tls_optional { "&sslmode=require" } else { "" });
     server(format!("{url}{separator}password={password}{tls}"))
 }
 
-/// The connector that leads to the server without a pooler in transaction mode, if there is one.
+/// Returns a connector that bypasses a pooler in transaction mode, or `None` if no URL does.
 pub(super) fn direct_connector(options: &StoreOptions) -> Result<Option<PgConnector>, StoreError> {
     match options.pooler {
         Pooler::None => connector(options).map(Some),
@@ -56,7 +58,7 @@ pub(super) fn direct_connector(options: &StoreOptions) -> Result<Option<PgConnec
     }
 }
 
-/// The addresses of the servers in both URLs.
+/// Returns the addresses of the servers in the database URL and in the URL for LISTEN.
 pub(crate) async fn addresses(options: &StoreOptions) -> Result<Vec<SocketAddr>, StoreError> {
     let mut addresses = connector(options)?.addresses().await?;
     if options.listen_url.is_some() {
@@ -97,7 +99,7 @@ impl Driver for PgConnection {
 }
 
 #[async_trait]
-impl Writable for PgConnection {
+impl DatabaseConnection for PgConnection {
     async fn is_writable(&mut self) -> sqlx::Result<bool> {
         let query = sqlx::raw_sql("select 1 where current_setting('transaction_read_only') = 'off'");
         Ok(!query.fetch_all(self).await?.is_empty())
@@ -107,13 +109,13 @@ impl Writable for PgConnection {
         sqlx::raw_sql(sqlx::AssertSqlSafe(settings)).execute(self).await.map(drop)
     }
 
-    fn hang_up(self) {
+    fn close_without_waiting(self) {
         close_at_once(self);
     }
 }
 
-/// Also reads libpq's environment variables and password file. The options contain nothing that a pooler would reject
-/// in the startup message.
+/// Parses the URL of one server, and also reads libpq's environment variables and password file.
+/// The options contain nothing that a pooler would reject in the startup message.
 fn server(url: String) -> Result<Server<PgConnection>, StoreError> {
     let options = PgConnectOptions::from_str(&url).map_err(StoreError::invalid_url)?;
     let address = url.split(['?', '&']).find_map(|parameter| parameter.strip_prefix("hostaddr="));
@@ -130,5 +132,5 @@ pub(super) fn application_name() -> &'static str {
     APPLICATION_NAME.get().map_or("outboxd", String::as_str)
 }
 
-/// Replaces the name `outboxd` of all connections of this process.
+/// If set, this replaces `outboxd` as the `application_name` of this process's connections.
 pub(super) static APPLICATION_NAME: std::sync::OnceLock<String> = std::sync::OnceLock::new();

@@ -1,4 +1,6 @@
-//! Runs a settle's statement together with those of its effects.
+//! Writes a settle's *effects* in the same transaction as its results: it publishes copies and
+//! follow-ups, and deletes checkpoints. Each statement is fenced by the leases of the messages that
+//! caused the effects.
 
 use std::sync::Arc;
 
@@ -26,8 +28,8 @@ impl Postgres {
         if effects.is_empty() {
             return self.settles.run(settle).await;
         }
-        let queries = self.queries(effects);
-        let together = self.settles.transact(move |connection| {
+        let queries = self.effect_queries(effects);
+        let transaction = self.settles.transact(move |connection| {
             Box::pin(async move {
                 for query in queries {
                     query.execute(&mut *connection).await?;
@@ -35,10 +37,10 @@ impl Postgres {
                 settle(connection).await
             })
         });
-        together.await
+        transaction.await
     }
 
-    fn queries(&self, effects: &Effects) -> Vec<Query> {
+    fn effect_queries(&self, effects: &Effects) -> Vec<Query> {
         let Effects { copies, drafts, checkpoints } = effects;
         let copy = self.fenced(&self.sql.publish_copies, copies.iter().map(|(held, _)| held)).map(|query| {
             query
@@ -55,8 +57,8 @@ impl Postgres {
                 .bind(column(drafts, |draft| json!(draft.headers).to_string()))
                 .bind(column(drafts, |draft| milliseconds(draft.delay)))
         });
-        let forget = self.fenced(&self.sql.clear_checkpoints, checkpoints.iter());
-        [copy, publish, forget].into_iter().flatten().collect()
+        let clear_checkpoints = self.fenced(&self.sql.clear_checkpoints, checkpoints.iter());
+        [copy, publish, clear_checkpoints].into_iter().flatten().collect()
     }
 
     /// Binds the message IDs and lease IDs as the first two parameters. Returns `None` if there are no leases.
@@ -67,6 +69,7 @@ impl Postgres {
     }
 }
 
+/// Collects one field of each row, to bind it as an array.
 fn column<'a, R, T>(rows: &'a [(Held, R)], field: impl Fn(&'a R) -> T) -> Vec<T> {
     rows.iter().map(|(_, row)| field(row)).collect()
 }

@@ -1,4 +1,5 @@
-//! Finds privileges that expose the outbox to browsers. Supabase grants every new object to such roles by default.
+//! Finds and revokes privileges that expose the outbox to browsers. Supabase has roles that serve
+//! browsers, and by default grants them access to every new object.
 
 use std::collections::BTreeSet;
 
@@ -13,38 +14,41 @@ use crate::doctor::Finding;
 use crate::statement::Names;
 use crate::table::literal;
 
-struct Excess {
+/// Privileges on the outbox that roles which serve browsers have.
+struct ExposedPrivileges {
     roles: String,
-    /// The statements that revoke it.
+    /// The statements that revoke the privileges.
     fix: String,
 }
 
-/// Which of the outbox's objects are meant.
+/// Which of the outbox's objects to check.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Objects {
+pub(super) enum Scope {
     All,
-    BesideAdoptedTable,
+    /// All but the outbox table itself, which the application created.
+    ExceptAdoptedTable,
 }
 
-fn names(table: &TableName, meant: Objects) -> Names {
+fn names(table: &TableName, scope: Scope) -> Names {
     let mut names = Names::postgres_schema(table);
     let objects =
-        OBJECTS.iter().filter(|object| object.table.is_empty() && (meant == Objects::All || object.name != "{table}"));
-    let objects = Vec::from_iter(objects.map(|object| literal(&names.write_into(&object.name))));
+        OBJECTS.iter().filter(|object| object.table.is_empty() && (scope == Scope::All || object.name != "{table}"));
+    let objects = Vec::from_iter(objects.map(|object| literal(&names.render(&object.name))));
     names.set("object_names", objects.join(",\n        "));
     names.set_fragment("exposed_privileges", include_str!("sql/fragments/exposed_privileges.sql"));
     names
 }
 
-async fn find(connection: &mut PgConnection, table: &TableName, meant: Objects) -> Result<Option<Excess>, StoreError> {
-    let query = sqlx::query_as(AssertSqlSafe(names(table, meant).write_into("{exposed_privileges}"))).persistent(false);
+async fn find(connection: &mut PgConnection, table: &TableName, scope: Scope) -> Result<Option<ExposedPrivileges>, StoreError> {
+    let query = sqlx::query_as(AssertSqlSafe(names(table, scope).render("{exposed_privileges}"))).persistent(false);
     let (roles, fixes): (Vec<Vec<String>>, Vec<String>) = query.fetch_all(connection).await?.into_iter().unzip();
     let roles = Vec::from_iter(BTreeSet::from_iter(roles.concat())).join(", ");
-    Ok((!fixes.is_empty()).then(|| Excess { roles, fix: fixes.join("; ") }))
+    Ok((!fixes.is_empty()).then(|| ExposedPrivileges { roles, fix: fixes.join("; ") }))
 }
 
+/// Returns a warning if the outbox is exposed.
 pub(super) async fn examine(connection: &mut PgConnection, table: &TableName) -> Result<Option<Finding>, StoreError> {
-    Ok(find(connection, table, Objects::All).await?.map(|Excess { roles, fix }| {
+    Ok(find(connection, table, Scope::All).await?.map(|ExposedPrivileges { roles, fix }| {
         let found = format!(
             "roles that serve browsers have privileges on outbox {table}: {roles}; a visitor may be able to read payloads, or to publish messages that outboxd signs and sends"
         );
@@ -52,13 +56,15 @@ pub(super) async fn examine(connection: &mut PgConnection, table: &TableName) ->
     }))
 }
 
-/// Call it only in the transaction that creates the outbox. An application may rely on the grants of an existing one.
+/// Revokes the privileges that such roles were granted by default. Call this only in the
+/// transaction that creates the outbox, since an application may rely on the grants of an existing
+/// one.
 pub(super) async fn revoke_default_privileges(
     connection: &mut PgConnection,
     table: &TableName,
-    new: Objects,
+    scope: Scope,
 ) -> Result<(), StoreError> {
-    if let Some(Excess { roles, fix }) = find(connection, table, new).await? {
+    if let Some(ExposedPrivileges { roles, fix }) = find(connection, table, scope).await? {
         sqlx::raw_sql(AssertSqlSafe(fix)).execute(connection).await?;
         info!(
             "default privileges on the tables, views and functions of outbox {table} were withheld from roles that serve browsers: {roles}"
@@ -67,11 +73,11 @@ pub(super) async fn revoke_default_privileges(
     Ok(())
 }
 
-/// Makes printed migrations do the same as [`revoke_default_privileges`].
-pub(super) fn around(migrations: &str, table: &TableName) -> String {
-    let names = names(table, Objects::All);
+/// Wraps printed migrations in statements that do the same as [`revoke_default_privileges`].
+pub(super) fn wrap_printed(migrations: &str, table: &TableName) -> String {
+    let names = names(table, Scope::All);
     let [first, last] =
         [include_str!("sql/schema/remember_if_new.sql"), include_str!("sql/schema/revoke_default_privileges.sql")]
-            .map(|sql| names.write_into(sql));
+            .map(|sql| names.render(sql));
     format!("{first}\n{migrations}\n{last}")
 }

@@ -1,4 +1,7 @@
-//! Runs statements with the settings for one purpose.
+//! A group of connections for one [`Purpose`], such as claims, with the settings for that purpose.
+//!
+//! A connection is *direct* if no pooler is in between (see `session.rs`). A direct connection gets
+//! the settings once. On any other, each statement is wrapped in a transaction that sets them.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -12,15 +15,15 @@ use super::session::{Session, opener};
 use super::settings::{self, Purpose};
 use crate::connections::Connections;
 use crate::job::{Job, Output, Work, job};
-use crate::way::Way;
+use crate::connection_health::ConnectionHealth;
 use crate::{StoreError, StoreOptions};
 
 /// Connections with the same settings.
 pub(crate) struct Group {
     connections: Connections<Session>,
-    /// Begins a transaction with the settings, on a connection that isn't direct.
+    /// The SQL that begins a transaction with the settings, for connections that aren't direct.
     begin: Arc<str>,
-    /// Only on a shard of Citus.
+    /// Only set for a shard on Citus.
     guard: Option<Box<Guard>>,
 }
 
@@ -32,30 +35,31 @@ enum Transaction {
 }
 
 impl Group {
-    pub(super) fn new(options: &StoreOptions, connector: PgConnector, way: &Way, purpose: Purpose) -> Self {
+    pub(super) fn new(options: &StoreOptions, connector: PgConnector, health: &ConnectionHealth, purpose: Purpose) -> Self {
         let name = if purpose == Purpose::Vacuum { "outboxd vacuum" } else { application_name() };
-        let open = opener(connector, options.pooler, name, settings::set(options, purpose));
+        let open = opener(connector, options.pooler, name, settings::session_sql(options, purpose));
         let connections =
-            Connections::new(open, way.clone(), purpose.connections_max(options), options.give_up_after());
-        Group::over(connections, options, purpose)
+            Connections::new(open, health.clone(), purpose.connections_max(options), options.client_timeout());
+        Group::with_connections(connections, options, purpose)
     }
 
-    pub(super) fn over(connections: Connections<Session>, options: &StoreOptions, purpose: Purpose) -> Self {
-        Group { connections, begin: settings::begin(options, purpose), guard: None }
+    pub(super) fn with_connections(connections: Connections<Session>, options: &StoreOptions, purpose: Purpose) -> Self {
+        Group { connections, begin: settings::begin_sql(options, purpose), guard: None }
     }
 
     /// On Citus, makes each statement a transaction that locks the outbox's shard.
-    pub(super) fn guarded(self, options: &StoreOptions, purpose: Purpose) -> Self {
+    pub(super) fn with_shard_guard(self, options: &StoreOptions, purpose: Purpose) -> Self {
         let Some(shard) = &options.shard else { return self };
         let connect: Connect = Box::new(move |options: &StoreOptions| {
-            let way = Way::to_server(options.connection_age_max, Instant::now());
-            Ok(Group::new(options, connector(options)?, &way, purpose).connections)
+            let health = ConnectionHealth::for_server(options.connection_age_max, Instant::now());
+            Ok(Group::new(options, connector(options)?, &health, purpose).connections)
         });
         let guard = Guard::new(options, shard, self.begin.clone(), connect);
         Group { guard: Some(Box::new(guard)), ..self }
     }
 
-    /// Runs `work` on a connection of this group. Behind a pooler it is one transaction, since only that pins a server connection.
+    /// Runs `work` on a connection of this group. Behind a pooler it runs as one transaction, since
+    /// only a transaction stays on one server connection.
     pub(crate) async fn run<T, F>(&self, work: F) -> Result<T, StoreError>
     where
         T: Send + 'static,
@@ -73,13 +77,15 @@ impl Group {
         Ok(self.run_job(Transaction::Always, job(work)).await?.take())
     }
 
-    /// Runs a statement that can't be part of a transaction. Behind a pooler it has no settings, so only the relay's timeout applies.
-    pub(super) async fn execute_alone(&self, sql: Arc<str>) -> Result<(), StoreError> {
+    /// Runs a statement that can't be part of a transaction. Behind a pooler it gets no settings,
+    /// so only the relay's own timeout applies.
+    pub(super) async fn execute_outside_transaction(&self, sql: Arc<str>) -> Result<(), StoreError> {
         let statement = sqlx::raw_sql(AssertSqlSafe(sql));
         self.connections.run(move |session| Box::pin(statement.execute(&mut session.connection))).await.map(drop)
     }
 
-    /// An error closes the connection, which ends the transaction too.
+    /// Runs `work`, in a transaction if it needs one. There is no rollback, because an error closes
+    /// the connection, which ends the transaction too.
     async fn run_job(&self, transaction: Transaction, work: Job<PgConnection>) -> Result<Output, StoreError> {
         if let Some(guard) = &self.guard {
             return guard.run(&self.connections, work).await;

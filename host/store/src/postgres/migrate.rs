@@ -1,3 +1,8 @@
+//! Creates and upgrades the schema on PostgreSQL, and builds the optional indexes.
+//!
+//! All pending migrations run in one transaction, under an advisory lock. If the transaction times
+//! out waiting for a lock, it is retried.
+
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -7,35 +12,35 @@ use sqlx::postgres::{PgConnection, PgTransaction};
 use sqlx::{AssertSqlSafe, Connection};
 use tokio::time::sleep;
 
-use super::adopt::{By, Odd};
+use super::adopt::{ColumnProblem, FixedBy};
 use super::driver::connector;
 use super::objects::{MIGRATIONS, REPEATABLE};
 use super::repair::{compare, install_routines};
-use super::{Statements, adopt, exposure, notices};
+use super::{Statements, adopt, exposure, startup_checks};
 use crate::objects::Comparison;
 use crate::row::VersionRow;
-use crate::schema::{Migrated, REVISION, records};
+use crate::schema::{Migrated, REVISION, version_inserts};
 use crate::statement::Names;
 use crate::{StoreError, StoreOptions};
 
-/// The longest wait for a lock in one try. A migration that alters a table waits until all others have ended their
-/// transactions, and everybody else waits behind it: a forgotten transaction of a reader would stop the producers.
-/// Between two tries the waiting ones can pass.
+/// How long one try of a migration waits for a lock. A migration that alters a table waits for all
+/// open transactions on it, and new statements queue behind the migration. Without this timeout,
+/// one forgotten transaction would stop all producers. The queued statements run between two tries.
 pub(crate) const LOCK_TIMEOUT: &str = "2s";
-const PAUSE: Duration = Duration::from_secs(1);
-const TRY_FOR: Duration = Duration::from_secs(50);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
+const RETRY_FOR: Duration = Duration::from_secs(50);
 
 pub(crate) async fn migrate(options: &StoreOptions) -> Result<Migrated, StoreError> {
-    let begun = Instant::now();
+    let started = Instant::now();
     loop {
         let mut connection = open(options).await?;
         let migrated = apply(&mut connection, options).await;
         if migrated.is_ok() {
-            notices::tell(&mut connection, options).await;
+            startup_checks::run_and_log(&mut connection, options).await;
         }
-        // An error while closing changes nothing: the answer is known.
+        // The result is already known, so an error while closing is ignored.
         let _ = connection.close().await;
-        if !tries_again(&migrated, begun).await {
+        if !wait_to_retry(&migrated, started).await {
             return migrated;
         }
     }
@@ -43,18 +48,19 @@ pub(crate) async fn migrate(options: &StoreOptions) -> Result<Migrated, StoreErr
 
 pub(super) async fn open(options: &StoreOptions) -> Result<PgConnection, StoreError> {
     let connection = connector(options)?.open().await?.connection;
-    refuse_old(connection.server_version_num()).map(|()| connection)
+    require_supported_server(connection.server_version_num()).map(|()| connection)
 }
 
-/// Pauses and returns true if a try has met a lock, and there is time for another.
-pub(super) async fn tries_again<T>(result: &Result<T, StoreError>, begun: Instant) -> bool {
-    let tries_again = matches!(result, Err(StoreError::Locked(_))) && begun.elapsed() < TRY_FOR;
-    if tries_again {
-        sleep(PAUSE).await;
+/// Sleeps and returns true if a try timed out on a lock, and there is time for another try.
+pub(super) async fn wait_to_retry<T>(result: &Result<T, StoreError>, started: Instant) -> bool {
+    let should_retry = matches!(result, Err(StoreError::Locked(_))) && started.elapsed() < RETRY_FOR;
+    if should_retry {
+        sleep(RETRY_DELAY).await;
     }
-    tries_again
+    should_retry
 }
 
+/// Tries the migration once. In the returned plan, `from` is 0 if there was no outbox yet.
 async fn apply(connection: &mut PgConnection, options: &StoreOptions) -> Result<Migrated, StoreError> {
     let table = &options.table;
     let names = Names::postgres_schema(table);
@@ -62,9 +68,10 @@ async fn apply(connection: &mut PgConnection, options: &StoreOptions) -> Result<
     let mut transaction = begin_migration(connection, table).await?;
     let comparison = compare(&mut transaction, table).await?;
     let plan = comparison.plan()?;
-    // A schema that is up to date needs no privilege: the relay's role may not be allowed to create.
+    // If the schema is up to date, nothing here may need a privilege, since the relay's role may
+    // not be allowed to create objects.
     if plan.from == plan.to {
-        if !is_outdated(&mut transaction, &names).await? {
+        if !are_routines_outdated(&mut transaction, &names).await? {
             comparison.log();
             return Ok(plan);
         }
@@ -73,33 +80,33 @@ async fn apply(connection: &mut PgConnection, options: &StoreOptions) -> Result<
         transaction.commit().await?;
         return Ok(plan);
     }
-    let is_new = !exists(&mut transaction, &names, "{table}").await?;
+    let is_new = !table_exists(&mut transaction, &names, "{table}").await?;
     if plan.from == 0 && !options.adopts && !is_new {
         return Err(crate::schema::not_adopted(table));
     }
     let is_adopted = plan.from == 0 && !is_new;
     if is_adopted {
-        adopt::refuse_unsuitable(&mut transaction, &names, table).await?;
+        adopt::reject_unsuitable_table(&mut transaction, &names, table).await?;
     }
-    let odd = match plan.from {
-        0 => adopt::examine(&mut transaction, &names).await?,
+    let problems = match plan.from {
+        0 => adopt::column_problems(&mut transaction, &names).await?,
         _ => Vec::new(),
     };
-    refuse_by_hand(&odd, &names, table)?;
+    reject_if_operator_must_fix(&problems, &names, table)?;
     execute(&mut transaction, sql.create_versions_table.clone()).await?;
     for migration in MIGRATIONS.iter().filter(|migration| migration.version > plan.from) {
-        execute(&mut transaction, names.write_into(migration.text)).await?;
+        execute(&mut transaction, names.render(migration.text)).await?;
     }
     record_versions(&mut transaction, &names, plan.from + 1..=plan.to, !comparison.is_recorded).await?;
     install_routines(&mut transaction, table).await?;
-    for odd in odd {
-        execute(&mut transaction, names.write_into(&odd.fix)).await?;
+    for problem in problems {
+        execute(&mut transaction, names.render(&problem.fix)).await?;
     }
     if plan.from == 0 {
         execute(&mut transaction, sql.repair_rows.clone()).await?;
         comparison.log_creation();
-        let new = if is_new { exposure::Objects::All } else { exposure::Objects::BesideAdoptedTable };
-        exposure::revoke_default_privileges(&mut transaction, table, new).await?;
+        let scope = if is_new { exposure::Scope::All } else { exposure::Scope::ExceptAdoptedTable };
+        exposure::revoke_default_privileges(&mut transaction, table, scope).await?;
     }
     transaction.commit().await?;
     if is_adopted {
@@ -110,7 +117,7 @@ async fn apply(connection: &mut PgConnection, options: &StoreOptions) -> Result<
     Ok(plan)
 }
 
-/// Waits for other migrations of the table.
+/// Begins a migration's transaction, and waits for other migrations of the table.
 pub(super) async fn begin_migration<'a>(
     connection: &'a mut PgConnection,
     table: &TableName,
@@ -137,32 +144,32 @@ pub(super) async fn record_versions(
     versions: RangeInclusive<i64>,
     is_new: bool,
 ) -> Result<(), StoreError> {
-    execute(connection, records(&Statements::new(names).record_migration, MIGRATIONS, versions, is_new)).await
+    execute(connection, version_inserts(&Statements::new(names).record_migration, MIGRATIONS, versions, is_new)).await
 }
 
 /// Whether this role can and should replace the routines.
-pub(super) async fn is_outdated(connection: &mut PgConnection, names: &Names) -> Result<bool, StoreError> {
+pub(super) async fn are_routines_outdated(connection: &mut PgConnection, names: &Names) -> Result<bool, StoreError> {
     let outdated = sqlx::query_scalar(AssertSqlSafe(Statements::new(names).routines_outdated.clone()));
     Ok(outdated.bind(i64::from(REVISION)).persistent(false).fetch_one(connection).await?)
 }
 
-/// Fails if a column of an adopted table has a meaning that only an operator can change, and names each statement that
-/// fixes it.
-fn refuse_by_hand(odd: &[Odd], names: &Names, table: &TableName) -> Result<(), StoreError> {
-    let by_hand = odd.iter().filter(|odd| odd.by == By::Hand);
-    let problems: Vec<String> =
-        by_hand.map(|odd| format!("{}; run: {}", odd.found, names.write_into(&odd.fix))).collect();
-    match problems.is_empty() {
-        true => Ok(()),
-        false => Err(StoreError::Broken(format!("table {table} cannot be adopted: {}", problems.join("; ")))),
+/// Fails if an adopted table has problems that only an operator may fix. The error lists the
+/// statement for each.
+fn reject_if_operator_must_fix(problems: &[ColumnProblem], names: &Names, table: &TableName) -> Result<(), StoreError> {
+    let manual = problems.iter().filter(|problem| problem.fixed_by == FixedBy::Operator);
+    let reasons: Vec<String> =
+        manual.map(|problem| format!("{}; run: {}", problem.found, names.render(&problem.fix))).collect();
+    if reasons.is_empty() {
+        return Ok(());
     }
+    Err(StoreError::Broken(format!("table {table} cannot be adopted: {}", reasons.join("; "))))
 }
 
-/// The oldest server that the statements work on.
+/// The oldest major version of PostgreSQL that the statements work on.
 pub(super) const SERVER_MIN: u32 = 15;
 
-/// Refuses a server that is too old: another try will not help.
-pub(super) fn refuse_old(version: Option<u32>) -> Result<(), StoreError> {
+/// Fails if the server is too old. The error is `Broken`, because retrying won't help.
+pub(super) fn require_supported_server(version: Option<u32>) -> Result<(), StoreError> {
     match version {
         Some(version) if version < SERVER_MIN * 10_000 => Err(StoreError::Broken(format!(
             "the server says that it is PostgreSQL {}.{}; outboxd needs PostgreSQL {SERVER_MIN} or later",
@@ -173,17 +180,20 @@ pub(super) fn refuse_old(version: Option<u32>) -> Result<(), StoreError> {
     }
 }
 
+/// Builds the index of endpoint copies if it is missing or invalid. Then it enables the optional
+/// features, unless `is_enabled` says that they already are.
 pub(crate) async fn enable_features(options: &StoreOptions, is_enabled: bool) -> Result<(), StoreError> {
     let names = Names::postgres(&options.table);
     let (sql, _lock) = (Statements::new(&names), lock_index_builds(options).await?);
     let mut connection = connector(options)?.open().await?.connection;
-    let index: Option<(bool,)> = super::session::ask(&mut connection, sql.endpoint_index_invalid.clone()).await?;
+    // `None` means that the index is missing.
+    let is_invalid: Option<(bool,)> = super::session::fetch_in_transaction(&mut connection, sql.endpoint_index_invalid.clone()).await?;
     // A concurrent build that was interrupted leaves an invalid index behind.
-    if index == Some((true,)) {
-        let drop = names.write_into("drop index concurrently if exists {schema}.{endpoint_index}");
+    if is_invalid == Some((true,)) {
+        let drop = names.render("drop index concurrently if exists {schema}.{endpoint_index}");
         sqlx::raw_sql(AssertSqlSafe(drop)).execute(&mut connection).await?;
     }
-    if index != Some((false,)) {
+    if is_invalid != Some((false,)) {
         sqlx::raw_sql(AssertSqlSafe(sql.create_endpoint_index.clone())).execute(&mut connection).await?;
     }
     if !is_enabled {
@@ -193,8 +203,11 @@ pub(crate) async fn enable_features(options: &StoreOptions, is_enabled: bool) ->
     Ok(())
 }
 
-/// Waits for other concurrent builds on the table, and returns a connection that holds the lock. It polls, because a build
-/// waits for every running statement, so one that waited for the lock would deadlock with it.
+/// Waits for other concurrent index builds on the table, and returns a connection that holds the
+/// lock.
+///
+/// It polls for the lock instead of blocking. A concurrent build waits for every running statement,
+/// so a statement that blocked on the lock would deadlock with that build.
 async fn lock_index_builds(options: &StoreOptions) -> Result<PgConnection, StoreError> {
     let mut connection = connector(options)?.open().await?.connection;
     let lock = format!(
@@ -208,51 +221,54 @@ async fn lock_index_builds(options: &StoreOptions) -> Result<PgConnection, Store
     Ok(connection)
 }
 
+/// Builds the optional index by key, if it is missing or invalid.
 pub(crate) async fn index_keys(options: &StoreOptions) -> Result<(), StoreError> {
     let (names, _lock) = (Names::postgres(&options.table), lock_index_builds(options).await?);
     let (sql, mut connection) = (Statements::new(&names), connector(options)?.open().await?.connection);
-    if super::session::ask(&mut connection, sql.has_key_index.clone()).await? == Some((0_i64,)) {
+    if super::session::fetch_in_transaction(&mut connection, sql.has_key_index.clone()).await? == Some((0_i64,)) {
         // A concurrent build that was interrupted leaves an invalid index behind.
-        execute(&mut connection, names.write_into("drop index concurrently if exists {schema}.{key_index}")).await?;
+        execute(&mut connection, names.render("drop index concurrently if exists {schema}.{key_index}")).await?;
         execute(&mut connection, sql.create_key_index.clone()).await?;
     }
     let _ = connection.close().await;
     Ok(())
 }
 
+/// Reads the schema version and runs the startup checks, without migrating.
 pub(crate) async fn check_version(options: &StoreOptions) -> Result<Migrated, StoreError> {
     let mut connection = connector(options)?.open().await?.connection;
     let version =
-        inspect(&mut connection, &options.table).await.and_then(|found| found.plan().inspect(|_| found.log()));
+        inspect_schema(&mut connection, &options.table).await.and_then(|found| found.plan().inspect(|_| found.log()));
     if version.is_ok() {
-        notices::tell(&mut connection, options).await;
+        startup_checks::run_and_log(&mut connection, options).await;
     }
     let _ = connection.close().await;
     version
 }
 
-/// Compares the schema on an open connection, and logs nothing.
-pub(super) async fn inspect(connection: &mut PgConnection, table: &TableName) -> Result<Comparison, StoreError> {
-    refuse_old(connection.server_version_num())?;
-    // Behind a pooler only a transaction is served by one backend.
-    let mut asked = connection.begin().await?;
-    let comparison = compare(&mut asked, table).await?;
-    asked.rollback().await?;
+/// Compares the schema with the expected one on an open connection, and logs nothing.
+pub(super) async fn inspect_schema(connection: &mut PgConnection, table: &TableName) -> Result<Comparison, StoreError> {
+    require_supported_server(connection.server_version_num())?;
+    // Behind a pooler, only a transaction stays on one server connection.
+    let mut transaction = connection.begin().await?;
+    let comparison = compare(&mut transaction, table).await?;
+    transaction.rollback().await?;
     Ok(comparison)
 }
 
-pub(super) async fn exists(connection: &mut PgConnection, names: &Names, table: &str) -> Result<bool, StoreError> {
-    let query = sqlx::query_scalar("select to_regclass($1) is not null").bind(names.write_into(table).to_string());
+pub(super) async fn table_exists(connection: &mut PgConnection, names: &Names, table: &str) -> Result<bool, StoreError> {
+    let query = sqlx::query_scalar("select to_regclass($1) is not null").bind(names.render(table).to_string());
     Ok(query.persistent(false).fetch_one(connection).await?)
 }
 
-/// Reads the bookkeeping table if it exists: a query on a missing table would end the transaction.
+/// Reads the schema version, or returns `None` if none is recorded. It first checks that the
+/// versions table exists, since a query on a missing table would abort the transaction.
 pub(super) async fn read_schema_version(
     connection: &mut PgConnection,
     names: &Names,
 ) -> Result<Option<VersionRow>, StoreError> {
     let sql = Statements::new(names);
-    if !exists(connection, names, "{versions}").await? {
+    if !table_exists(connection, names, "{versions}").await? {
         return Ok(None);
     }
     let applied = sqlx::query_as(AssertSqlSafe(sql.schema_version.clone()))
@@ -260,18 +276,19 @@ pub(super) async fn read_schema_version(
         .fetch_optional(&mut *connection)
         .await?;
     if applied.is_none()
-        && let Some(hidden) = notices::row_security(connection, names).await?
+        && let Some(hidden) = startup_checks::row_security(connection, names).await?
     {
         return Err(StoreError::Broken(hidden.describe()));
     }
     Ok(applied)
 }
 
+/// Returns the SQL of all migrations.
 pub(crate) fn print(table: &TableName) -> String {
     let names = Names::postgres_schema(table);
     let sql = Statements::new(&names);
     let migrations = crate::schema::print(&names, &sql.create_versions_table, &sql.record_migration, MIGRATIONS);
-    exposure::around(&format!("{migrations}\n{}", names.write_into(REPEATABLE)), table)
+    exposure::wrap_printed(&format!("{migrations}\n{}", names.render(REPEATABLE)), table)
 }
 
 #[cfg(test)]
@@ -279,10 +296,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_server_that_is_too_old_is_told_which_one_is_needed() {
-        let Err(StoreError::Broken(error)) = refuse_old(Some(140_023)) else { panic!("it is taken") };
+    fn an_old_server_is_rejected_with_the_required_version() {
+        let Err(StoreError::Broken(error)) = require_supported_server(Some(140_023)) else { panic!("the server is accepted") };
 
         assert_eq!(error, "the server says that it is PostgreSQL 14.23; outboxd needs PostgreSQL 15 or later");
-        assert!(refuse_old(Some(150_000)).is_ok() && refuse_old(None).is_ok());
+        assert!(require_supported_server(Some(150_000)).is_ok() && require_supported_server(None).is_ok());
     }
 }

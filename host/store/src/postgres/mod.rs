@@ -1,24 +1,28 @@
-//! PostgreSQL 15 and later.
+//! The store for PostgreSQL 15 and later.
 //!
-//! A connection plans each statement once, because planning takes longer than a small claim. The table may be empty at
-//! that moment, so each statement is written to allow only one plan. `tests/store/planner_keys.rs` fills the table
-//! after the plans are made.
+//! `connect.rs` defines [`Postgres`]. `outbox.rs` implements the operations that relays use, and
+//! `admin.rs` those that operators use. The statements are in `sql/`.
+//!
+//! A connection plans each statement only once, because planning takes longer than a small claim.
+//! The table may be empty at that moment, so each statement is written to allow only one plan.
+//! `tests/store/planner_keys.rs` checks this by filling the table after the plans are made.
 
 mod admin;
 mod adopt;
 pub mod citus;
-mod claimed;
+mod claim_row;
 mod connect;
 mod doctor;
 mod driver;
 mod effects;
 mod exposure;
 mod group;
+mod key_slots;
+mod listener;
 mod migrate;
-mod notices;
 mod objects;
 mod outbox;
-mod past_refused;
+mod rejected_rows;
 pub(crate) mod relays;
 mod repair;
 mod sequence;
@@ -27,10 +31,9 @@ mod settings;
 mod settle;
 mod shared;
 mod shared_listener;
+mod startup_checks;
 mod subscription;
-mod turns;
 mod vacuum;
-mod wake;
 
 pub(crate) use connect::Postgres;
 pub(crate) use doctor::examine;
@@ -67,7 +70,7 @@ crate::statement::statements! {
 }
 
 impl Statements {
-    /// The statements that deliver from an outbox.
+    /// Returns the statements for the outbox in `options`, which may be a shard on Citus.
     fn of(options: &crate::StoreOptions) -> Self {
         match &options.shard {
             Some(shard) => citus::statements::of_shard(&options.table, shard),

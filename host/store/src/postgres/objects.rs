@@ -36,6 +36,7 @@ pub(super) const REPEATABLE: &str = concat!(
     include_str!("../../../../migrations/postgres/repeatable_endpoints.sql")
 );
 
+/// The tables, indexes and other objects that an outbox must have, parsed from the migrations.
 pub(super) static OBJECTS: LazyLock<Vec<Object>> = LazyLock::new(|| {
     let migrations = MIGRATIONS.iter().map(|migration| (migration.version, migration.text));
     let latest =
@@ -43,9 +44,10 @@ pub(super) static OBJECTS: LazyLock<Vec<Object>> = LazyLock::new(|| {
     let mut objects = objects::read(
         [(1, include_str!("sql/schema/create_versions_table.sql"))].into_iter().chain(migrations).chain(latest),
     );
-    // An adopted table may have another one. `schema_defects.sql` finds a table that has none.
+    // An adopted table may have a different primary key. `schema_defects.sql` reports a table that
+    // has none.
     objects.retain(|object| (object.kind, &*object.table) != (Kind::PrimaryKey, "{table}"));
-    // It is optional.
+    // The index by key is optional.
     objects.retain(|object| object.name != "{key_index}");
     objects
 });

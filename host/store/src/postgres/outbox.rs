@@ -1,4 +1,5 @@
-//! Implements [`DeliveryStore`] for PostgreSQL.
+//! Implements [`DeliveryStore`] and [`ClaimOperations`] for PostgreSQL. These are the operations that a
+//! relay uses to poll, claim, renew and settle.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,17 +12,17 @@ use sqlx::AssertSqlSafe;
 use sqlx::postgres::PgRow;
 use uuid::Uuid;
 
-use super::turns::are_ordered;
-use super::{Postgres, claimed};
+use super::key_slots::are_ordered;
+use super::{Postgres, claim_row};
 use crate::change::{Change, only_deletes};
-use crate::claiming::{ClaimState, Claims, Taken, by_kind, claim};
+use crate::claiming::{ClaimState, ClaimOperations, ClaimedMessage, split_by_key_limits, claim};
 use crate::database::{Database, query};
 use crate::delivery::{Claimed, DeliveryStore, Notes, Scan, Settled, Successors, Waiting, WaitingPage};
 use crate::effects::{Effects, lease_status, loaded_checkpoint};
 use crate::lookahead::Edge;
 use crate::polling;
-use crate::row::{HeldRow, fence, in_order, milliseconds, of_lanes, statuses};
-use crate::turns::{ArrangeMode, window};
+use crate::row::{LeaseRow, fence, sorted_by_id, milliseconds, finish_claims, lease_statuses};
+use crate::key_slots::{ArrangeMode, window_size};
 use crate::{ClaimTerms, Due, OnDelivered, SleeperPage, StoreError, Wake};
 
 #[async_trait]
@@ -33,23 +34,23 @@ impl DeliveryStore for Postgres {
 
     async fn renew(&self, held: &[Held], lease: Duration) -> Result<Vec<LeaseStatus>, StoreError> {
         let (ids, lease_ids): (Vec<Uuid>, Vec<Uuid>) =
-            in_order(held).iter().map(|held| (held.id.0, held.lease_id.0)).unzip();
+            sorted_by_id(held).iter().map(|held| (held.id.0, held.lease_id.0)).unzip();
         let (sql, lease_ms) = (AssertSqlSafe(self.sql.renew.clone()), lease_ms(lease));
-        let rows: Vec<HeldRow<Uuid>> = self
+        let rows: Vec<LeaseRow<Uuid>> = self
             .settles
             .run(move |connection| {
                 Box::pin(sqlx::query_as(sql).bind(ids).bind(lease_ids).bind(lease_ms).fetch_all(connection))
             })
             .await?;
-        self.made_dead(rows.len() as u64);
-        statuses(held.iter().copied(), rows)
+        self.count_dead_rows(rows.len() as u64);
+        lease_statuses(held.iter().copied(), rows)
     }
 
     async fn save(&self, held: Held, checkpoint: &Checkpoint) -> Result<LeaseStatus, StoreError> {
         let query = sqlx::query(AssertSqlSafe(self.sql.save_checkpoint.clone()));
         let query = query.bind(held.id.0).bind(held.lease_id.0).bind(checkpoint.to_column());
         let rows = self.checkpoints.run(move |connection| Box::pin(query.execute(connection))).await?.rows_affected();
-        self.made_dead(rows);
+        self.count_dead_rows(rows);
         Ok(lease_status(rows))
     }
 
@@ -73,7 +74,7 @@ impl DeliveryStore for Postgres {
 
     async fn wait_for_work(&self, at_most: Duration) -> Wake {
         if let Some(listener) = &self.listener {
-            listener.asleep(at_most);
+            listener.on_wait(at_most);
         }
         if let Some(member) = &self.member {
             if self.claim_state.bounds.lock().needs_own_poll() {
@@ -115,22 +116,23 @@ impl DeliveryStore for Postgres {
         self.binary_gate.check(&effects, self).await?;
         let effects = effects.with_stable_ids(self).await?;
         let written = if settlements.iter().all(|settlement| only_deletes(settlement, self.on_delivered)) {
-            self.delete(settlements, &effects, successors).await
+            self.settle_by_deleting(settlements, &effects, successors).await
         } else {
-            let changes = Change::settles(settlements, self.on_delivered, notes)?;
+            let changes = Change::for_settle(settlements, self.on_delivered, notes)?;
             self.settle_any(settlements, changes, &effects, successors).await
         };
+        // If the table rejects a result, retry with changes that any table accepts.
         let written = match written {
             Err(StoreError::Refused(error)) if successors.is_none() => {
-                let changes = self.plain(Change::settles(settlements, OnDelivered::Keep, notes)?, &error).await?;
+                let changes = self.simplify_changes(Change::for_settle(settlements, OnDelivered::Keep, notes)?, &error).await?;
                 self.settle_any(settlements, changes, &effects, None).await?
             }
             written => written.map_err(|error| effects.refusal(error))?,
         };
-        self.made_dead(written.held.len() as u64);
+        self.count_dead_rows(written.held.len() as u64);
         let settled = Settled {
-            statuses: statuses(settlements.iter().map(fence), written.held)?,
-            successors: self.read_claims(&written.successors, successors.map_or(&[], |asked| &asked.lanes)),
+            statuses: lease_statuses(settlements.iter().map(fence), written.held)?,
+            successors: self.read_claims(&written.successors, successors.map_or(&[], |successors| &successors.lanes)),
         };
         self.claim_state.count_successors(&settled.successors);
         if settled.leaves_free_slots(settlements) || effects.publishes() {
@@ -140,7 +142,7 @@ impl DeliveryStore for Postgres {
     }
 
     async fn release(&self, released: &[Settlement], notes: &Notes) -> Result<Vec<LeaseStatus>, StoreError> {
-        let changes = Change::releases(released, notes)?;
+        let changes = Change::for_release(released, notes)?;
         let updates_keys = changes.iter().any(Change::updates_key);
         let release = async |changes| match updates_keys {
             true => self.settle_any(released, changes, &Effects::default(), None).await.map(|written| written.held),
@@ -148,49 +150,49 @@ impl DeliveryStore for Postgres {
         };
         let rows = match release(changes).await {
             Err(StoreError::Refused(error)) => {
-                release(self.plain(Change::releases(released, notes)?, &error).await?).await?
+                release(self.simplify_changes(Change::for_release(released, notes)?, &error).await?).await?
             }
             released => released?,
         };
-        self.made_dead(rows.len() as u64);
-        statuses(released.iter().map(fence), rows)
+        self.count_dead_rows(rows.len() as u64);
+        lease_statuses(released.iter().map(fence), rows)
     }
 
     async fn waiting(&self, kind: Waiting, page: SleeperPage<'_>) -> Result<WaitingPage, StoreError> {
         let query = sqlx::query_as(AssertSqlSafe(self.sql.delayed_messages.clone()));
         let query = query.bind(page.topic.to_owned()).bind(page.start().due_us).bind(page.start().id.0);
         let query = query.bind(milliseconds(page.within)).bind(i64::from(page.limit)).bind(kind.reason());
-        kind.page(self.people.run(move |connection| Box::pin(query.fetch_all(connection))).await?, page.limit)
+        kind.page(self.admin.run(move |connection| Box::pin(query.fetch_all(connection))).await?, page.limit)
     }
 
     async fn wake(&self, _: &str, messages: &[Position]) -> Result<u64, StoreError> {
-        let (ids, due_us): (Vec<Uuid>, Vec<i64>) = messages.iter().map(|one| (one.id.0, one.due_us)).unzip();
+        let (ids, due_us): (Vec<Uuid>, Vec<i64>) = messages.iter().map(|message| (message.id.0, message.due_us)).unzip();
         let query = sqlx::query(AssertSqlSafe(self.sql.make_delayed_due.clone()));
         let query = query.bind(ids).bind(due_us);
         let woken = self.claims.run(move |connection| Box::pin(query.execute(connection))).await?.rows_affected();
-        self.made_dead(woken);
+        self.count_dead_rows(woken);
         Ok(woken)
     }
 }
 
 #[async_trait]
-impl Claims for Postgres {
-    async fn take(&self, lanes: &[Lane], terms: ClaimTerms, starts: &Starts) -> Result<Vec<Taken>, StoreError> {
+impl ClaimOperations for Postgres {
+    async fn lease_due(&self, lanes: &[Lane], terms: ClaimTerms, starts: &Starts) -> Result<Vec<ClaimedMessage>, StoreError> {
         let mut rows = Vec::new();
-        let (plain, by_key) = by_kind(lanes);
+        let (plain, by_key) = split_by_key_limits(lanes);
         for (lanes, sql) in [(plain, &self.sql.claim), (by_key, &self.sql.claim_by_key)] {
             if lanes.is_empty() {
                 continue;
             }
             // Return what the previous statement leased, even if this one fails.
-            match self.claim_past_refused(&lanes, sql, terms, starts).await {
+            match self.claim_skipping_rejected(&lanes, sql, terms, starts).await {
                 Ok(more) => rows.extend(more),
                 Err(error) if rows.is_empty() => return Err(error),
                 Err(_) => break,
             }
         }
         if let Some(listener) = self.listener.as_ref().filter(|_| !rows.is_empty()) {
-            listener.claimed();
+            listener.on_claim();
         }
         Ok(self.read_claims(&rows, lanes))
     }
@@ -198,7 +200,7 @@ impl Claims for Postgres {
     async fn arrange(&self, lanes: &[Lane], mode: ArrangeMode, pick: Pick, starts: &Starts) -> Result<u64, StoreError> {
         let changed = self.with_repair(|| self.arrange_keys(lanes, mode, pick, starts)).await;
         let changed = self.refusals.ignore_refusal(changed)?;
-        self.made_dead(changed);
+        self.count_dead_rows(changed);
         Ok(changed)
     }
 
@@ -217,6 +219,7 @@ impl Claims for Postgres {
 }
 
 impl Postgres {
+    /// Runs `due_topics.sql`, and returns each topic's due time and name.
     async fn poll(&self, poll: &Poll) -> Result<Vec<(i64, String)>, StoreError> {
         let (topics, due_us, ids) = start_columns(poll.starts.0.keys(), &poll.starts);
         let query = sqlx::query_as(AssertSqlSafe(self.sql.due_topics.clone()));
@@ -227,7 +230,8 @@ impl Postgres {
         Ok(topics.into_iter().map(|(topic, due_ms)| (due_ms, String::from_utf8_lossy(&topic).into())).collect())
     }
 
-    /// Claims from lanes of one kind, with that kind's statement.
+    /// Claims with `sql`, which is `claim_by_key.sql` if the lanes are ordered or limited by key,
+    /// and `claim.sql` otherwise.
     pub(super) async fn claim_lanes(
         &self,
         lanes: &[Lane],
@@ -239,7 +243,7 @@ impl Postgres {
         let slots: Vec<i64> = lanes.iter().map(|lane| i64::from(lane.slots)).collect();
         let by_key = lanes.iter().any(|lane| lane.order != Order::None).then(|| are_ordered(lanes));
         let (sql, lease_ms, payload_max) = (AssertSqlSafe(sql.clone()), lease_ms(terms.lease), self.payload_max);
-        let window = window(lanes, ArrangeMode::Idle);
+        let window = window_size(lanes, ArrangeMode::Idle);
         self.claims
             .run(move |connection| {
                 let query = sqlx::query(sql)
@@ -257,18 +261,19 @@ impl Postgres {
             .await
     }
 
-    /// Decodes claimed rows. An undecodable one must not make the other messages' leases expire.
-    fn read_claims(&self, rows: &[PgRow], lanes: &[Lane]) -> Vec<Taken> {
-        self.made_dead(rows.len() as u64);
-        let readable = |row| {
-            let unread = |error: &sqlx::Error| self.refusals.log("a message cannot be read, nor delivered", error);
-            claimed::claim(row).inspect_err(unread).ok()
+    /// Decodes claimed rows. A row that can't be decoded is logged and skipped, because failing the
+    /// claim would let the other messages' leases expire.
+    fn read_claims(&self, rows: &[PgRow], lanes: &[Lane]) -> Vec<ClaimedMessage> {
+        self.count_dead_rows(rows.len() as u64);
+        let decode_row = |row| {
+            let log_error = |error: &sqlx::Error| self.refusals.log("a message cannot be read, nor delivered", error);
+            claim_row::decode(row).inspect_err(log_error).ok()
         };
-        of_lanes(rows.iter().filter_map(readable).collect(), lanes, self.payload_max as u64)
+        finish_claims(rows.iter().filter_map(decode_row).collect(), lanes, self.payload_max as u64)
     }
 }
 
-/// Returns the topics and their starts as one array per parameter.
+/// Returns the topics, and the due time and ID from which each is read, as three arrays to bind.
 pub(super) fn start_columns<'a>(
     topics: impl Iterator<Item = &'a Arc<str>>,
     starts: &Starts,

@@ -1,4 +1,5 @@
-//! Compares an outbox with what its version needs, and repairs the difference.
+//! Compares the schema with the objects that its version should have, and recreates those that are
+//! missing or damaged.
 
 use std::collections::BTreeSet;
 use std::time::Instant;
@@ -7,7 +8,7 @@ use outboxd_core::TableName;
 use sqlx::postgres::PgConnection;
 use sqlx::{AssertSqlSafe, Connection};
 
-use super::migrate::{begin_migration, execute, open, read_schema_version, record_versions, tries_again};
+use super::migrate::{begin_migration, execute, open, read_schema_version, record_versions, wait_to_retry};
 use super::objects::{MIGRATIONS, OBJECTS, REPEATABLE};
 use super::{Statements, adopt};
 use crate::from_row::from_row;
@@ -17,13 +18,13 @@ use crate::schema::VERSION;
 use crate::statement::Names;
 use crate::{StoreError, StoreOptions};
 
-/// Behind a pooler, this needs a transaction.
+/// Compares the catalog with [`OBJECTS`]. Behind a pooler, call this in a transaction.
 pub(super) async fn compare(connection: &mut PgConnection, table: &TableName) -> Result<Comparison, StoreError> {
     let names = Names::postgres_schema(table);
-    adopt::refuse_foreign(connection, &names).await?;
+    adopt::reject_foreign_tables(connection, &names).await?;
     let recorded = read_schema_version(connection, &names).await?;
     let catalog = sqlx::query_as(AssertSqlSafe(Statements::new(&names).catalog.clone())).persistent(false);
-    let catalog = catalog.bind(table.schema_or_default()).bind(Comparison::wanted(&OBJECTS, table));
+    let catalog = catalog.bind(table.schema_or_default()).bind(Comparison::names_to_look_up(&OBJECTS, table));
     Ok(Comparison::new(&OBJECTS, (table, &names), recorded, &catalog.fetch_all(connection).await?, &|_| true))
 }
 
@@ -41,44 +42,46 @@ pub(super) async fn schema_defects(connection: &mut PgConnection, names: &Names)
     Ok(sqlx::query_as(sql).persistent(false).fetch_all(connection).await?)
 }
 
-/// Replaces all routines, since each names its schema. Their grants stay, and so do the settings that their owner added.
+/// Replaces all routines, not only damaged ones, since each contains the name of its schema. Their
+/// grants are kept, and so are the settings that their owner added.
 pub(super) async fn install_routines(connection: &mut PgConnection, table: &TableName) -> Result<(), StoreError> {
     let names = Names::postgres_schema(table);
     let settings =
         sqlx::query_scalar(AssertSqlSafe(Statements::new(&names).routine_settings.clone())).persistent(false);
-    let settings = settings.bind(table.schema_or_default()).bind(Comparison::wanted(&OBJECTS, table));
+    let settings = settings.bind(table.schema_or_default()).bind(Comparison::names_to_look_up(&OBJECTS, table));
     let settings: Vec<String> = settings.fetch_all(&mut *connection).await?;
     let routines =
         OBJECTS.iter().filter(|object| object.kind == Kind::Routine && !REPEATABLE.contains(&object.definition));
     let routines = String::from_iter(routines.map(|routine| format!("{};\n", routine.definition)));
-    execute(connection, format!("{}{}", names.write_into(&(routines + REPEATABLE)), settings.join(";\n"))).await
+    execute(connection, format!("{}{}", names.render(&(routines + REPEATABLE)), settings.join(";\n"))).await
 }
 
-/// Returns what was wrong.
+/// Repairs the schema, and returns a description of what was wrong, if anything.
 pub(crate) async fn repair(options: &StoreOptions) -> Result<Option<String>, StoreError> {
     let (table, names) = (&options.table, Names::postgres_schema(&options.table));
-    let (mut connection, begun) = (within_a_minute(open(options)).await?, Instant::now());
+    let (mut connection, started) = (within_a_minute(open(options)).await?, Instant::now());
     let (repaired, after) = loop {
         let repaired = within_a_minute(repair_in_transaction(&mut connection, table, &names)).await;
-        if !tries_again(&repaired, begun).await {
+        if !wait_to_retry(&repaired, started).await {
             break repaired?;
         }
     };
-    // This reads the whole table, while producers continue. A build that was interrupted leaves an invalid index.
+    // Building an index reads the whole table, so it runs concurrently and producers continue. An
+    // interrupted build leaves an invalid index, which is dropped first.
     for index in after.to_repair()?.iter().map(|damage| damage.object).filter(|object| object.kind == Kind::Index) {
         execute(
             &mut connection,
-            names.write_into(&format!("drop index concurrently if exists {{schema}}.{}", index.name)),
+            names.render(&format!("drop index concurrently if exists {{schema}}.{}", index.name)),
         )
         .await?;
         let create = index.definition.replacen("index if not exists", "index concurrently if not exists", 1);
-        execute(&mut connection, names.write_into(&create)).await?;
+        execute(&mut connection, names.render(&create)).await?;
     }
     let _ = connection.close().await;
     Ok(repaired)
 }
 
-/// Repairs all but the indexes, and returns what was wrong and the comparison after that.
+/// Repairs everything except the indexes. Returns what was wrong, and a new comparison.
 async fn repair_in_transaction(
     connection: &mut PgConnection,
     table: &TableName,
@@ -88,19 +91,20 @@ async fn repair_in_transaction(
     let before = compare(&mut transaction, table).await?;
     let damage = Vec::from_iter(before.to_repair()?.into_iter().filter(|damage| damage.object.kind != Kind::Index));
     let missing = || damage.iter().filter(|damage| damage.problem == Problem::Missing).map(|damage| damage.object);
-    // A table's migration also has its grants and defaults, and can run again.
-    let is_migrated = |object: &Object| object.kind.holds_data() && !object.is_inline && object.name != "{versions}";
-    let versions = BTreeSet::from_iter(missing().filter(|object| is_migrated(object)).map(|object| object.version));
-    let others =
-        missing().filter(|object| object.kind.holds_data() && !is_migrated(object)).map(|object| &*object.definition);
+    // A missing table is recreated by running its migration again. That is safe, and also restores
+    // its grants and defaults.
+    let needs_migration = |object: &Object| object.kind.holds_data() && !object.is_inline && object.name != "{versions}";
+    let versions = BTreeSet::from_iter(missing().filter(|object| needs_migration(object)).map(|object| object.version));
+    let definitions =
+        missing().filter(|object| object.kind.holds_data() && !needs_migration(object)).map(|object| &*object.definition);
     let migrations = MIGRATIONS.iter().filter(|migration| versions.contains(&migration.version));
-    for statement in others.chain(migrations.map(|migration| migration.text)) {
-        execute(&mut transaction, names.write_into(statement)).await?;
+    for statement in definitions.chain(migrations.map(|migration| migration.text)) {
+        execute(&mut transaction, names.render(statement)).await?;
     }
     if missing().any(|object| object.name == "{seq}") {
         execute(
             &mut transaction,
-            names.write_into("select setval({seq_literal}, max(seq)) from {table} where seq > 0"),
+            names.render("select setval({seq_literal}, max(seq)) from {table} where seq > 0"),
         )
         .await?;
     }
@@ -118,12 +122,13 @@ async fn repair_in_transaction(
                 Kind::Constraint => format!("alter table {table} drop constraint if exists {name}"),
                 _ => continue,
             };
-            execute(&mut transaction, names.write_into(&format!("{drop}; {definition}"))).await?;
+            execute(&mut transaction, names.render(&format!("{drop}; {definition}"))).await?;
         }
-        // Dropping a function drops the defaults that call it.
-        for odd in adopt::examine(&mut transaction, names).await?.into_iter().filter(|odd| odd.by == adopt::By::Us) {
-            execute(&mut transaction, names.write_into(&odd.fix)).await?;
-            found.push(odd.found);
+        // If a function was dropped, so were the column defaults that call it.
+        let problems = adopt::column_problems(&mut transaction, names).await?;
+        for problem in problems.into_iter().filter(|problem| problem.fixed_by == adopt::FixedBy::Migration) {
+            execute(&mut transaction, names.render(&problem.fix)).await?;
+            found.push(problem.found);
         }
         for defect in schema_defects(&mut transaction, names).await? {
             execute(&mut transaction, defect.fix).await?;
@@ -132,5 +137,5 @@ async fn repair_in_transaction(
     }
     let after = compare(&mut transaction, table).await?;
     transaction.commit().await?;
-    Ok((found.into_iter().reduce(|all, one| format!("{all}; {one}")), after))
+    Ok((found.into_iter().reduce(|all, next| format!("{all}; {next}")), after))
 }

@@ -1,8 +1,10 @@
-//! Opens connections, and keeps their settings away from other clients.
+//! Opens connections, and makes sure that their settings don't leak to other clients of a pooler.
 //!
-//! A pooler may lend a server connection to another client after each transaction, and no test reliably detects that. So a
-//! connection gets session settings and named statements only if it is proven to be direct. On any other, each statement runs in
-//! a transaction that has the settings.
+//! A *backend* is the server's process for one connection. A pooler may lend a backend to another
+//! client after each transaction, and no test reliably detects that. So a connection gets session
+//! settings and named prepared statements only if it is proven to be *direct*, which means that its
+//! backend was started for it. On any other connection, each statement runs in a transaction that
+//! has the settings.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,18 +16,20 @@ use tokio::time::timeout;
 use uuid::Uuid;
 
 use super::driver::PgConnector;
-use crate::connections::{Opener, Writable};
+use crate::connections::{Opener, DatabaseConnection};
 use crate::connector::Opened;
 use crate::table::literal;
 use crate::{Pooler, StoreError};
 
-/// How often two connections' backends are compared. A busy pooler lends them at random.
+/// How many times [`Session::is_shared`] compares backends. Once is not enough, since a busy pooler
+/// lends them at random.
 const COMPARISONS: usize = 16;
-const SECOND_CLIENT_WITHIN: Duration = Duration::from_secs(2);
+const SECOND_CLIENT_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// A connection, and whether it is direct.
 pub(crate) struct Session {
     pub(super) connection: PgConnection,
-    /// The backend was started for this connection.
+    /// Whether the backend was started for this connection.
     pub(super) is_direct: bool,
 }
 
@@ -37,17 +41,20 @@ impl Session {
             if session.is_direct {
                 return Ok(session);
             }
-            session.hang_up();
+            session.close_without_waiting();
         }
-        // Without its cache, the driver names no statement. A pooler would mix up the names.
+        // With its cache turned off, the driver doesn't name prepared statements. A pooler would
+        // mix up the names.
         let unnamed = |options: PgConnectOptions| options.application_name(name).statement_cache_capacity(0);
         Ok(Session { connection: connector.open_with(&unnamed).await?.connection, is_direct: false })
     }
 
-    /// Opens a connection and finds out whether it is direct. Also returns the options that lead to the same server.
+    /// Opens a connection and finds out whether it is direct. Also returns the options for
+    /// connecting to the same server again.
     ///
-    /// The startup message has a random application name, which becomes the backend's default. A pooler starts its backends
-    /// itself, and passes a client's name on with `set`.
+    /// The startup message has a random application name. On a direct connection, that becomes the
+    /// backend's default value, so it survives a reset. A pooler starts its backends itself and
+    /// passes a client's name on with `set`, so there a reset removes it.
     pub(super) async fn probe(connector: &PgConnector, name: &str) -> Result<(Session, PgConnectOptions), StoreError> {
         let marker = format!("outboxd connecting {}", Uuid::new_v4().simple());
         let marked = |options: PgConnectOptions| options.application_name(&marker);
@@ -60,42 +67,44 @@ impl Session {
         Ok((Session { connection, is_direct: !renamed.is_empty() }, server.options.application_name(name)))
     }
 
-    /// Whether a pooler was seen to lend this connection's backend to another, or another backend to it. `options` lead to the
-    /// same server.
+    /// Returns true if a pooler is seen lending this connection's backend to another client, or
+    /// switching this connection to another backend. `options` must lead to the same server.
     pub(super) async fn is_shared(&mut self, options: &PgConnectOptions) -> Result<bool, StoreError> {
         if self.is_direct {
             return Ok(false);
         }
-        let own = backend(&mut self.connection).await?;
-        let mut other = timeout(SECOND_CLIENT_WITHIN, options.connect()).await.ok().and_then(Result::ok);
+        let own_pid = backend_pid(&mut self.connection).await?;
+        let mut other = timeout(SECOND_CLIENT_TIMEOUT, options.connect()).await.ok().and_then(Result::ok);
         let mut is_shared = false;
         for _ in 0..COMPARISONS {
-            // Most poolers lend the backend that was released last. A full pool in session mode has none for a second client.
+            // Most poolers lend the backend that was released last, so the second client gets ours.
+            // If a pool in session mode is full, the second client gets none and times out.
             if let Some(connection) = &mut other {
-                match timeout(SECOND_CLIENT_WITHIN, backend(connection)).await {
-                    Ok(Ok(lent)) => is_shared = lent == own,
+                match timeout(SECOND_CLIENT_TIMEOUT, backend_pid(connection)).await {
+                    Ok(Ok(other_pid)) => is_shared = other_pid == own_pid,
                     _ => other = None,
                 }
             }
-            // Asking twice in a row finds the poolers whose backends take turns.
+            // Checking twice in a row detects poolers that rotate their backends.
             is_shared =
-                is_shared || backend(&mut self.connection).await? != own || backend(&mut self.connection).await? != own;
+                is_shared || backend_pid(&mut self.connection).await? != own_pid || backend_pid(&mut self.connection).await? != own_pid;
             if is_shared {
                 break;
             }
         }
-        other.into_iter().for_each(Writable::hang_up);
+        other.into_iter().for_each(DatabaseConnection::close_without_waiting);
         Ok(is_shared)
     }
 
-    /// Returns the statement that begins a transaction. `with_settings` is the one that also applies the settings.
+    /// Returns the SQL that begins a transaction. A direct connection already has its settings, and
+    /// any other needs `with_settings`.
     pub(super) fn begin<'a>(&self, with_settings: &'a str) -> &'a str {
         if self.is_direct { "begin" } else { with_settings }
     }
 }
 
 #[async_trait]
-impl Writable for Session {
+impl DatabaseConnection for Session {
     async fn is_writable(&mut self) -> sqlx::Result<bool> {
         self.connection.is_writable().await
     }
@@ -104,8 +113,8 @@ impl Writable for Session {
         if self.is_direct && !settings.is_empty() { self.connection.set_up(settings).await } else { Ok(()) }
     }
 
-    fn hang_up(self) {
-        self.connection.hang_up();
+    fn close_without_waiting(self) {
+        self.connection.close_without_waiting();
     }
 }
 
@@ -127,20 +136,23 @@ pub(super) fn opener(
     })
 }
 
-async fn backend(connection: &mut PgConnection) -> Result<i32, sqlx::Error> {
-    // The query must be one message: a prepared one takes two, and a pooler may lend another backend for each.
+/// Returns the process ID of the connection's current backend.
+async fn backend_pid(connection: &mut PgConnection) -> Result<i32, sqlx::Error> {
+    // The query must be a single protocol message. A prepared query takes two, and a pooler may
+    // send them to different backends.
     sqlx::raw_sql("select pg_backend_pid()").fetch_one(connection).await?.try_get(0)
 }
 
-/// Runs a query without parameters in a transaction of its own: otherwise a pooler may lend the backend to another
-/// client between the messages of one query.
-pub(super) async fn ask<T>(connection: &mut PgConnection, sql: Arc<str>) -> Result<Option<T>, StoreError>
+/// Runs a query without parameters in its own transaction, and returns its first row. Without the
+/// transaction, a pooler might lend the backend to another client between the protocol messages of
+/// the query.
+pub(super) async fn fetch_in_transaction<T>(connection: &mut PgConnection, sql: Arc<str>) -> Result<Option<T>, StoreError>
 where
     T: for<'r> FromRow<'r, PgRow> + Send + Unpin,
 {
-    let mut asked = connection.begin().await?;
-    let answer = sqlx::query_as(AssertSqlSafe(sql)).persistent(false).fetch_optional(&mut *asked).await;
+    let mut transaction = connection.begin().await?;
+    let row = sqlx::query_as(AssertSqlSafe(sql)).persistent(false).fetch_optional(&mut *transaction).await;
     // The transaction must end after an error too.
-    asked.rollback().await?;
-    Ok(answer?)
+    transaction.rollback().await?;
+    Ok(row?)
 }

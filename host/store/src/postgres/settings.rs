@@ -1,4 +1,5 @@
-//! The session settings of connections to PostgreSQL.
+//! The timeouts and planner settings of connections to PostgreSQL, which depend on what a
+//! connection is used for.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -14,33 +15,33 @@ pub(super) enum Purpose {
     Claims,
     Settles,
     Checkpoints,
-    People,
+    Admin,
     Vacuum,
     /// The batched poll of many outboxes.
     Polls,
-    /// The rows that tell the producers of many outboxes whether to notify.
-    Sleepers,
+    /// Registering the relay as idle in many outboxes (`shared_listener.rs`).
+    IdleRegistrations,
 }
 
 impl Purpose {
     const ALL: [Purpose; 7] =
-        [Self::Claims, Self::Settles, Self::Checkpoints, Self::People, Self::Vacuum, Self::Polls, Self::Sleepers];
+        [Self::Claims, Self::Settles, Self::Checkpoints, Self::Admin, Self::Vacuum, Self::Polls, Self::IdleRegistrations];
 
-    /// The most connections that one outbox uses for this purpose. The extra one is for settles and renewals while other
-    /// ones wait for a lock.
+    /// The most connections that one outbox uses for this purpose. Settles get one more, so that
+    /// settles and renewals continue while others wait for a lock.
     pub(super) fn connections_max(self, options: &StoreOptions) -> usize {
         options.connections_max + usize::from(self == Purpose::Settles)
     }
 }
 
-/// The statements that set a new session up for `purpose`, in one round trip.
-pub(super) fn set(options: &StoreOptions, purpose: Purpose) -> Arc<str> {
-    let each = settings(options, purpose).into_iter().map(|(name, value)| format!("set {name} = '{value}'"));
-    Vec::from_iter(each).join("; ").into()
+/// Returns the SQL that applies the settings to a new session, in one round trip.
+pub(super) fn session_sql(options: &StoreOptions, purpose: Purpose) -> Arc<str> {
+    let statements = settings(options, purpose).into_iter().map(|(name, value)| format!("set {name} = '{value}'"));
+    Vec::from_iter(statements).join("; ").into()
 }
 
-/// The statements that begin a transaction with the settings for `purpose`.
-pub(super) fn begin(options: &StoreOptions, purpose: Purpose) -> Arc<str> {
+/// Returns the SQL that begins a transaction and applies the settings only to it.
+pub(super) fn begin_sql(options: &StoreOptions, purpose: Purpose) -> Arc<str> {
     let mut begin = String::from("begin isolation level read committed");
     for (name, value) in settings(options, purpose).iter().filter(|(name, _)| *name != "default_transaction_isolation")
     {
@@ -49,20 +50,21 @@ pub(super) fn begin(options: &StoreOptions, purpose: Purpose) -> Arc<str> {
     begin.into()
 }
 
-/// The statements that set a session up for `purpose`, whichever it had before. `reset all` would also undo what a
-/// pooler has set for the client, such as its encoding.
-pub(super) fn switch_to(options: &StoreOptions, purpose: Purpose) -> Arc<str> {
+/// Returns the SQL that switches a session from any other purpose to this one. It resets the other
+/// purposes' settings by name, because `reset all` would also undo what a pooler has set for the
+/// client, such as its encoding.
+pub(super) fn switch_sql(options: &StoreOptions, purpose: Purpose) -> Arc<str> {
     let own = settings(options, purpose);
     let all = Purpose::ALL.into_iter().flat_map(|other| settings(options, other)).map(|(name, _)| name);
-    let others: BTreeSet<&str> = all.filter(|name| own.iter().all(|(own, _)| own != name)).collect();
-    others.into_iter().fold(set(options, purpose).to_string(), |text, name| text + "; reset " + name).into()
+    let others: BTreeSet<&str> = all.filter(|name| own.iter().all(|(own_name, _)| own_name != name)).collect();
+    others.into_iter().fold(session_sql(options, purpose).to_string(), |text, name| text + "; reset " + name).into()
 }
 
 fn settings(options: &StoreOptions, purpose: Purpose) -> Vec<(&'static str, String)> {
     let milliseconds = |duration: Duration| duration.as_millis().clamp(1, i32::MAX as u128).to_string();
     let lock_timeout = match purpose {
         Purpose::Settles => options.lock_timeout.min(SETTLE_LOCK_TIMEOUT),
-        Purpose::Polls | Purpose::Sleepers => options.lock_timeout.min(POLL_LOCK_TIMEOUT),
+        Purpose::Polls | Purpose::IdleRegistrations => options.lock_timeout.min(POLL_LOCK_TIMEOUT),
         _ => options.lock_timeout,
     };
     let mut settings = vec![
@@ -72,16 +74,20 @@ fn settings(options: &StoreOptions, purpose: Purpose) -> Vec<(&'static str, Stri
         // A relay whose host dies within a transaction would otherwise keep its rows locked until TCP gives up. Behind
         // a pooler each statement is a transaction.
         ("idle_in_transaction_session_timeout", milliseconds(options.statement_timeout)),
-        // Compiling takes longer than any of these statements.
+        // JIT compilation takes longer than running any of these statements.
         ("jit", "off".into()),
     ];
-    // Planning a relay's statement takes several times as long as running it for one message, so each connection plans
-    // it once. That plan may be made for an empty table and kept for a full one. Statements that find rows by ids or
-    // places therefore say `state || '' =` or `not in`: with a plain equality the planner would scan the whole index of
-    // due messages. They also ask for the existence of a row by `(select … limit 1) is null`, since an `exists` may
-    // become a join with the whole table. A settle must not compare each row with each settlement: that took 140 ms for
-    // 500 messages, and the hash join takes 5.
-    let planned: &[(&'static str, &str)] = match purpose {
+    // Planning a relay's statement takes several times as long as running it for one message, so
+    // each connection plans it only once. That plan may be made for an empty table and then used
+    // for a full one. The settings below and the statements' wording rule out bad plans:
+    //
+    // - Statements that find rows by ID or `ctid` test the state with `state || '' =` or `not in`.
+    //   With a plain equality, the planner would scan the whole index of due messages.
+    // - They test whether a row exists with `(select … limit 1) is null`, since an `exists` may
+    //   become a join with the whole table.
+    // - A settle uses a hash join. A nested loop took 140 ms for 500 messages, and the hash join
+    //   takes 5 ms.
+    let for_purpose: &[(&'static str, &str)] = match purpose {
         Purpose::Claims => &[
             ("plan_cache_mode", "force_generic_plan"),
             ("enable_seqscan", "off"),
@@ -94,21 +100,22 @@ fn settings(options: &StoreOptions, purpose: Purpose) -> Vec<(&'static str, Stri
             ("enable_seqscan", "off"),
             ("enable_nestloop", "off"),
             ("enable_hashjoin", "on"),
-            // A bitmap scan would lock rows in the order of their places, while other statements lock them in the order
-            // of their ids: a deadlock.
+            // A bitmap scan would lock rows in their physical order, while other statements lock
+            // them in the order of their IDs. That can deadlock.
             ("enable_bitmapscan", "off"),
         ],
         Purpose::Checkpoints => &[("plan_cache_mode", "force_generic_plan"), ("enable_seqscan", "off")],
-        // People's questions differ: a plan for any state would read the whole table to find no dead letter.
-        Purpose::People => &[("plan_cache_mode", "force_custom_plan")],
-        // A vacuum that is skipped because another one runs is worth no warning.
+        // Operators' queries depend on their parameters. A generic plan for any state would read
+        // the whole table just to find that there are no dead letters.
+        Purpose::Admin => &[("plan_cache_mode", "force_custom_plan")],
+        // This hides the warning that a vacuum was skipped because another one is running.
         Purpose::Vacuum => &[("client_min_messages", "error")],
         Purpose::Polls => {
             &[("plan_cache_mode", "force_generic_plan"), ("enable_seqscan", "off"), ("enable_bitmapscan", "off")]
         }
-        Purpose::Sleepers => &[],
+        Purpose::IdleRegistrations => &[],
     };
-    settings.extend(planned.iter().map(|(name, value)| (*name, (*value).to_owned())));
+    settings.extend(for_purpose.iter().map(|(name, value)| (*name, (*value).to_owned())));
     if options.shard.is_some() {
         // Citus hides shards from `pg_class`, which the vacuum and doctor read.
         settings.push(("citus.show_shards_for_app_name_prefixes", "*".into()));

@@ -10,22 +10,24 @@ use crate::StoreError;
 use crate::change::{Change, DELETED};
 use crate::delivery::Successors;
 use crate::effects::Effects;
-use crate::row::{HeldRow, milliseconds};
+use crate::row::{LeaseRow, milliseconds};
 use crate::statement::Statement;
 
 type Query = sqlx::query::Query<'static, sqlx::Postgres, PgArguments>;
 
-/// What a settle's statement returns.
+/// The rows that a settle's statement returns.
 #[derive(Default)]
-pub(super) struct Written {
-    pub(super) held: Vec<HeldRow<Uuid>>,
-    /// They begin with the columns of `claim_by_key.sql`.
+pub(super) struct SettleRows {
+    /// The messages whose lease was still held, and whose result was therefore written.
+    pub(super) held: Vec<LeaseRow<Uuid>>,
+    /// The next messages of ordered keys, which the settle has claimed. The rows begin with the
+    /// columns of `claim_by_key.sql`.
     pub(super) successors: Vec<PgRow>,
 }
 
 impl Postgres {
     /// Releases messages without changing their keys, and returns the leases that were held.
-    pub(super) async fn release_all(&self, changes: Vec<Change>) -> Result<Vec<HeldRow<Uuid>>, StoreError> {
+    pub(super) async fn release_all(&self, changes: Vec<Change>) -> Result<Vec<LeaseRow<Uuid>>, StoreError> {
         let changes = Columns::from(changes);
         let query = self
             .fenced_by(&self.sql.release, changes.ids, changes.lease_ids)
@@ -43,7 +45,7 @@ impl Postgres {
         changes: Vec<Change>,
         effects: &Effects,
         successors: Option<&Successors>,
-    ) -> Result<Written, StoreError> {
+    ) -> Result<SettleRows, StoreError> {
         let only_updates = changes.iter().all(|change| change.state != DELETED);
         let changes = Columns::from(changes);
         let query = if only_updates && settlements.iter().all(|settlement| !settlement.has_key) {
@@ -54,47 +56,48 @@ impl Postgres {
                 .bind(changes.errors)
                 .bind(changes.entries)
         } else {
-            self.with_successors(self.fenced_by(&self.sql.settle, changes.ids, changes.lease_ids), successors)
+            self.bind_successors(self.fenced_by(&self.sql.settle, changes.ids, changes.lease_ids), successors)
                 .bind(changes.entries)
                 .bind(changes.states)
                 .bind(changes.after_ms)
                 .bind(changes.reasons)
                 .bind(changes.errors)
                 .bind(changes.frees_key)
-                .bind(changes.rest_ms)
+                .bind(changes.pause_ms)
                 .bind(changes.causes)
                 .bind(changes.key_failures)
-                .bind(changes.in_order)
+                .bind(changes.is_ordered)
                 .bind(changes.is_release)
         };
         self.write(query, effects).await
     }
 
     /// Settles messages that only need to be deleted.
-    pub(super) async fn delete(
+    pub(super) async fn settle_by_deleting(
         &self,
         settlements: &[Settlement],
         effects: &Effects,
         successors: Option<&Successors>,
-    ) -> Result<Written, StoreError> {
+    ) -> Result<SettleRows, StoreError> {
         let mut settlements: Vec<&Settlement> = settlements.iter().collect();
         settlements.sort_unstable_by_key(|settlement| settlement.id);
         let (ids, lease_ids) = settlements.iter().map(|settlement| (settlement.id.0, settlement.lease_id.0)).unzip();
         let query = if settlements.iter().any(|settlement| settlement.has_key) {
-            let in_order = Vec::from_iter(settlements.iter().map(|one| matches!(one.order, Order::ByKey { .. })));
-            self.with_successors(self.fenced_by(&self.sql.settle_delete, ids, lease_ids), successors).bind(in_order)
+            let is_ordered = Vec::from_iter(settlements.iter().map(|settlement| matches!(settlement.order, Order::ByKey { .. })));
+            self.bind_successors(self.fenced_by(&self.sql.settle_delete, ids, lease_ids), successors).bind(is_ordered)
         } else {
             self.fenced_by(&self.sql.settle_delete_keyless, ids, lease_ids)
         };
         self.write(query, effects).await
     }
 
+    /// Binds the message IDs and lease IDs as the first two parameters.
     fn fenced_by(&self, sql: &Statement, ids: Vec<Uuid>, lease_ids: Vec<Uuid>) -> Query {
         sqlx::query(AssertSqlSafe(sql.clone())).bind(ids).bind(lease_ids)
     }
 
     /// Binds the parameters of `pass_slot.sql`.
-    fn with_successors(&self, query: Query, successors: Option<&Successors>) -> Query {
+    fn bind_successors(&self, query: Query, successors: Option<&Successors>) -> Query {
         query
             .bind(successors.map_or(0, |successors| milliseconds(successors.lease)))
             .bind(self.payload_max)
@@ -102,12 +105,13 @@ impl Postgres {
             .bind(successors.map(|successors| successors.lease_id.0))
     }
 
-    /// Runs a statement whose last two columns are the leases that were held. They are null in a successor's row.
-    async fn write(&self, query: Query, effects: &Effects) -> Result<Written, StoreError> {
-        let mut written = Written::default();
+    /// Runs a settle's statement with its effects. The last two columns of each row are the message
+    /// ID and lease ID of a lease that was held. In a successor's row they are null.
+    async fn write(&self, query: Query, effects: &Effects) -> Result<SettleRows, StoreError> {
+        let mut written = SettleRows::default();
         for row in self.with_effects(effects, move |connection| Box::pin(query.fetch_all(connection))).await? {
             match row.try_get(row.len() - 2)? {
-                Some(id) => written.held.push(HeldRow::new(id, row.try_get(row.len() - 1)?)),
+                Some(id) => written.held.push(LeaseRow::new(id, row.try_get(row.len() - 1)?)),
                 None => written.successors.push(row),
             }
         }
@@ -126,10 +130,11 @@ struct Columns {
     errors: Vec<Option<String>>,
     entries: Vec<String>,
     frees_key: Vec<bool>,
-    rest_ms: Vec<i64>,
+    /// How long to pause each key.
+    pause_ms: Vec<i64>,
     causes: Vec<Option<&'static str>>,
     key_failures: Vec<Option<i64>>,
-    in_order: Vec<bool>,
+    is_ordered: Vec<bool>,
     is_release: Vec<bool>,
 }
 
@@ -144,12 +149,12 @@ impl From<Vec<Change>> for Columns {
             columns.after_ms.push(change.after_ms);
             columns.reasons.push(change.reason);
             columns.errors.push(change.error);
-            columns.entries.push(change.entry.text());
+            columns.entries.push(change.entry.to_json());
             columns.frees_key.push(change.frees_key);
-            columns.rest_ms.push(change.rest_ms);
+            columns.pause_ms.push(change.pause_ms);
             columns.causes.push(change.cause);
             columns.key_failures.push(change.key_failures.map(i64::from));
-            columns.in_order.push(change.in_order);
+            columns.is_ordered.push(change.is_ordered);
         }
         columns
     }

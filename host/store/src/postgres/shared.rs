@@ -1,4 +1,5 @@
-//! What the outboxes in one PostgreSQL database share: connections, the batched poll and the listener.
+//! The resources that all outboxes in one PostgreSQL database share: the connections, the listener,
+//! and the *batched poll*, which checks many outboxes for due work in one statement.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -11,12 +12,12 @@ use tracing::{Instrument as _, Span};
 use super::connect::Parts;
 use super::driver::{PgConnector, application_name, connector, listen_connector};
 use super::group::Group;
-use super::migrate::{inspect, is_outdated};
+use super::migrate::{inspect_schema, are_routines_outdated};
 use super::session::{Session, opener};
-use super::settings::{Purpose, switch_to};
+use super::settings::{Purpose, switch_sql};
 use super::shared_listener::SharedListener;
 use super::vacuum::Vacuum;
-use super::{Postgres, Statements, notices};
+use super::{Postgres, Statements, startup_checks};
 use crate::connections::Connections;
 use crate::error::READ_ONLY;
 use crate::migrate::require_version_min;
@@ -27,11 +28,12 @@ use crate::servers::budget::{Budget, Slot};
 use crate::servers::poll::{Member, Poller, Probe};
 use crate::servers::pool::{Borrower, DatabasePool, ServerPool, new_id};
 use crate::statement::Names;
-use crate::way::Way;
+use crate::connection_health::ConnectionHealth;
 use crate::{Migrated, Pooler, Prepare, Store, StoreError, StoreOptions};
 
-/// The time between two logins for polls, if the server has more databases than connections. Each one starts a process.
-const RECONNECT_PAUSE: Duration = Duration::from_millis(40);
+/// The delay between two new connections for polls, when the server has more databases than the
+/// relay may have connections. Each new connection starts a server process.
+const RECONNECT_DELAY: Duration = Duration::from_millis(40);
 
 type Pool = Arc<DatabasePool<Session>>;
 
@@ -39,12 +41,13 @@ pub(crate) struct Shared {
     pool: Pool,
     /// The connections that bypass a pooler in transaction mode, if there are any.
     direct: Option<Pool>,
-    poller: Poller<Polls>,
+    poller: Poller<BatchedPoll>,
     listener: Option<SharedListener>,
 }
 
 impl Shared {
-    /// Opens no connection yet. `listen_server` is the server of the URL for LISTEN.
+    /// Creates the shared resources without connecting. `listen_server` is the pool of the server
+    /// in the URL for LISTEN.
     pub(crate) fn new(
         options: &StoreOptions,
         server: Arc<ServerPool<Session>>,
@@ -53,56 +56,59 @@ impl Shared {
     ) -> Result<Self, StoreError> {
         let new_pool = |server: Arc<ServerPool<Session>>, connector: PgConnector, pooler| {
             let open = opener(connector, pooler, application_name(), "".into());
-            let way = Way::to_server(options.connection_age_max, Instant::now());
-            DatabasePool::new(server, open, way, options.give_up_after())
+            let health = ConnectionHealth::for_server(options.connection_age_max, Instant::now());
+            DatabasePool::new(server, open, health, options.client_timeout())
         };
         let pool = new_pool(server, connector(options)?, options.pooler);
-        let listens = match options.listen_url {
+        let listen_pool = match options.listen_url {
             Some(_) => new_pool(listen_server, listen_connector(options)?, Pooler::None),
             None => pool.clone(),
         };
         let direct = match options.pooler {
             Pooler::None => Some(pool.clone()),
-            Pooler::Transaction => options.listen_url.is_some().then(|| listens.clone()),
+            Pooler::Transaction => options.listen_url.is_some().then(|| listen_pool.clone()),
         };
-        // Behind a pooler every poll is planned again, which takes ten times as long as running it.
-        let (polled, pooler) = direct.clone().map_or((pool.clone(), Pooler::Transaction), |pool| (pool, Pooler::None));
-        let polls = Polls {
-            group: group(&polled, &StoreOptions { pooler, ..options.clone() }, new_id(), Purpose::Polls),
-            pool: polled,
+        // Polls prefer direct connections. Behind a pooler every poll is planned again, which takes
+        // ten times as long as running it.
+        let (poll_pool, pooler) = direct.clone().map_or((pool.clone(), Pooler::Transaction), |pool| (pool, Pooler::None));
+        let polls = BatchedPoll {
+            group: group(&poll_pool, &StoreOptions { pooler, ..options.clone() }, new_id(), Purpose::Polls),
+            pool: poll_pool,
         };
-        let listen = || SharedListener::new(options, listens, group(&pool, options, new_id(), Purpose::Sleepers));
+        let listen = || SharedListener::new(options, listen_pool, group(&pool, options, new_id(), Purpose::IdleRegistrations));
         let listener = options.listens().then(listen).transpose()?;
         Ok(Shared { pool, direct, poller: Poller::start(polls, poll_interval), listener })
     }
 
-    /// Connections for statements that bring their own transaction.
-    fn for_opening(&self, options: &StoreOptions) -> Connections<Session> {
-        borrow(&self.pool, options, new_id(), Purpose::People)
+    /// Returns connections for the checks that run when an outbox is opened. They begin their own
+    /// transactions.
+    fn startup_connections(&self, options: &StoreOptions) -> Connections<Session> {
+        borrow(&self.pool, options, new_id(), Purpose::Admin)
     }
 }
 
 fn group(pool: &Pool, options: &StoreOptions, outbox: u64, purpose: Purpose) -> Group {
-    Group::over(borrow(pool, options, outbox, purpose), options, purpose)
+    Group::with_connections(borrow(pool, options, outbox, purpose), options, purpose)
 }
 
+/// Returns connections that `outbox` borrows from the shared pool, with the settings for `purpose`.
 fn borrow(pool: &Pool, options: &StoreOptions, outbox: u64, purpose: Purpose) -> Connections<Session> {
     let class = match purpose {
         Purpose::Claims => Class::Claim,
         Purpose::Settles => Class::Settle,
         Purpose::Checkpoints => Class::Checkpoint,
-        Purpose::People | Purpose::Sleepers => Class::Admin,
+        Purpose::Admin | Purpose::IdleRegistrations => Class::Admin,
         Purpose::Polls => Class::Poll,
         Purpose::Vacuum => Class::Slow,
     };
-    let settings = if options.pooler == Pooler::None { switch_to(options, purpose) } else { "".into() };
+    let settings = if options.pooler == Pooler::None { switch_sql(options, purpose) } else { "".into() };
     Connections::Shared(Borrower::new(
         pool,
         outbox,
         class,
         settings,
         purpose.connections_max(options),
-        options.give_up_after(),
+        options.client_timeout(),
     ))
 }
 
@@ -112,24 +118,24 @@ impl SharedDatabase for Shared {
         let (id, sql) = (new_id(), Statements::of(options));
         self.poller.add(&member, sql.batched_poll.clone());
         let unpooled = StoreOptions { pooler: Pooler::None, ..options.clone() };
-        let vacuums = self.direct.as_ref().map(|pool| group(pool, &unpooled, id, Purpose::Vacuum));
+        let vacuum_group = self.direct.as_ref().map(|pool| group(pool, &unpooled, id, Purpose::Vacuum));
         let parts = Parts {
             listener: self.listener.as_ref().map(|shared| shared.add(options, &sql, member.signal.clone())),
-            vacuum: vacuums.map(|group| Vacuum::over(group, &sql)),
+            vacuum: vacuum_group.map(|group| Vacuum::with_group(group, &sql)),
             signal: member.signal.clone(),
             member: Some(member),
             sql,
         };
         let store = Postgres::assemble(options, parts, |options, purpose| group(&self.pool, options, id, purpose));
-        Ok(Store::over(Arc::new(store)))
+        Ok(Store::from_backend(Arc::new(store)))
     }
 
     fn budget(&self) -> &Budget {
         self.pool.budget()
     }
 
-    async fn vacancy(&self, class: Class) -> Slot {
-        self.pool.vacancy(class).await
+    async fn reserve_slot(&self, class: Class) -> Slot {
+        self.pool.reserve_slot(class).await
     }
 
     async fn responds(&self, limit: Duration) -> Result<(), StoreError> {
@@ -137,7 +143,7 @@ impl SharedDatabase for Shared {
     }
 
     async fn identity(&self, options: &StoreOptions) -> Result<String, StoreError> {
-        let connections = self.for_opening(options);
+        let connections = self.startup_connections(options);
         let query = sqlx::raw_sql(include_str!("sql/connection/database_identity.sql"));
         let row = connections.run(move |session| Box::pin(query.fetch_one(&mut session.connection))).await?;
         let database: String = row.try_get(0)?;
@@ -145,14 +151,14 @@ impl SharedDatabase for Shared {
         Ok(format!("postgres {:?}", (database, options.table.schema_or_default(), options.table.table(), shard)))
     }
 
-    async fn prepared(&self, options: &StoreOptions, prepare: Prepare) -> Result<Option<Migrated>, StoreError> {
-        let (connections, options) = (self.for_opening(options), options.clone());
+    async fn prepare_without_migration(&self, options: &StoreOptions, prepare: Prepare) -> Result<Option<Migrated>, StoreError> {
+        let (connections, options) = (self.startup_connections(options), options.clone());
         // The warnings are logged in the statement's task, and must name the outbox.
         let span = Span::current();
         let read = connections.run(move |Session { connection, .. }| {
             Box::pin(async move {
-                let version = unchanged_version(&mut *connection, &options, prepare).instrument(span).await;
-                // This sends the rollback of a transaction that failed.
+                let version = version_if_up_to_date(&mut *connection, &options, prepare).instrument(span).await;
+                // sqlx only queues the rollback of a failed transaction, and this sends it.
                 connection.ping().await?;
                 Ok(version)
             })
@@ -162,7 +168,7 @@ impl SharedDatabase for Shared {
 }
 
 /// Returns the schema's version, or `None` if a migration has work to do.
-async fn unchanged_version(
+async fn version_if_up_to_date(
     connection: &mut PgConnection,
     options: &StoreOptions,
     prepare: Prepare,
@@ -172,35 +178,38 @@ async fn unchanged_version(
     let limit = format!("set local lock_timeout = {}", milliseconds(options.lock_timeout));
     sqlx::raw_sql(AssertSqlSafe(limit)).execute(&mut *transaction).await?;
     let inspected = async {
-        let comparison = inspect(&mut transaction, &options.table).await?;
+        let comparison = inspect_schema(&mut transaction, &options.table).await?;
         let (version, names) = (comparison.plan()?, Names::postgres(&options.table));
-        let migrates =
-            prepare == Prepare::Migrate && (version.from < version.to || is_outdated(&mut transaction, &names).await?);
-        Ok::<_, StoreError>((!migrates).then_some((version, comparison)))
+        let needs_migration =
+            prepare == Prepare::Migrate && (version.from < version.to || are_routines_outdated(&mut transaction, &names).await?);
+        Ok::<_, StoreError>((!needs_migration).then_some((version, comparison)))
     }
     .await;
     transaction.rollback().await?;
     let Some((version, comparison)) = inspected? else { return Ok(None) };
     let version = require_version_min(version, options)?;
     comparison.log();
-    notices::tell(connection, options).await;
+    startup_checks::run_and_log(connection, options).await;
     Ok(Some(version))
 }
 
-struct Polls {
+/// Runs the batched poll.
+struct BatchedPoll {
     pool: Pool,
     group: Group,
 }
 
 #[async_trait]
-impl Probe for Polls {
+impl Probe for BatchedPoll {
     type Part = Arc<str>;
 
-    async fn turn(&self) {
-        self.pool.turn_to_poll(RECONNECT_PAUSE).await;
+    async fn wait_before_round(&self) {
+        self.pool.throttle_poll_reconnect(RECONNECT_DELAY).await;
     }
 
     async fn probe(&self, parts: &[Arc<str>], horizon: Duration) -> Result<Vec<Option<i64>>, StoreError> {
+        // The array has one boolean for each outbox, and a last one that says whether the server is
+        // writable.
         let mut sql = String::from("select array[");
         for part in parts {
             sql.push_str(part);

@@ -1,7 +1,12 @@
-//! Listens for all outboxes of a database on one connection.
+//! Listens for the notifications of all outboxes in a database, on one connection.
 //!
-//! Unlike a single outbox's listener, it writes the sleepers' rows on other connections, because a locked outbox would
-//! delay the notifications of all. It wakes nobody after a gap, since the batched poll finds what it missed.
+//! `listener.rs` does this for a single outbox, and explains how a relay *registers* as idle. This
+//! listener differs in two ways:
+//!
+//! - It writes the registrations on other connections, because one locked outbox would otherwise
+//!   delay the notifications of all.
+//! - It wakes no outbox after it reconnects, since the batched poll finds the messages that it
+//!   missed.
 
 use std::collections::{HashMap, HashSet};
 use std::future::pending;
@@ -22,19 +27,20 @@ use super::driver::{PgConnector, listen_connector};
 use super::group::Group;
 use super::session::Session;
 use super::subscription::Subscription;
-use super::wake::{BACKOFF_MAX, BACKOFF_MIN, LOOK_AGAIN_AFTER_MS, Listener, PROBE_AFTER, PROBE_WITHIN};
+use super::listener::{BACKOFF_MAX, BACKOFF_MIN, RECHECK_DELAYS_MS, Listener, HEARTBEAT_INTERVAL, HEARTBEAT_TIMEOUT};
 use crate::connector::{Driver, server_name};
-use crate::error::within;
+use crate::error::with_timeout;
 use crate::row::milliseconds;
 use crate::servers::admission::Class;
 use crate::servers::pool::DatabasePool;
 use crate::wake::Signal;
 use crate::{Listening, StoreError, StoreOptions};
 
-/// The time between two renewals of sleepers' rows in a database with many outboxes.
-const RENEWAL_SPACING: Duration = Duration::from_millis(100);
+/// The time between two renewals of registrations, across all outboxes of the database.
+const RENEWAL_INTERVAL_PER_OUTBOX: Duration = Duration::from_millis(100);
 
-/// The longest interval between renewals of one row. Producers notify a dead relay for three times as long.
+/// The longest interval between two renewals of one registration. A registration lasts three
+/// intervals, so producers may notify a dead relay for that long.
 const RENEW_AFTER_MAX: Duration = Duration::from_secs(100);
 
 /// The listening task, which ends when this is dropped.
@@ -43,45 +49,50 @@ pub(super) struct SharedListener {
     _task: AbortOnDropHandle<()>,
 }
 
+/// The state that the listening task shares with the outboxes' tasks.
 struct Channels {
+    /// The signals to raise for each notification channel.
     signals: Mutex<HashMap<String, Vec<Weak<Signal>>>>,
+    /// Wakes the listening task when an outbox has added its channel.
     added: Notify,
     state: watch::Sender<Listening>,
-    /// Writes the sleepers' rows, one at a time.
-    sleepers: tokio::sync::Mutex<Group>,
+    /// The connections that write the registrations, one at a time.
+    registrations: tokio::sync::Mutex<Group>,
     connector: PgConnector,
     /// The database and its server, for the log.
-    place: String,
-    give_up_after: Duration,
+    description: String,
+    client_timeout: Duration,
     age_max: Duration,
 }
 
 impl SharedListener {
-    /// Connects when the first outbox waits for work, and only if the server's budget has room for another listener.
+    /// Starts the listening task. It connects when the first outbox waits for work, and only if the
+    /// server's connection budget has room for another listener.
     pub(super) fn new(
         options: &StoreOptions,
         pool: Arc<DatabasePool<Session>>,
-        sleepers: Group,
+        registrations: Group,
     ) -> Result<Self, StoreError> {
         let url = options.listen_url.as_ref().unwrap_or(&options.url);
         let server = PgConnection::servers(url)?.swap_remove(0).options;
         let database = server.get_database().unwrap_or(server.get_username());
         let channels = Arc::new(Channels {
-            place: format!("database {database:?} on {}", server_name::<PgConnection>(url)?),
+            description: format!("database {database:?} on {}", server_name::<PgConnection>(url)?),
             signals: Mutex::default(),
             added: Notify::new(),
             state: watch::Sender::new(Listening::Never),
-            sleepers: tokio::sync::Mutex::new(sleepers),
+            registrations: tokio::sync::Mutex::new(registrations),
             connector: listen_connector(options)?,
-            give_up_after: options.give_up_after(),
+            client_timeout: options.client_timeout(),
             age_max: options.connection_age_max,
         });
         let task = AbortOnDropHandle::new(tokio::spawn(channels.clone().listen(pool)));
         Ok(SharedListener { channels, _task: task })
     }
 
+    /// Adds an outbox, and starts the task that keeps its registration up to date.
     pub(super) fn add(&self, options: &StoreOptions, sql: &Statements, signal: Arc<Signal>) -> Listener {
-        let sleeper = Sleeper {
+        let registration = Registration {
             channels: self.channels.clone(),
             channel: options.table.channel(),
             signal,
@@ -89,7 +100,7 @@ impl SharedListener {
             register: sql.register_idle_relay.clone(),
             unregister: sql.unregister_idle_relay.clone(),
         };
-        Listener::with_task(self.channels.state.subscribe(), |asleep| sleeper.announce(asleep))
+        Listener::with_task(self.channels.state.subscribe(), |idle| registration.keep_updated(idle))
     }
 }
 
@@ -98,15 +109,15 @@ impl Channels {
         self.added.notified().await;
         let mut backoff = BACKOFF_MIN;
         loop {
-            let held = (pool.budget().listeners.acquire().await, pool.vacancy(Class::Listen).await);
-            let lost = loop {
-                if let Err(lost) = self.listen_until_old(&pool.budget().spare).await {
-                    break lost;
+            let permits = (pool.budget().listeners.acquire().await, pool.reserve_slot(Class::Listen).await);
+            let error = loop {
+                if let Err(error) = self.listen_until_max_age(&pool.budget().spare).await {
+                    break error;
                 }
             };
-            drop(held);
+            drop(permits);
             if self.state.send_replace(Listening::Lost) != Listening::Lost {
-                warn!("not listening to {}: {lost}; falling back to polling", self.place);
+                warn!("not listening to {}: {error}; falling back to polling", self.description);
                 backoff = BACKOFF_MIN;
             }
             sleep(backoff).await;
@@ -114,16 +125,17 @@ impl Channels {
         }
     }
 
-    /// Listens on one connection until its maximum age. The next one no longer has the channels of removed outboxes.
-    async fn listen_until_old(&self, spare: &tokio::sync::Mutex<()>) -> Result<(), StoreError> {
+    /// Listens on one connection until it reaches its maximum age. The next connection doesn't
+    /// subscribe to the channels of outboxes that were removed.
+    async fn listen_until_max_age(&self, spare: &tokio::sync::Mutex<()>) -> Result<(), StoreError> {
         let opening = Subscription::connect(&self.connector, "outboxd listener", spare);
-        let mut subscription = within(self.give_up_after, opening).await?;
-        let mut heard = HashSet::new();
-        self.subscribe(&mut subscription.listener, &mut heard).await?;
+        let mut subscription = with_timeout(self.client_timeout, opening).await?;
+        let mut subscribed = HashSet::new();
+        self.subscribe(&mut subscription.listener, &mut subscribed).await?;
         if self.state.send_replace(Listening::Yes) == Listening::Lost {
-            info!("listening to {} again", self.place);
+            info!("listening to {} again", self.description);
         }
-        let (old_at, mut probe_at) = (Instant::now() + self.age_max, Instant::now() + PROBE_AFTER);
+        let (expires_at, mut heartbeat_at) = (Instant::now() + self.age_max, Instant::now() + HEARTBEAT_INTERVAL);
         loop {
             tokio::select! {
                 // This is safe to cancel, since it never consumes part of a notification.
@@ -131,35 +143,37 @@ impl Channels {
                     Some(notification) => self.raise(notification.channel()),
                     None => return Err(StoreError::Unavailable("the connection was closed".into())),
                 },
-                () = self.added.notified() => self.subscribe(&mut subscription.listener, &mut heard).await?,
+                () = self.added.notified() => self.subscribe(&mut subscription.listener, &mut subscribed).await?,
                 // A half-open connection reports no error until it is written to.
-                () = sleep_until(probe_at) => {
-                    let probe = sqlx::query("select 1").persistent(false).execute(&mut subscription.listener);
-                    within(PROBE_WITHIN, async { Ok(probe.await.map(drop)?) }).await?;
-                    probe_at = Instant::now() + PROBE_AFTER;
+                () = sleep_until(heartbeat_at) => {
+                    let heartbeat = sqlx::query("select 1").persistent(false).execute(&mut subscription.listener);
+                    with_timeout(HEARTBEAT_TIMEOUT, async { Ok(heartbeat.await.map(drop)?) }).await?;
+                    heartbeat_at = Instant::now() + HEARTBEAT_INTERVAL;
                 }
-                () = sleep_until(old_at) => break,
+                () = sleep_until(expires_at) => break,
             }
         }
-        let _ = timeout(PROBE_WITHIN, subscription.close()).await;
+        let _ = timeout(HEARTBEAT_TIMEOUT, subscription.close()).await;
         Ok(())
     }
 
-    async fn subscribe(&self, listener: &mut PgListener, heard: &mut HashSet<String>) -> Result<(), StoreError> {
+    /// Drops the channels of removed outboxes from the map, and listens on those that aren't
+    /// `subscribed` yet.
+    async fn subscribe(&self, listener: &mut PgListener, subscribed: &mut HashSet<String>) -> Result<(), StoreError> {
         let new: Vec<String> = {
             let mut all = self.signals.lock();
             all.retain(|_, signals| {
                 signals.retain(|signal| signal.strong_count() > 0);
                 !signals.is_empty()
             });
-            all.keys().filter(|channel| !heard.contains(*channel)).cloned().collect()
+            all.keys().filter(|channel| !subscribed.contains(*channel)).cloned().collect()
         };
         if !new.is_empty() {
             let channels: Vec<&str> = new.iter().map(String::as_str).collect();
-            let listening = timeout(self.give_up_after, listener.listen_all(channels)).await;
-            listening.map_err(|_| StoreError::late(self.give_up_after))??;
+            let listening = timeout(self.client_timeout, listener.listen_all(channels)).await;
+            listening.map_err(|_| StoreError::timed_out(self.client_timeout))??;
         }
-        heard.extend(new);
+        subscribed.extend(new);
         Ok(())
     }
 
@@ -168,14 +182,15 @@ impl Channels {
         all.get(channel).into_iter().flatten().filter_map(Weak::upgrade).for_each(|signal| signal.raise());
     }
 
+    /// Returns how often each outbox renews its registration. The interval grows with their number.
     fn renew_after(&self) -> Duration {
         let outboxes = u32::try_from(self.signals.lock().len()).unwrap_or(u32::MAX);
-        RENEWAL_SPACING.saturating_mul(outboxes).clamp(PROBE_AFTER, RENEW_AFTER_MAX)
+        RENEWAL_INTERVAL_PER_OUTBOX.saturating_mul(outboxes).clamp(HEARTBEAT_INTERVAL, RENEW_AFTER_MAX)
     }
 }
 
-/// Tells the producers of one outbox whether the relay wants notifications.
-struct Sleeper {
+/// The relay's registration in one outbox, which tells producers whether to send notifications.
+struct Registration {
     channels: Arc<Channels>,
     channel: String,
     signal: Arc<Signal>,
@@ -184,33 +199,36 @@ struct Sleeper {
     unregister: Arc<str>,
 }
 
-impl Sleeper {
-    async fn announce(self, mut asleep: watch::Receiver<bool>) {
-        if asleep.changed().await.is_err() {
+impl Registration {
+    /// Registers the relay whenever it becomes idle, and unregisters it when it becomes busy.
+    /// Nothing happens before the outbox first waits for work.
+    async fn keep_updated(self, mut idle: watch::Receiver<bool>) {
+        if idle.changed().await.is_err() {
             return;
         }
         self.channels.signals.lock().entry(self.channel.clone()).or_default().push(Arc::downgrade(&self.signal));
         self.channels.added.notify_one();
-        let (mut state, mut was_awake) = (self.channels.state.subscribe(), false);
+        let (mut state, mut was_busy) = (self.channels.state.subscribe(), false);
         while state.wait_for(|state| *state == Listening::Yes).await.is_ok() {
-            let sleepers = self.channels.sleepers.lock().await;
-            let (is_asleep, renew_after) = (*asleep.borrow_and_update(), self.channels.renew_after());
-            if let Err(error) = self.write(&sleepers, is_asleep, 3 * renew_after).await {
+            let group = self.channels.registrations.lock().await;
+            let (is_idle, renew_after) = (*idle.borrow_and_update(), self.channels.renew_after());
+            if let Err(error) = self.write(&group, is_idle, 3 * renew_after).await {
                 debug!("cannot tell the producers of {} whether to notify: {error}", self.channel);
             }
-            drop(sleepers);
-            let has_fallen_asleep = std::mem::replace(&mut was_awake, !is_asleep) && is_asleep;
+            drop(group);
+            let became_idle = was_busy && is_idle;
+            was_busy = !is_idle;
             let until_renewal = async {
-                if has_fallen_asleep {
-                    for after_ms in LOOK_AGAIN_AFTER_MS {
+                if became_idle {
+                    for after_ms in RECHECK_DELAYS_MS {
                         sleep(Duration::from_millis(after_ms)).await;
                         self.signal.nudge();
                     }
                 }
-                if is_asleep { sleep(renew_after).await } else { pending().await }
+                if is_idle { sleep(renew_after).await } else { pending().await }
             };
             tokio::select! {
-                changed = asleep.changed() => if changed.is_err() {
+                changed = idle.changed() => if changed.is_err() {
                     return;
                 },
                 () = until_renewal => {}
@@ -218,10 +236,11 @@ impl Sleeper {
         }
     }
 
-    async fn write(&self, group: &Group, is_asleep: bool, believed_for: Duration) -> Result<(), StoreError> {
-        let query = match is_asleep {
-            true => sqlx::query(AssertSqlSafe(self.register.clone())).bind(self.relay).bind(milliseconds(believed_for)),
-            false => sqlx::query(AssertSqlSafe(self.unregister.clone())).bind(self.relay),
+    async fn write(&self, group: &Group, is_idle: bool, valid_for: Duration) -> Result<(), StoreError> {
+        let query = if is_idle {
+            sqlx::query(AssertSqlSafe(self.register.clone())).bind(self.relay).bind(milliseconds(valid_for))
+        } else {
+            sqlx::query(AssertSqlSafe(self.unregister.clone())).bind(self.relay)
         };
         group.run(move |connection| Box::pin(query.persistent(false).execute(connection))).await.map(drop)
     }

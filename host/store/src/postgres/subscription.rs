@@ -1,4 +1,4 @@
-//! A connection that listens on a channel.
+//! Opens a connection for LISTEN, after checking that notifications can arrive on it.
 
 use sqlx::postgres::{PgConnectOptions, PgListener, PgPool, PgPoolOptions};
 use tokio::sync::Mutex;
@@ -6,13 +6,14 @@ use tokio::sync::Mutex;
 use super::driver::{PgConnector, application_name};
 use super::session::Session;
 use crate::StoreError;
-use crate::connections::Writable as _;
+use crate::connections::DatabaseConnection as _;
 use crate::error::READ_ONLY;
 
-const SHARED: &str =
+const TRANSACTION_POOLER_ERROR: &str =
     "the URL leads to a pooler in transaction mode; set pooler = \"transaction\", and listen_database to a direct URL";
 
-/// The driver's listener takes its connection only from a pool. This pool has one connection and never reconnects.
+/// A connection for LISTEN. sqlx's listener can only take its connection from a pool, so this has a
+/// pool with one connection. It never reconnects.
 pub(super) struct Subscription {
     pub(super) listener: PgListener,
     pool: ClosedOnDrop,
@@ -25,11 +26,12 @@ impl Subscription {
         Ok(subscription)
     }
 
-    /// Connects without listening on a channel yet. Behind a pooler this briefly needs a second connection, which is `spare`.
+    /// Connects without listening on a channel yet. Behind a pooler the check briefly needs a
+    /// second connection, and holds the lock `spare` while it does.
     pub(super) async fn connect(connector: &PgConnector, name: &str, spare: &Mutex<()>) -> Result<Self, StoreError> {
         let (mut session, options) = Session::probe(connector, application_name()).await?;
-        let checked = check(&mut session, &options, spare).await;
-        session.hang_up();
+        let checked = check_can_listen(&mut session, &options, spare).await;
+        session.close_without_waiting();
         checked?;
         let options = options.application_name(name);
         let pool = PgPoolOptions::new().max_connections(1).max_lifetime(None).idle_timeout(None);
@@ -39,7 +41,7 @@ impl Subscription {
         Ok(Subscription { listener, pool })
     }
 
-    /// Waits until the connection is closed, which dropping does not.
+    /// Closes the connection and waits until that is done. Dropping it doesn't wait.
     pub(super) async fn close(self) {
         let Subscription { listener, pool } = self;
         drop(listener);
@@ -47,8 +49,9 @@ impl Subscription {
     }
 }
 
-/// Fails if listening would be useless. Behind a pooler in transaction mode, other clients would get the notifications.
-async fn check(session: &mut Session, options: &PgConnectOptions, spare: &Mutex<()>) -> Result<(), StoreError> {
+/// Fails if listening would be useless, because the server is read-only or behind a pooler in
+/// transaction mode. Such a pooler would pass the notifications to other clients.
+async fn check_can_listen(session: &mut Session, options: &PgConnectOptions, spare: &Mutex<()>) -> Result<(), StoreError> {
     if !session.is_writable().await? {
         return Err(StoreError::Unavailable(READ_ONLY.into()));
     }
@@ -56,10 +59,11 @@ async fn check(session: &mut Session, options: &PgConnectOptions, spare: &Mutex<
         return Ok(());
     }
     let _spare = spare.lock().await;
-    if session.is_shared(options).await? { Err(StoreError::Broken(SHARED.into())) } else { Ok(()) }
+    if session.is_shared(options).await? { Err(StoreError::Broken(TRANSACTION_POOLER_ERROR.into())) } else { Ok(()) }
 }
 
-/// Only a pool that is closed says goodbye to the server.
+/// Closes the pool when it is dropped. Otherwise its connection would end without a termination
+/// message to the server.
 struct ClosedOnDrop(PgPool);
 
 impl Drop for ClosedOnDrop {

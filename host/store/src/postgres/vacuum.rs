@@ -1,5 +1,5 @@
-//! Vacuums the messages' table and that of their keys when this process has made enough rows dead. Autovacuum looks
-//! only once a minute by default, and a busy queue would grow until then.
+//! Vacuums the outbox table and the keys table once this process has left enough dead rows in them.
+//! By default autovacuum checks only once a minute, and a busy queue would bloat in the meantime.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
@@ -14,47 +14,54 @@ use super::Statements;
 use super::driver::direct_connector;
 use super::group::Group;
 use super::settings::Purpose;
-use crate::way::Way;
+use crate::connection_health::ConnectionHealth;
 use crate::{Pooler, StoreError, StoreOptions};
 
-/// The fewest dead rows that are worth a vacuum. 5,000 messages leave that many: some MB if their payloads are small.
+/// The fewest dead rows that are worth a vacuum. Delivering 5,000 messages leaves that many, which
+/// is a few MB if their payloads are small.
 const DEAD_MIN: u64 = 10_000;
 
-/// The fewest dead rows per page of the table that are worth a vacuum. A vacuum visits a page at most once, so no dead
-/// row costs more than half a visit. The limit prevents vacuums if many messages wait and few pass, or if a snapshot
-/// keeps the dead rows and the table grows. Values that PostgreSQL stores apart are not counted; `REST` bounds their
+/// The fewest dead rows per page of the table that are worth a vacuum.
+///
+/// A vacuum visits each page at most once, so a dead row costs at most half a visit. This prevents
+/// constant vacuums when many messages wait and few are delivered, or when an old snapshot keeps
+/// the dead rows and the table grows. TOAST pages are not counted; [`COOLDOWN_FACTOR`] limits their
 /// cost.
 ///
-/// The table stays bounded only if a page has room for more rows than this. It has room for at least 3, since
-/// PostgreSQL stores larger values apart, and mostly for 10 to 20. With 10 rows a page the table takes 10 / (10 - 2) of
-/// the space of its live rows; with 3, three times that space.
+/// The table's size stays bounded only if a page has room for more rows than this. A page has room
+/// for at least 3 rows, since larger values go to TOAST, and usually for 10 to 20. With 10 rows per
+/// page, the table takes 10 / (10 - 2) times the space of its live rows. With 3, it takes three
+/// times that space.
 const DEAD_PER_PAGE: u64 = 2;
 
-/// The rest after a vacuum, as a multiple of its duration: vacuums take at most a tenth of the time. Autovacuum skips
-/// the table while one runs.
-const REST: u32 = 9;
-const REST_AFTER_FAILURE: Duration = Duration::from_secs(1);
+/// The delay after a vacuum, as a multiple of its duration, so that vacuums take at most a tenth of
+/// the time. Autovacuum skips the table while one runs.
+const COOLDOWN_FACTOR: u32 = 9;
+const COOLDOWN_AFTER_FAILURE: Duration = Duration::from_secs(1);
 
-/// The number of dead rows since the last vacuum that make another one worth it, in a table of `pages` pages.
-fn enough(pages: u64) -> u64 {
+/// Returns how many dead rows are worth a vacuum in a table of `pages` pages.
+fn dead_rows_for_vacuum(pages: u64) -> u64 {
     DEAD_MIN.max(pages.saturating_mul(DEAD_PER_PAGE))
 }
 
-/// Runs one vacuum at a time, on a connection of its own. It waits for no lock, moves no row and blocks no message. A
-/// migration that alters the table has to wait for it, so it ends after the statement timeout like any other statement.
-/// Autovacuum takes care of tables that are too large for that: the rows that die within its minute are few beside
-/// theirs.
+/// Runs one vacuum at a time, on its own connection.
+///
+/// A vacuum waits for no lock, moves no row and blocks no message. But a migration that alters the
+/// table has to wait for it, so the usual statement timeout applies. A table that is too large to
+/// vacuum in that time is left to autovacuum. The dead rows of one minute are a small part of such
+/// a table.
 pub(super) struct Vacuum {
     group: Group,
-    pages: Arc<str>,
-    vacuum: Arc<str>,
-    /// The rows that this process made dead since the last vacuum.
+    pages_sql: Arc<str>,
+    vacuum_sql: Arc<str>,
+    /// The number of rows that this process has updated or deleted since the last vacuum.
     dead: AtomicU64,
     /// The number of dead rows at which to check again whether a vacuum is worth it.
-    enough: AtomicU64,
-    /// Whether the log has said that this role may not vacuum.
-    refused: AtomicBool,
-    turn: Arc<Semaphore>,
+    threshold: AtomicU64,
+    /// Whether the missing privilege to vacuum has been logged.
+    logged_missing_privilege: AtomicBool,
+    /// Held during a vacuum and the delay after it.
+    permit: Arc<Semaphore>,
 }
 
 impl Vacuum {
@@ -63,81 +70,84 @@ impl Vacuum {
     pub(super) fn new(options: &StoreOptions, sql: &Statements) -> Result<Option<Arc<Self>>, StoreError> {
         let Some(connector) = direct_connector(options)? else { return Ok(None) };
         let options = StoreOptions { pooler: Pooler::None, connections_max: 1, ..options.clone() };
-        let way = Way::to_server(options.connection_age_max, std::time::Instant::now());
-        Ok(Some(Self::over(Group::new(&options, connector, &way, Purpose::Vacuum), sql)))
+        let health = ConnectionHealth::for_server(options.connection_age_max, std::time::Instant::now());
+        Ok(Some(Self::with_group(Group::new(&options, connector, &health, Purpose::Vacuum), sql)))
     }
 
-    pub(super) fn over(group: Group, sql: &Statements) -> Arc<Self> {
+    pub(super) fn with_group(group: Group, sql: &Statements) -> Arc<Self> {
         Arc::new(Vacuum {
             group,
-            pages: sql.vacuum_pages.clone(),
-            vacuum: sql.vacuum.clone(),
+            pages_sql: sql.vacuum_pages.clone(),
+            vacuum_sql: sql.vacuum.clone(),
             dead: AtomicU64::new(0),
-            enough: AtomicU64::new(DEAD_MIN),
-            refused: AtomicBool::new(false),
-            turn: Arc::new(Semaphore::new(1)),
+            threshold: AtomicU64::new(DEAD_MIN),
+            logged_missing_privilege: AtomicBool::new(false),
+            permit: Arc::new(Semaphore::new(1)),
         })
     }
 
-    /// Counts updated or deleted rows. If they are enough, it starts a vacuum in a task and does not wait for it.
-    pub(super) fn made_dead(self: &Arc<Self>, rows: u64) {
+    /// Counts updated or deleted rows. Once there are enough, it starts a vacuum in the background.
+    pub(super) fn record_dead_rows(self: &Arc<Self>, rows: u64) {
         self.dead.fetch_add(rows, Relaxed);
-        if !self.is_enough() {
+        if !self.has_reached_threshold() {
             return;
         }
-        let Ok(turn) = self.turn.clone().try_acquire_owned() else { return };
-        // The previous holder of the turn may have vacuumed since the first check. Only the holder subtracts.
-        if !self.is_enough() {
+        let Ok(permit) = self.permit.clone().try_acquire_owned() else { return };
+        // Check again, since the permit's previous holder may have vacuumed in the meantime. Only
+        // the holder lowers the count.
+        if !self.has_reached_threshold() {
             return;
         }
         let this = self.clone();
-        // The task may be dropped at the end of the process: a server that has begun a vacuum finishes it.
+        // Dropping the task when the process exits is harmless, since the server finishes the
+        // vacuum.
         tokio::spawn(async move {
-            let begun = Instant::now();
-            let rest = match this.look().await {
-                Ok(()) => begun.elapsed() * REST,
+            let started = Instant::now();
+            let cooldown = match this.vacuum_if_worthwhile().await {
+                Ok(()) => started.elapsed() * COOLDOWN_FACTOR,
                 Err(error) => {
                     info!("the outbox was not vacuumed: {error}");
-                    (begun.elapsed() * REST).max(REST_AFTER_FAILURE)
+                    (started.elapsed() * COOLDOWN_FACTOR).max(COOLDOWN_AFTER_FAILURE)
                 }
             };
-            sleep(rest).await;
-            drop(turn);
+            sleep(cooldown).await;
+            drop(permit);
             // Rows that died during the vacuum may be enough for another one.
-            this.made_dead(0);
+            this.record_dead_rows(0);
         });
     }
 
-    fn is_enough(&self) -> bool {
-        self.dead.load(Relaxed) >= self.enough.load(Relaxed)
+    fn has_reached_threshold(&self) -> bool {
+        self.dead.load(Relaxed) >= self.threshold.load(Relaxed)
     }
 
-    /// Vacuums if the dead rows are enough for the table's present size. A failure or a missing privilege resets the
-    /// count as well, so the next try is as far away.
-    async fn look(&self) -> Result<(), StoreError> {
+    /// Vacuums if there are enough dead rows for the table's current size. A failure or a missing
+    /// privilege also resets the count, so the next try needs as many dead rows again.
+    async fn vacuum_if_worthwhile(&self) -> Result<(), StoreError> {
         let dead = self.dead.load(Relaxed);
-        let looked = async {
-            let pages = sqlx::query_as(AssertSqlSafe(self.pages.clone())).persistent(false);
+        let vacuuming = async {
+            let query = sqlx::query_as(AssertSqlSafe(self.pages_sql.clone())).persistent(false);
             let (pages, allowed): (i64, bool) =
-                self.group.run(|connection| Box::pin(pages.fetch_one(connection))).await?;
-            let enough = enough(pages.unsigned_abs());
-            if dead >= enough && allowed {
-                self.group.execute_alone(self.vacuum.clone()).await?;
+                self.group.run(|connection| Box::pin(query.fetch_one(connection))).await?;
+            let threshold = dead_rows_for_vacuum(pages.unsigned_abs());
+            if dead >= threshold && allowed {
+                self.group.execute_outside_transaction(self.vacuum_sql.clone()).await?;
             }
-            Ok((enough, allowed))
+            Ok((threshold, allowed))
         };
-        let looked = looked.await;
-        if let Ok((enough, allowed)) = looked {
-            self.enough.store(enough, Relaxed);
-            if !self.refused.swap(!allowed, Relaxed) && !allowed {
+        let result = vacuuming.await;
+        if let Ok((threshold, allowed)) = result {
+            self.threshold.store(threshold, Relaxed);
+            let was_logged = self.logged_missing_privilege.swap(!allowed, Relaxed);
+            if !allowed && !was_logged {
                 info!("vacuuming the outbox is left to autovacuum: this role may not vacuum the table");
             }
         }
         // Rows that have died since the start of the vacuum stay in the count.
-        if looked.as_ref().map_or(true, |(enough, _)| dead >= *enough) {
+        if result.as_ref().map_or(true, |(threshold, _)| dead >= *threshold) {
             self.dead.fetch_sub(dead, Relaxed);
         }
-        looked.map(drop)
+        result.map(drop)
     }
 }
 
@@ -145,15 +155,16 @@ impl Vacuum {
 mod tests {
     use super::*;
 
-    /// The pages of a table, and the number that all vacuums visited, after `deaths` rows have died in it.
-    fn churned(live: u64, rows_a_page: u64, deaths: u64, snapshot: Snapshot) -> (u64, u64) {
-        const AT_ONCE: u64 = 100;
-        let (mut pages, mut visited, mut dead, mut since) = (live.div_ceil(rows_a_page), 0, 0, 0);
-        for _ in 0..deaths / AT_ONCE {
-            (dead, since) = (dead + AT_ONCE, since + AT_ONCE);
-            pages = pages.max((live + dead).div_ceil(rows_a_page));
-            if since >= enough(pages) {
-                (visited, since) = (visited + pages, 0);
+    /// Simulates a table in which `deaths` rows die. Returns its final number of pages, and the
+    /// number of pages that all vacuums visited.
+    fn simulate(live: u64, rows_per_page: u64, deaths: u64, snapshot: Snapshot) -> (u64, u64) {
+        const BATCH: u64 = 100;
+        let (mut pages, mut visited, mut dead, mut since_vacuum) = (live.div_ceil(rows_per_page), 0, 0, 0);
+        for _ in 0..deaths / BATCH {
+            (dead, since_vacuum) = (dead + BATCH, since_vacuum + BATCH);
+            pages = pages.max((live + dead).div_ceil(rows_per_page));
+            if since_vacuum >= dead_rows_for_vacuum(pages) {
+                (visited, since_vacuum) = (visited + pages, 0);
                 if snapshot == Snapshot::None {
                     dead = 0;
                 }
@@ -169,22 +180,22 @@ mod tests {
     }
 
     #[test]
-    fn a_table_grows_to_three_times_its_live_rows_at_most_or_by_the_least_number_for_a_vacuum() {
-        for (rows_a_page, times) in [(3, 3.0), (4, 2.0), (10, 1.25), (16, 1.15)] {
+    fn a_table_grows_to_at_most_three_times_its_live_rows_or_by_the_minimum_threshold() {
+        for (rows_per_page, times) in [(3, 3.0), (4, 2.0), (10, 1.25), (16, 1.15)] {
             for live in [0, 10_000, 300_000] {
-                let (pages, _) = churned(live, rows_a_page, 20_000_000, Snapshot::None);
+                let (pages, _) = simulate(live, rows_per_page, 20_000_000, Snapshot::None);
 
-                let rows = (pages * rows_a_page) as f64;
+                let rows = (pages * rows_per_page) as f64;
                 let most = (live as f64 * times).max((live + DEAD_MIN) as f64);
-                assert!(rows <= most + 200.0, "{live} live rows, {rows_a_page} a page: room for {rows}");
+                assert!(rows <= most + 200.0, "{live} live rows, {rows_per_page} a page: room for {rows}");
             }
         }
     }
 
     #[test]
-    fn no_dead_row_costs_more_than_half_a_visit_to_a_page_though_a_snapshot_is_held() {
+    fn a_dead_row_costs_at_most_half_a_page_visit_even_with_an_old_snapshot() {
         for (live, snapshot) in [(0, Snapshot::Held), (300_000, Snapshot::Held), (300_000, Snapshot::None)] {
-            let (_, visited) = churned(live, 10, 20_000_000, snapshot);
+            let (_, visited) = simulate(live, 10, 20_000_000, snapshot);
 
             assert!(visited > 0 && 2 * visited <= 20_000_000, "{visited} pages visited");
         }

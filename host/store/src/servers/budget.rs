@@ -1,4 +1,7 @@
 //! The queue for a server's connections.
+//!
+//! A statement acquires a [`Slot`] before it uses a connection. `admission.rs` decides whether it
+//! gets one now. If not, it waits here until another slot is dropped.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -10,24 +13,26 @@ use super::admission::{Class, Request, admits, listeners_max};
 
 /// Limits how many connections to one server are in use.
 pub(crate) struct Budget {
-    /// All connections but the spare one.
+    /// The number of connections, not counting the spare one.
     pub(super) slots: usize,
     queue: Mutex<Queue>,
-    /// The connection for a task that holds one and briefly needs a second. In the queue, such tasks could deadlock.
+    /// Guards the spare connection, which is for a task that holds a slot and briefly needs a
+    /// second connection. Such tasks could deadlock if they waited in the queue.
     pub(crate) spare: tokio::sync::Mutex<()>,
-    /// Databases that get no permit are only polled.
+    /// Limits the listening connections. A database that gets no permit is only polled.
     pub(crate) listeners: Semaphore,
     /// Outboxes are opened and migrated a few at a time, so that a thousand new ones don't fill the queue.
     pub(super) opens: Semaphore,
     pub(super) migrations: Semaphore,
-    /// One check of a silent database keeps its slot, so that a database that is only slow gets through in the end.
-    pub(super) patient_check: Semaphore,
+    /// Lets one health check of an unresponsive database keep its slot until it ends, so that a
+    /// database that is merely slow passes eventually.
+    pub(super) uninterrupted_check: Semaphore,
 }
 
 #[derive(Default)]
 struct Queue {
-    held: Vec<Request>,
-    /// Oldest first. None of them is admitted at the moment.
+    active: Vec<Request>,
+    /// The requests that cannot be admitted yet, oldest first.
     waiting: VecDeque<(Request, oneshot::Sender<Slot>)>,
 }
 
@@ -47,12 +52,12 @@ impl Budget {
             listeners: Semaphore::new(listeners_max(slots)),
             opens: Semaphore::new(3),
             migrations: Semaphore::new(2),
-            patient_check: Semaphore::new(1),
+            uninterrupted_check: Semaphore::new(1),
         })
     }
 
     pub(super) fn in_use(&self) -> usize {
-        self.queue.lock().held.len()
+        self.queue.lock().active.len()
     }
 
     /// Waits for a slot. This is safe to cancel.
@@ -60,8 +65,8 @@ impl Budget {
         let (sender, granted) = oneshot::channel();
         {
             let mut queue = self.queue.lock();
-            if admits(self.slots, &queue.held, request) {
-                queue.held.push(request);
+            if admits(self.slots, &queue.active, request) {
+                queue.active.push(request);
                 return Slot { budget: self.clone(), request };
             }
             queue.waiting.push_back((request, sender));
@@ -71,15 +76,15 @@ impl Budget {
 }
 
 impl Queue {
-    /// Moves the requests that are admitted now to `held`, settles first, and returns them.
+    /// Moves the requests that can be admitted now to `active`, settles first, and returns them.
     fn admit(&mut self, slots: usize) -> Vec<(Request, oneshot::Sender<Slot>)> {
         self.waiting.retain(|(_, sender)| !sender.is_closed());
         let mut admitted = Vec::new();
         for settles in [true, false] {
             let mut index = 0;
             while let Some(request) = self.waiting.get(index).map(|(request, _)| *request) {
-                if (request.class == Class::Settle) == settles && admits(slots, &self.held, request) {
-                    self.held.push(request);
+                if (request.class == Class::Settle) == settles && admits(slots, &self.active, request) {
+                    self.active.push(request);
                     admitted.extend(self.waiting.remove(index));
                 } else {
                     index += 1;
@@ -95,15 +100,16 @@ impl Slot {
         self.request.class
     }
 
-    /// Whether another database waits, and would be admitted without this slot.
+    /// Whether a request of another database is waiting, and would be admitted if this slot were
+    /// freed.
     pub(super) fn is_wanted(&self) -> bool {
         let queue = self.budget.queue.lock();
-        let mut held = queue.held.clone();
-        if let Some(index) = held.iter().position(|held| *held == self.request) {
-            held.swap_remove(index);
+        let mut active = queue.active.clone();
+        if let Some(index) = active.iter().position(|request| *request == self.request) {
+            active.swap_remove(index);
         }
         queue.waiting.iter().any(|(other, sender)| {
-            other.database != self.request.database && !sender.is_closed() && admits(self.budget.slots, &held, *other)
+            other.database != self.request.database && !sender.is_closed() && admits(self.budget.slots, &active, *other)
         })
     }
 }
@@ -111,11 +117,12 @@ impl Slot {
 impl Drop for Slot {
     fn drop(&mut self) {
         let mut queue = self.budget.queue.lock();
-        if let Some(index) = queue.held.iter().position(|held| *held == self.request) {
-            queue.held.swap_remove(index);
+        if let Some(index) = queue.active.iter().position(|request| *request == self.request) {
+            queue.active.swap_remove(index);
         }
         let admitted = queue.admit(self.budget.slots);
-        // A slot that nobody receives is dropped, which takes the lock again.
+        // Unlock before sending. If a receiver is gone, its slot is dropped, which takes the lock
+        // again.
         drop(queue);
         for (request, sender) in admitted {
             let _ = sender.send(Slot { budget: self.budget.clone(), request });
@@ -129,18 +136,18 @@ mod tests {
 
     use super::*;
 
-    fn of(class: Class, outbox: u64) -> Request {
+    fn request_for(class: Class, outbox: u64) -> Request {
         Request { class, database: outbox, outbox }
     }
 
     #[tokio::test]
     async fn a_settle_goes_before_older_requests_and_a_cancelled_one_holds_nothing() {
         let budget = Budget::new(4);
-        let first = budget.acquire(of(Class::Claim, 1)).await;
-        let _others = (budget.acquire(of(Class::Claim, 2)).await, budget.acquire(of(Class::Settle, 3)).await);
-        assert!(budget.acquire(of(Class::Settle, 4)).now_or_never().is_none());
+        let first = budget.acquire(request_for(Class::Claim, 1)).await;
+        let _others = (budget.acquire(request_for(Class::Claim, 2)).await, budget.acquire(request_for(Class::Settle, 3)).await);
+        assert!(budget.acquire(request_for(Class::Settle, 4)).now_or_never().is_none());
         let (mut claim, mut settle) =
-            (Box::pin(budget.acquire(of(Class::Claim, 5))), Box::pin(budget.acquire(of(Class::Settle, 6))));
+            (Box::pin(budget.acquire(request_for(Class::Claim, 5))), Box::pin(budget.acquire(request_for(Class::Settle, 6))));
         assert!((&mut claim).now_or_never().is_none() && (&mut settle).now_or_never().is_none());
 
         drop(first);

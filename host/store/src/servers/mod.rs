@@ -1,14 +1,19 @@
 //! Opens many outboxes within one connection budget per database server.
 //!
-//! Outboxes with the same URL share a database's connections (`pool.rs`), its poll (`poll.rs`) and its listener.
-//! Databases with the same host and port share a budget (`budget.rs`, `admission.rs`), but can hang one by one
-//! (`pool/check.rs`).
+//! There are three levels. A *server* is a host and port, and has a budget of connections
+//! (`budget.rs`, `admission.rs`). A *database* is one URL on that server. Its *outboxes* share its
+//! connections (`pool.rs`), its poll (`poll.rs`) and its listener. The databases of one server can
+//! still hang independently (`pool/check.rs`).
 //!
-//! A connection changes its purpose with `set`, because a database may have only one. Statements name their schema, so
-//! no `search_path` is involved, and the driver's cache of 100 statements bounds the plans of many schemas.
+//! A database may have only one connection, so a connection is switched between purposes, such as
+//! claims and settles, with `set` statements. Statements always name their schema, so no
+//! `search_path` is involved. The driver caches 100 statements, which bounds the number of plans
+//! even with many schemas.
 //!
-//! A table's identity includes the server's start time, not its system identifier, which copies of a server share.
-//! Missing a duplicate is harmless, like running two relays, while a false one would leave an outbox unserved.
+//! Two outboxes that are really the same table are detected by the table's *identity*. It includes
+//! the server's start time rather than its system identifier, which copies of a server share.
+//! Missing a duplicate is harmless, like running two relays, but a false duplicate would leave an
+//! outbox unserved.
 
 pub(crate) mod admission;
 pub(crate) mod budget;
@@ -31,14 +36,16 @@ use self::admission::Class;
 use self::budget::{Budget, Slot};
 use self::poll::Member;
 use self::pool::ServerPool;
-use crate::connections::Writable;
+use crate::connections::DatabaseConnection;
 use crate::connector::{Driver, server_name};
 use crate::{Migrated, Store, StoreError, StoreOptions, connect, mysql, postgres, sqlite};
 
-/// The smallest budget: a settle, a spare, and two for other statements, so that one stuck outbox doesn't stop the rest.
+/// The smallest budget. It has one connection for settles, a spare one, and two for other
+/// statements, so that one stuck outbox doesn't stop the rest.
 pub const SERVER_CONNECTIONS_MIN: usize = 4;
 
-/// The longest wait for a lock while an outbox has its turn to be opened. It then queues again.
+/// How long an outbox that is being opened waits for a lock. It then queues again, so that other
+/// outboxes can be opened meanwhile.
 const OPEN_LOCK_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// The settings of [`Servers`].
@@ -73,21 +80,21 @@ pub struct Servers(Arc<Registry>);
 
 struct Registry {
     options: ServerOptions,
-    postgres: Live<ServerPool<crate::postgres::Session>>,
-    mysql: Live<ServerPool<MySqlConnection>>,
-    sqlite: Live<sqlite::Files>,
-    databases: Live<Entry>,
+    postgres: WeakCache<ServerPool<crate::postgres::Session>>,
+    mysql: WeakCache<ServerPool<MySqlConnection>>,
+    sqlite: WeakCache<sqlite::Files>,
+    databases: WeakCache<DatabaseEntry>,
     /// The outbox of each table that is open, by the table's identity.
-    owners: Mutex<HashMap<String, Arc<Owner>>>,
-    /// The outbox in whose favor each name was rejected.
-    rejected: Mutex<HashMap<String, Arc<Owner>>>,
+    owners: Mutex<HashMap<String, Arc<TableOwner>>>,
+    /// For each name that was rejected as a duplicate, the outbox that already had its table.
+    rejected: Mutex<HashMap<String, Arc<TableOwner>>>,
 }
 
 /// An outbox that was opened by name.
-struct Owner {
+struct TableOwner {
     name: String,
     options: StoreOptions,
-    entry: Weak<Entry>,
+    entry: Weak<DatabaseEntry>,
     member: Weak<Member>,
 }
 
@@ -99,9 +106,10 @@ pub(crate) trait SharedDatabase: Send + Sync {
     fn budget(&self) -> &Budget;
 
     /// Waits for a slot for a connection that the caller opens itself.
-    async fn vacancy(&self, class: Class) -> Slot;
+    async fn reserve_slot(&self, class: Class) -> Slot;
 
-    /// Waits for the database's first response, or for its return after a silence.
+    /// Waits until a new database has responded for the first time, or an unresponsive one responds
+    /// again.
     async fn responds(&self, _limit: Duration) -> Result<(), StoreError> {
         Ok(())
     }
@@ -114,33 +122,35 @@ pub(crate) trait SharedDatabase: Send + Sync {
     /// Returns a string that is the same for every URL and name that leads to this table, which need not exist yet.
     async fn identity(&self, options: &StoreOptions) -> Result<String, StoreError>;
 
-    /// Does what `prepare` asks for and returns the schema's version, unless that needs a migration. An outbox that is up
-    /// to date must not wait for the migrations of others.
-    async fn prepared(&self, options: &StoreOptions, prepare: Prepare) -> Result<Option<Migrated>, StoreError> {
-        let _slot = self.vacancy(Class::Admin).await;
+    /// Does what `prepare` asks for and returns the schema's version, or returns `None` if a
+    /// migration is needed. This step is separate so that an outbox that is up to date doesn't wait
+    /// for the migrations of others.
+    async fn prepare_without_migration(&self, options: &StoreOptions, prepare: Prepare) -> Result<Option<Migrated>, StoreError> {
+        let _slot = self.reserve_slot(Class::Admin).await;
         match crate::check_version(options).await {
             checked if prepare == Prepare::Check => checked.map(Some),
             // This only installs MySQL's missing procedures.
             Ok(version) if version.from == version.to => crate::migrate(options).await.map(Some),
-            // It would only hold up the migrations of others.
+            // Queueing this outbox for a migration would only hold up the migrations of others.
             Err(error @ (StoreError::Locked(_) | StoreError::Unavailable(_))) => Err(error),
             _ => Ok(None),
         }
     }
 }
 
-struct Entry {
+/// A database that has open outboxes.
+struct DatabaseEntry {
     database: Box<dyn SharedDatabase>,
     addresses: OnceCell<Arc<[SocketAddr]>>,
     seen_addresses: SeenAddresses,
 }
 
-/// Values by name, for as long as somebody else holds them.
-struct Live<T>(Mutex<HashMap<String, Weak<T>>>);
+/// A cache of values by name. It keeps a value only for as long as somebody else holds it.
+struct WeakCache<T>(Mutex<HashMap<String, Weak<T>>>);
 
-impl<T> Live<T> {
+impl<T> WeakCache<T> {
     fn new() -> Self {
-        Live(Mutex::default())
+        WeakCache(Mutex::default())
     }
 
     fn get(&self, name: String, new: impl FnOnce() -> Result<T, StoreError>) -> Result<Arc<T>, StoreError> {
@@ -160,10 +170,10 @@ impl Servers {
         let connections_max = options.connections_max.max(SERVER_CONNECTIONS_MIN);
         Servers(Arc::new(Registry {
             options: ServerOptions { connections_max, ..options },
-            postgres: Live::new(),
-            mysql: Live::new(),
-            sqlite: Live::new(),
-            databases: Live::new(),
+            postgres: WeakCache::new(),
+            mysql: WeakCache::new(),
+            sqlite: WeakCache::new(),
+            databases: WeakCache::new(),
             owners: Mutex::default(),
             rejected: Mutex::default(),
         }))
@@ -171,22 +181,24 @@ impl Servers {
 
     /// Like [`Store::connect`], it opens no connection yet.
     pub async fn connect(&self, options: &StoreOptions) -> Result<Store, StoreError> {
-        Ok(self.join(&self.entry(options)?, options).await?.0)
+        Ok(self.add_outbox(&self.entry(options)?, options).await?.0)
     }
 
-    /// Checks that the outbox's database responds within about `limit`, not counting its wait for a connection. Any number
-    /// of calls may run at once: those for one database share a check, and one that hangs makes room for the others.
+    /// Checks that the outbox's database responds within about `limit`, not counting the wait for a
+    /// connection. Any number of calls may run at once. Calls for the same database share one
+    /// check, and a check that hangs gives up its connection to the others.
     pub async fn responds(&self, options: &StoreOptions, limit: Duration) -> Result<(), StoreError> {
         let entry = self.entry(options)?;
         entry.database.responds(limit).await
     }
 
-    /// Connects, and asks the server which table this is. Fails while that table is open under another name.
+    /// Connects, and reads the table's identity from the server. Fails if the same table is already
+    /// open under another name.
     pub async fn connect_as(&self, name: &str, options: &StoreOptions) -> Result<Store, StoreError> {
         let entry = self.entry(options)?;
-        entry.database.responds(options.give_up_after()).await?;
-        let _turn = entry.database.budget().opens.acquire().await;
-        self.join_as(name, &entry, options).await
+        entry.database.responds(options.client_timeout()).await?;
+        let _permit = entry.database.budget().opens.acquire().await;
+        self.add_named_outbox(name, &entry, options).await
     }
 
     /// Like [`Servers::connect_as`], and then checks or migrates the schema. Any number of calls may run at once, since
@@ -198,22 +210,24 @@ impl Servers {
         prepare: Prepare,
     ) -> Result<(Store, Migrated), StoreError> {
         let entry = self.entry(options)?;
-        entry.database.responds(options.give_up_after()).await?;
-        let turn = entry.database.budget().opens.acquire().await;
-        let store = self.join_as(name, &entry, options).await?;
-        drop(turn);
+        entry.database.responds(options.client_timeout()).await?;
+        let permit = entry.database.budget().opens.acquire().await;
+        let store = self.add_named_outbox(name, &entry, options).await?;
+        drop(permit);
         Ok((store, self.prepare(options, prepare).await?))
     }
 
     /// Checks or migrates the schema of an outbox that is open.
     pub async fn prepare(&self, options: &StoreOptions, prepare: Prepare) -> Result<Migrated, StoreError> {
         let entry = self.entry(options)?;
-        let mut turn = entry.database.budget().opens.acquire().await;
-        let (mut impatient, started) = (options.clone(), Instant::now());
-        let lock_timeout = std::mem::replace(entry.database.lock_timeout(&mut impatient), OPEN_LOCK_TIMEOUT);
+        let mut permit = entry.database.budget().opens.acquire().await;
+        // Each try uses a short lock timeout, and goes to the back of the queue if that expires.
+        // The tries together may take the configured lock timeout.
+        let (mut short_timeout, started) = (options.clone(), Instant::now());
+        let lock_timeout = std::mem::replace(entry.database.lock_timeout(&mut short_timeout), OPEN_LOCK_TIMEOUT);
         loop {
             let tried_at = Instant::now();
-            match entry.database.prepared(&impatient, prepare).await {
+            match entry.database.prepare_without_migration(&short_timeout, prepare).await {
                 Ok(Some(migrated)) => return Ok(migrated),
                 Ok(None) => break,
                 // SQLite reports a lock as `Unavailable`.
@@ -221,31 +235,34 @@ impl Servers {
                     if tried_at.elapsed() >= OPEN_LOCK_TIMEOUT && started.elapsed() < lock_timeout => {}
                 Err(error) => return Err(error),
             }
-            drop(turn);
-            turn = entry.database.budget().opens.acquire().await;
+            drop(permit);
+            permit = entry.database.budget().opens.acquire().await;
         }
-        drop(turn);
-        let _turn = entry.database.budget().migrations.acquire().await;
-        let _slot = entry.database.vacancy(Class::Migrate).await;
+        drop(permit);
+        let _permit = entry.database.budget().migrations.acquire().await;
+        let _slot = entry.database.reserve_slot(Class::Migrate).await;
         crate::migrate(options).await
     }
 
-    async fn join(&self, entry: &Arc<Entry>, options: &StoreOptions) -> Result<(Store, Arc<Member>), StoreError> {
+    /// Creates the store of an outbox, and adds it to its database's shared poll.
+    async fn add_outbox(&self, entry: &Arc<DatabaseEntry>, options: &StoreOptions) -> Result<(Store, Arc<Member>), StoreError> {
         let addresses = entry.addresses.get_or_try_init(|| connect::addresses(options)).await?.clone();
         let member = Member::new(self.0.options.poll_interval, entry.clone());
         let store = entry.database.store(options, member.clone())?;
         Ok((Store { addresses, seen_addresses: entry.seen_addresses.clone(), ..store }, member))
     }
 
-    async fn join_as(&self, name: &str, entry: &Arc<Entry>, options: &StoreOptions) -> Result<Store, StoreError> {
+    /// Like `add_outbox`, but fails if another outbox already has the same table.
+    async fn add_named_outbox(&self, name: &str, entry: &Arc<DatabaseEntry>, options: &StoreOptions) -> Result<Store, StoreError> {
         let identity = entry.database.identity(options).await?;
-        // A restart or a failover changes identities, so the outbox that had this table is asked again.
-        let rival = self.0.rejected.lock().get(name).cloned().filter(|rival| rival.member.strong_count() > 0);
-        if let Some((entry, rival)) = rival.and_then(|rival| Some((rival.entry.upgrade()?, rival))) {
-            let identity = entry.database.identity(&rival.options).await?;
-            self.0.owners.lock().insert(identity, rival);
+        // A restart or a failover changes identities. So if this name was rejected before, read the
+        // identity of the other outbox again.
+        let earlier_owner = self.0.rejected.lock().get(name).cloned().filter(|owner| owner.member.strong_count() > 0);
+        if let Some((entry, earlier_owner)) = earlier_owner.and_then(|owner| Some((owner.entry.upgrade()?, owner))) {
+            let identity = entry.database.identity(&earlier_owner.options).await?;
+            self.0.owners.lock().insert(identity, earlier_owner);
         }
-        let (store, member) = self.join(entry, options).await?;
+        let (store, member) = self.add_outbox(entry, options).await?;
         let mut owners = self.0.owners.lock();
         owners.retain(|_, owner| owner.member.strong_count() > 0);
         if let Some(other) = owners.get(&identity).filter(|other| other.name != name) {
@@ -257,16 +274,17 @@ impl Servers {
         }
         self.0.rejected.lock().remove(name);
         let (entry, member) = (Arc::downgrade(entry), Arc::downgrade(&member));
-        owners.insert(identity, Arc::new(Owner { name: name.to_owned(), options: options.clone(), entry, member }));
+        owners.insert(identity, Arc::new(TableOwner { name: name.to_owned(), options: options.clone(), entry, member }));
         Ok(store)
     }
 
-    /// Finds or adds the database. URLs from different files are never shared, since only one of them may change.
-    fn entry(&self, options: &StoreOptions) -> Result<Arc<Entry>, StoreError> {
+    /// Finds or adds the database. Equal URLs that were read from different files don't share an
+    /// entry, because one file may change without the other.
+    fn entry(&self, options: &StoreOptions) -> Result<Arc<DatabaseEntry>, StoreError> {
         let Registry { options: ServerOptions { poll_interval, .. }, databases, .. } = &*self.0;
-        let place = (&options.url, &options.listen_url, &options.url_files, options.password_source.is_some());
-        let manner = (options.pooler, options.notify, options.sqlite_synchronous, options.statement_timeout);
-        databases.get(format!("{place:?} {manner:?}"), || {
+        let location = (&options.url, &options.listen_url, &options.url_files, options.password_source.is_some());
+        let settings = (options.pooler, options.notify, options.sqlite_synchronous, options.statement_timeout);
+        databases.get(format!("{location:?} {settings:?}"), || {
             let database: Box<dyn SharedDatabase> = match connect::kind(&options.url)? {
                 DatabaseKind::Postgres => {
                     let server = self.server::<PgConnection, _>(&self.0.postgres, &options.url)?;
@@ -286,13 +304,13 @@ impl Servers {
                     Box::new(sqlite::Shared::new(options, files)?)
                 }
             };
-            Ok(Entry { database, addresses: OnceCell::new(), seen_addresses: options.seen_addresses.clone() })
+            Ok(DatabaseEntry { database, addresses: OnceCell::new(), seen_addresses: options.seen_addresses.clone() })
         })
     }
 
-    fn server<D: Driver, C: Writable>(
+    fn server<D: Driver, C: DatabaseConnection>(
         &self,
-        all: &Live<ServerPool<C>>,
+        all: &WeakCache<ServerPool<C>>,
         url: &str,
     ) -> Result<Arc<ServerPool<C>>, StoreError> {
         all.get(server_name::<D>(url)?, || Ok(ServerPool::new(self.0.options.connections_max)))

@@ -1,9 +1,13 @@
 //! Polls many idle outboxes at once, and wakes those that have work.
 //!
-//! The poll never reports an error itself. It hands the outbox back to its delivery loop, whose own statements then get
-//! the error, and takes it again when that loop next waits for work.
+//! Each outbox is a [`Member`] of a [`Poller`], whose task checks its members in batches. A
+//! [`Probe`] does the check for one kind of database. On PostgreSQL and MySQL it runs
+//! `batched_poll.sql`, which must find whatever `due_topics.sql` finds. On SQLite it compares file
+//! times, and needs no connection.
 //!
-//! `batched_poll.sql` must find whatever `due_topics.sql` finds. SQLite's poll compares file times and needs no connection.
+//! The shared poll never reports an error itself. It excludes the outbox and wakes its delivery
+//! loop, whose own statements then get the error. The outbox rejoins when that loop next waits for
+//! work.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -19,30 +23,33 @@ use crate::{StoreError, Wake};
 
 /// The most outboxes in one statement. PostgreSQL locks about 15 tables and indexes for each while it plans, and by
 /// default has room for 6,400 locks in all.
-const BATCH: usize = 50;
+const BATCH_SIZE: usize = 50;
 
-/// How long an outbox that made a batch fail polls by itself.
+/// How long an outbox that made a batch fail is excluded, and has to poll by itself.
 const EXCLUDED_FOR: Duration = Duration::from_secs(10);
 
-/// The longest wait of a poll for a lock. All outboxes of the database wait with it.
+/// The lock timeout of the shared poll. It is short, because all outboxes of the database wait with
+/// it.
 pub(crate) const POLL_LOCK_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// The part of polling that differs between databases.
 #[async_trait]
 pub(crate) trait Probe: Send + Sync + 'static {
-    /// What it needs to know about one outbox.
+    /// What the probe needs to check one outbox, such as its part of the SQL.
     type Part: Clone + Send + Sync + 'static;
 
-    /// The interval for this many outboxes, if it may be shorter than the poll interval.
+    /// Returns how often to poll this many outboxes. The configured poll interval applies if it is
+    /// shorter.
     fn interval(&self, _outboxes: usize) -> Duration {
         Duration::MAX
     }
 
     /// Waits until the next round may start.
-    async fn turn(&self) {}
+    async fn wait_before_round(&self) {}
 
-    /// Returns a mark for each outbox that has work within `horizon`, and `None` for the others. The same mark means
-    /// that it may be the same work. Without parts, it only checks that the database is writable.
+    /// Returns a *mark* for each outbox that has work within `horizon`, and `None` for the others.
+    /// A mark is any number that changes when there is new work, so an unchanged mark may stand for
+    /// the same work. With no parts, this only checks that the database is writable.
     async fn probe(&self, parts: &[Self::Part], horizon: Duration) -> Result<Vec<Option<i64>>, StoreError>;
 }
 
@@ -50,27 +57,29 @@ pub(crate) trait Probe: Send + Sync + 'static {
 pub(crate) struct Member {
     pub(crate) signal: Arc<Signal>,
     poll_interval: Duration,
-    state: Mutex<Coverage>,
+    state: Mutex<PollState>,
     /// Keeps the poll and the listener running.
     _database: Arc<dyn Send + Sync>,
 }
 
 #[derive(Default)]
-struct Coverage {
+struct PollState {
+    /// Whether the shared poll currently includes the outbox.
     is_polled: bool,
     excluded_until: Option<Instant>,
     /// The last mark that woke the outbox, and when.
-    woken: Option<(i64, Instant)>,
+    last_wake: Option<(i64, Instant)>,
 }
 
-impl Coverage {
-    /// Work that stays, such as a topic without a plugin, wakes the outbox no more than twice per poll interval.
-    fn wakes(&mut self, mark: i64, now: Instant, poll_interval: Duration) -> bool {
-        let wakes = self.woken.is_none_or(|(last, at)| last != mark || now - at >= poll_interval / 2);
-        if wakes {
-            self.woken = Some((mark, now));
+impl PollState {
+    /// Returns whether a mark should wake the outbox. A new mark always does. Work that remains,
+    /// such as a topic without a plugin, wakes it at most twice per poll interval.
+    fn should_wake(&mut self, mark: i64, now: Instant, poll_interval: Duration) -> bool {
+        let should_wake = self.last_wake.is_none_or(|(last, at)| last != mark || now - at >= poll_interval / 2);
+        if should_wake {
+            self.last_wake = Some((mark, now));
         }
-        wakes
+        should_wake
     }
 }
 
@@ -95,19 +104,20 @@ impl Member {
         state.excluded_until = state.excluded_until.max(Some(Instant::now() + self.poll_interval));
     }
 
-    fn found(&self, mark: Option<i64>) {
-        if mark.is_some_and(|mark| self.state.lock().wakes(mark, Instant::now(), self.poll_interval)) {
+    fn wake_if_work(&self, mark: Option<i64>) {
+        if mark.is_some_and(|mark| self.state.lock().should_wake(mark, Instant::now(), self.poll_interval)) {
             self.signal.nudge();
         }
     }
 
     fn exclude(&self, duration: Duration) {
-        *self.state.lock() = Coverage { excluded_until: Some(Instant::now() + duration), ..Coverage::default() };
+        *self.state.lock() = PollState { excluded_until: Some(Instant::now() + duration), ..PollState::default() };
         self.signal.nudge();
     }
 }
 
-/// An outbox keeps its index, so that the other batches keep their prepared statements when one comes or goes.
+/// The members of a poller. Each keeps its index in the list, so that the other batches keep their
+/// prepared statements when an outbox is added or removed.
 type Members<Part> = Mutex<Vec<(Weak<Member>, Part)>>;
 
 /// The polling task, which ends when this is dropped.
@@ -137,32 +147,35 @@ async fn poll<P: Probe>(probe: P, members: Arc<Members<P::Part>>, poll_interval:
     loop {
         let (started, count) = (Instant::now(), members.lock().len());
         let interval = probe.interval(count).min(poll_interval);
-        if (0..count).step_by(BATCH).any(|first| !batch(&members, first).0.is_empty()) {
-            probe.turn().await;
+        if (0..count).step_by(BATCH_SIZE).any(|first| !batch(&members, first).0.is_empty()) {
+            probe.wait_before_round().await;
         }
         let probed_from = Instant::now();
-        for first in (0..count).step_by(BATCH) {
+        for first in (0..count).step_by(BATCH_SIZE) {
             if let Err(error) = poll_batch(&probe, batch(&members, first), interval).await {
                 debug!("the shared poll failed, so each outbox polls by itself: {error}");
-                let all = (0..count).step_by(BATCH).flat_map(|first| batch(&members, first).0);
+                let all = (0..count).step_by(BATCH_SIZE).flat_map(|first| batch(&members, first).0);
                 all.for_each(|member| member.exclude(Duration::ZERO));
                 break;
             }
         }
-        // A slow poll leaves the server some time in between.
-        let rest = probed_from.elapsed().min(poll_interval / 2);
-        sleep(interval.saturating_sub(started.elapsed()).max(rest)).await;
+        // After a slow round, pause anyway, so that polling doesn't keep the server busy all the
+        // time.
+        let pause_min = probed_from.elapsed().min(poll_interval / 2);
+        sleep(interval.saturating_sub(started.elapsed()).max(pause_min)).await;
     }
 }
 
 /// The polled outboxes of the batch that starts at index `first`.
 fn batch<Part: Clone>(members: &Members<Part>, first: usize) -> (Vec<Arc<Member>>, Vec<Part>) {
     let members = members.lock();
-    let alive = members.iter().skip(first).take(BATCH).filter_map(|(member, part)| Some((member.upgrade()?, part)));
+    let alive = members.iter().skip(first).take(BATCH_SIZE).filter_map(|(member, part)| Some((member.upgrade()?, part)));
     alive.filter(|(member, _)| member.state.lock().is_polled).map(|(member, part)| (member, part.clone())).unzip()
 }
 
-/// Fails only if the database does.
+/// Polls one batch. If that fails, it polls each outbox separately, and excludes those that fail.
+/// It returns an error only if even a probe without outboxes fails, which means that the database
+/// itself is the cause.
 async fn poll_batch<P: Probe>(
     probe: &P,
     (members, parts): (Vec<Arc<Member>>, Vec<P::Part>),
@@ -172,13 +185,13 @@ async fn poll_batch<P: Probe>(
         return Ok(());
     }
     if let Ok(marks) = probe.probe(&parts, horizon).await {
-        members.iter().zip(marks).for_each(|(member, mark)| member.found(mark));
+        members.iter().zip(marks).for_each(|(member, mark)| member.wake_if_work(mark));
         return Ok(());
     }
     probe.probe(&[], horizon).await?;
     for (index, member) in members.iter().enumerate() {
         match probe.probe(&parts[index..=index], horizon).await {
-            Ok(mut marks) => member.found(marks.pop().flatten()),
+            Ok(mut marks) => member.wake_if_work(marks.pop().flatten()),
             Err(_) => {
                 probe.probe(&[], horizon).await?;
                 member.exclude(EXCLUDED_FOR);
@@ -193,12 +206,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn new_work_wakes_at_once_and_the_same_work_only_now_and_then() {
-        let (mut coverage, start, second) = (Coverage::default(), Instant::now(), Duration::from_secs(1));
+    fn new_work_wakes_the_outbox_at_once_and_the_same_work_only_after_a_delay() {
+        let (mut state, start, second) = (PollState::default(), Instant::now(), Duration::from_secs(1));
 
-        assert!(coverage.wakes(1, start, second));
-        assert!(!coverage.wakes(1, start + second / 10, second));
-        assert!(coverage.wakes(2, start + second / 5, second));
-        assert!(coverage.wakes(2, start + second, second));
+        assert!(state.should_wake(1, start, second));
+        assert!(!state.should_wake(1, start + second / 10, second));
+        assert!(state.should_wake(2, start + second / 5, second));
+        assert!(state.should_wake(2, start + second, second));
     }
 }

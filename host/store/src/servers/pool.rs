@@ -1,7 +1,11 @@
 //! The connections to a server, which its databases and their outboxes share.
 //!
-//! A statement first gets a slot of the budget, and then an idle connection to its database or a new one. Before a new
-//! one is opened, idle ones to other databases are closed until it fits.
+//! A [`ServerPool`] owns all idle connections. A [`DatabasePool`] opens the connections to one
+//! database, and a [`Borrower`] runs one outbox's statements on them.
+//!
+//! A statement first gets a slot from the server's budget, and then an idle connection to its
+//! database or a new one. Before a new connection is opened, idle ones are closed until it fits
+//! into the budget.
 
 mod check;
 
@@ -17,16 +21,16 @@ use self::check::{Checks, Responses};
 use super::admission::{Class, Request};
 use super::budget::{Budget, Slot};
 use crate::StoreError;
-use crate::connections::{Opener, Writable, discard, renew};
+use crate::connections::{Opener, DatabaseConnection, close_after_error, rotate};
 use crate::job::{Job, Output};
-use crate::way::{Times, Way};
+use crate::connection_health::{ConnectionTimes, ConnectionHealth};
 
 /// After a statement that took this long, the next one of its outbox and purpose is in [`Class::Slow`].
 const SLOW: Duration = Duration::from_millis(500);
 
-/// How long the error of a failed connection attempt is returned without another attempt. Otherwise each outbox of a
-/// database that is down would make its own.
-const FAILURE_KEPT: Duration = Duration::from_millis(250);
+/// How long the error of a failed connection attempt is cached. Otherwise every outbox of a
+/// database that is down would make its own attempt.
+const FAILURE_CACHED_FOR: Duration = Duration::from_millis(250);
 
 /// Returns a new identifier for a database or an outbox.
 pub(crate) fn new_id() -> u64 {
@@ -35,27 +39,29 @@ pub(crate) fn new_id() -> u64 {
 }
 
 /// A server's budget and idle connections.
-pub(crate) struct ServerPool<C: Writable> {
+pub(crate) struct ServerPool<C: DatabaseConnection> {
     budget: Arc<Budget>,
-    /// The connection that responded last is at the end.
+    /// The most recently used connection is at the end.
     idle: Mutex<Vec<Pooled<C>>>,
-    /// Held by the poll whose turn it is to replace another database's connection.
+    /// Serializes the polls that have to close another database's connection in order to open their
+    /// own.
     reconnects: tokio::sync::Mutex<()>,
     databases: AtomicUsize,
-    /// `None` for files, which are not checked.
+    /// The state of the health checks. It is `None` for SQLite files, which are not checked.
     checks: Option<Mutex<Checks>>,
 }
 
 struct Pooled<C> {
     connection: C,
     database: u64,
-    /// The statements that set its session up last.
+    /// The `set` statements that were last run on it.
     settings: Arc<str>,
+    /// Whether its last statement was a shared poll.
     has_polled: bool,
-    times: Times,
+    times: ConnectionTimes,
 }
 
-impl<C: Writable> ServerPool<C> {
+impl<C: DatabaseConnection> ServerPool<C> {
     pub(crate) fn new(connections_max: usize) -> Self {
         ServerPool {
             budget: Budget::new(connections_max),
@@ -74,36 +80,39 @@ impl<C: Writable> ServerPool<C> {
     fn make_room(&self) {
         let mut idle = self.idle.lock();
         while !idle.is_empty() && idle.len() + self.budget.in_use() > self.budget.slots {
-            // Polls go round the databases, so the one that was polled last is needed last. Closing the oldest
-            // connection would also let them push out those of busy databases.
+            // Polls visit the databases in rotation, so the one that was polled last is needed
+            // again last. Closing the oldest connection instead would also let polls evict the
+            // connections of busy databases.
             let index = idle.iter().rposition(|pooled| pooled.has_polled).unwrap_or(0);
-            idle.remove(index).connection.hang_up();
+            idle.remove(index).connection.close_without_waiting();
         }
     }
 }
 
 /// The connections to one database.
-pub(crate) struct DatabasePool<C: Writable> {
+pub(crate) struct DatabasePool<C: DatabaseConnection> {
     id: u64,
     server: Arc<ServerPool<C>>,
     open: Opener<C>,
-    way: Way,
-    give_up_after: Duration,
+    health: ConnectionHealth,
+    client_timeout: Duration,
+    /// The last failed connection attempt.
     failure: Mutex<Option<(Instant, StoreError)>>,
     responses: Mutex<Responses>,
-    /// Held while a new or silent database is checked. It contains the last error, for those who waited.
+    /// Locked while a new or unresponsive database is checked. It contains the check's error, for
+    /// the callers that waited for the lock.
     checking: tokio::sync::Mutex<Option<(Instant, StoreError)>>,
 }
 
-impl<C: Writable> DatabasePool<C> {
-    pub(crate) fn new(server: Arc<ServerPool<C>>, open: Opener<C>, way: Way, give_up_after: Duration) -> Arc<Self> {
+impl<C: DatabaseConnection> DatabasePool<C> {
+    pub(crate) fn new(server: Arc<ServerPool<C>>, open: Opener<C>, health: ConnectionHealth, client_timeout: Duration) -> Arc<Self> {
         server.databases.fetch_add(1, Relaxed);
         Arc::new(DatabasePool {
             id: new_id(),
             server,
             open,
-            way,
-            give_up_after,
+            health,
+            client_timeout,
             failure: Mutex::default(),
             responses: Mutex::default(),
             checking: tokio::sync::Mutex::default(),
@@ -120,15 +129,15 @@ impl<C: Writable> DatabasePool<C> {
     }
 
     /// Waits for a slot for a connection that the caller opens and closes itself.
-    pub(crate) async fn vacancy(&self, class: Class) -> Slot {
+    pub(crate) async fn reserve_slot(&self, class: Class) -> Slot {
         let slot = self.server.budget.acquire(Request { class, database: self.id, outbox: new_id() }).await;
         self.server.make_room();
         slot
     }
 
-    /// Delays a poll that would have to replace another database's connection, so that a server gets at most one such
-    /// login per `pause`.
-    pub(crate) async fn turn_to_poll(&self, pause: Duration) {
+    /// Delays a poll that would have to close another database's connection and open its own. So
+    /// the server gets at most one such new connection per `pause`.
+    pub(crate) async fn throttle_poll_reconnect(&self, pause: Duration) {
         let is_free = {
             let idle = self.server.idle.lock();
             idle.iter().any(|pooled| pooled.database == self.id)
@@ -143,40 +152,46 @@ impl<C: Writable> DatabasePool<C> {
     /// Closes the idle connections.
     pub(crate) fn close(&self) {
         let mut idle = self.server.idle.lock();
-        idle.extract_if(.., |pooled| pooled.database == self.id).for_each(|pooled| pooled.connection.hang_up());
+        idle.extract_if(.., |pooled| pooled.database == self.id).for_each(|pooled| pooled.connection.close_without_waiting());
     }
 
-    /// Takes an idle connection, preferably one with these settings, and closes those that cannot be trusted.
+    /// Returns an idle connection, preferably one that already has these settings. It first closes
+    /// the idle connections that are no longer usable.
     fn take(&self, settings: &str, now: Instant) -> Option<Pooled<C>> {
         let mut idle = self.server.idle.lock();
         let is_ours = |pooled: &Pooled<C>| pooled.database == self.id;
-        idle.extract_if(.., |pooled| is_ours(pooled) && !self.way.trusts(pooled.times, now))
-            .for_each(|pooled| pooled.connection.hang_up());
-        // A connection that changes its purpose has to plan other statements, and the poll's has a plan for every outbox.
+        idle.extract_if(.., |pooled| is_ours(pooled) && !self.health.is_usable(pooled.times, now))
+            .for_each(|pooled| pooled.connection.close_without_waiting());
+        // A connection that changes its purpose has to plan other statements. So one is switched
+        // only if over half of the budget is open. A poll's connection has a plan for every outbox,
+        // so it is switched only if the budget has no room for a new one.
         let (used, slots) = (idle.len() + self.server.budget.in_use(), self.server.budget.slots);
-        let may_change = |pooled: &Pooled<C>| used > if pooled.has_polled { slots } else { slots / 2 };
-        let alike = idle.iter().rposition(|pooled| is_ours(pooled) && *pooled.settings == *settings);
-        let blank = || idle.iter().rposition(|pooled| is_ours(pooled) && pooled.settings.is_empty());
+        let may_switch = |pooled: &Pooled<C>| {
+            let threshold = if pooled.has_polled { slots } else { slots / 2 };
+            used > threshold
+        };
+        let same_settings = idle.iter().rposition(|pooled| is_ours(pooled) && *pooled.settings == *settings);
+        let without_settings = || idle.iter().rposition(|pooled| is_ours(pooled) && pooled.settings.is_empty());
         let index =
-            alike.or_else(blank).or_else(|| idle.iter().rposition(|pooled| is_ours(pooled) && may_change(pooled)));
+            same_settings.or_else(without_settings).or_else(|| idle.iter().rposition(|pooled| is_ours(pooled) && may_switch(pooled)));
         index.map(|index| idle.remove(index))
     }
 
     /// Opens a connection. The caller holds a slot.
     async fn connect(&self, deadline: Instant) -> Result<Pooled<C>, StoreError> {
         let failure = self.failure.lock().clone();
-        if let Some((_, error)) = failure.filter(|(at, _)| at.elapsed() < FAILURE_KEPT) {
+        if let Some((_, error)) = failure.filter(|(at, _)| at.elapsed() < FAILURE_CACHED_FOR) {
             return Err(error);
         }
         self.server.make_room();
         let opened_at = Instant::now();
         let opened = timeout_at(deadline.into(), (self.open)()).await;
-        match opened.unwrap_or_else(|_| Err(StoreError::late(self.give_up_after))) {
+        match opened.unwrap_or_else(|_| Err(StoreError::timed_out(self.client_timeout))) {
             Ok(connection) => {
                 if let Some(checks) = &self.server.checks {
-                    checks.lock().last_login = opened_at.elapsed();
+                    checks.lock().last_connect_time = opened_at.elapsed();
                 }
-                Ok(self.fresh(connection, opened_at))
+                Ok(self.new_pooled(connection, opened_at))
             }
             Err(error) => {
                 *self.failure.lock() = Some((Instant::now(), error.clone()));
@@ -185,25 +200,25 @@ impl<C: Writable> DatabasePool<C> {
         }
     }
 
-    fn fresh(&self, connection: C, opened_at: Instant) -> Pooled<C> {
-        let times = Times { opened_at, responded_at: opened_at };
+    fn new_pooled(&self, connection: C, opened_at: Instant) -> Pooled<C> {
+        let times = ConnectionTimes { opened_at, responded_at: opened_at };
         Pooled { connection, database: self.id, settings: "".into(), has_polled: false, times }
     }
 
-    fn keep(&self, mut pooled: Pooled<C>) {
+    fn put_back(&self, mut pooled: Pooled<C>) {
         pooled.times.responded_at = Instant::now();
-        self.responses.lock().responded(pooled.times.responded_at);
+        self.responses.lock().record_response(pooled.times.responded_at);
         self.server.idle.lock().push(pooled);
     }
 
-    async fn renew(self: Arc<Self>) {
-        let _slot = self.vacancy(Class::Claim).await;
-        let keep = |connection, opened_at| self.keep(self.fresh(connection, opened_at));
-        renew(&self.open, &self.way, self.give_up_after, keep).await;
+    async fn rotate(self: Arc<Self>) {
+        let _slot = self.reserve_slot(Class::Claim).await;
+        let add_to_pool = |connection, opened_at| self.put_back(self.new_pooled(connection, opened_at));
+        rotate(&self.open, &self.health, self.client_timeout, add_to_pool).await;
     }
 }
 
-impl<C: Writable> Drop for DatabasePool<C> {
+impl<C: DatabaseConnection> Drop for DatabasePool<C> {
     fn drop(&mut self) {
         self.server.databases.fetch_sub(1, Relaxed);
         self.close();
@@ -211,32 +226,33 @@ impl<C: Writable> Drop for DatabasePool<C> {
 }
 
 /// One outbox's use of a database's connections, for one purpose.
-pub(crate) struct Borrower<C: Writable> {
+pub(crate) struct Borrower<C: DatabaseConnection> {
     pub(crate) pool: Arc<DatabasePool<C>>,
     request: Request,
-    /// The statements that set a session up for this purpose, whichever it had before. Empty if there are none.
+    /// The `set` statements for this purpose. They override those of any other purpose. Empty if
+    /// there are none.
     settings: Arc<str>,
     permits: Arc<Semaphore>,
-    /// The longest wait for a statement.
-    give_up_after: Duration,
+    /// The timeout of one statement.
+    client_timeout: Duration,
     was_slow: AtomicBool,
 }
 
-impl<C: Writable> Borrower<C> {
+impl<C: DatabaseConnection> Borrower<C> {
     pub(crate) fn new(
         pool: &Arc<DatabasePool<C>>,
         outbox: u64,
         class: Class,
         settings: Arc<str>,
         connections_max: usize,
-        give_up_after: Duration,
+        client_timeout: Duration,
     ) -> Arc<Self> {
         Arc::new(Borrower {
             pool: pool.clone(),
             request: Request { class, database: pool.id, outbox },
             settings,
             permits: Arc::new(Semaphore::new(connections_max.max(1))),
-            give_up_after,
+            client_timeout,
             was_slow: AtomicBool::new(false),
         })
     }
@@ -244,17 +260,19 @@ impl<C: Writable> Borrower<C> {
     /// Runs `work` in a task that owns its connection.
     pub(crate) async fn run(self: &Arc<Self>, work: Job<C>) -> Result<Output, StoreError> {
         let (pool, class) = (&self.pool, self.request.class);
-        let (held, checked) = loop {
+        // Get a slot, and pass a health check if one is needed. Start over if the database stops
+        // responding during the wait, or if the check has to give up its slot.
+        let (reservation, checked) = loop {
             pool.wait_until_ready(class).await?;
-            let held = self.queue().await?;
+            let reservation = self.wait_for_slot().await?;
             if !pool.is_ready(class) {
                 continue;
             }
             if !pool.needs_check(class) {
-                break (held, None);
+                break (reservation, None);
             }
-            if let Some(checked) = pool.check(&held.0, pool.take(&self.settings, Instant::now())).await? {
-                break (held, Some(checked));
+            if let Some(checked) = pool.check(&reservation.0, pool.take(&self.settings, Instant::now())).await? {
+                break (reservation, Some(checked));
             }
         };
         let this = self.clone();
@@ -262,21 +280,22 @@ impl<C: Writable> Borrower<C> {
             let started = Instant::now();
             let result = this.run_now(work, checked, started).await;
             this.was_slow.store(started.elapsed() >= SLOW, Relaxed);
-            drop(held);
+            drop(reservation);
             result
         });
         task.await.map_err(StoreError::aborted)?
     }
 
     /// Waits for a slot. This has a time limit of its own, so that a long queue is not mistaken for a frozen server.
-    async fn queue(&self) -> Result<(Slot, Option<OwnedSemaphorePermit>), StoreError> {
-        let limit = self.pool.give_up_after;
+    async fn wait_for_slot(&self) -> Result<(Slot, Option<OwnedSemaphorePermit>), StoreError> {
+        let limit = self.pool.client_timeout;
         let queued = async {
             let permit = self.permits.clone().acquire_owned().await.ok();
             (self.pool.server.budget.acquire(self.request()).await, permit)
         };
         timeout(limit, queued).await.map_err(|_| {
-            // It may have recovered, and would otherwise never get past the others to show that.
+            // The outbox may have recovered. If it stayed in the slow class, it might never get a
+            // slot in which to show that.
             self.was_slow.store(false, Relaxed);
             StoreError::Unavailable(format!(
                 "no connection became free within {:.1} s; the server is slow, or relay.connections_per_server is too low",
@@ -298,12 +317,12 @@ impl<C: Writable> Borrower<C> {
         let pool = &self.pool;
         let mut pooled = match checked.or_else(|| pool.take(&self.settings, now)) {
             Some(idle) => {
-                if pool.way.starts_renewal(now) {
-                    tokio::spawn(pool.clone().renew());
+                if pool.health.starts_rotation(now) {
+                    tokio::spawn(pool.clone().rotate());
                 }
                 idle
             }
-            None => pool.connect(now + pool.give_up_after).await?,
+            None => pool.connect(now + pool.client_timeout).await?,
         };
         let settings = (pooled.settings != self.settings).then(|| self.settings.clone());
         let connection = &mut pooled.connection;
@@ -313,21 +332,21 @@ impl<C: Writable> Borrower<C> {
             }
             work(connection).await
         };
-        let ended = timeout_at((now + self.give_up_after).into(), statement).await;
-        match ended {
-            Ok(Ok(done)) => {
+        let result = timeout_at((now + self.client_timeout).into(), statement).await;
+        match result {
+            Ok(Ok(output)) => {
                 pooled.settings = self.settings.clone();
                 pooled.has_polled = self.request.class == Class::Poll;
-                pool.keep(pooled);
-                Ok(done)
+                pool.put_back(pooled);
+                Ok(output)
             }
             Ok(Err(error)) => {
-                discard(&pool.way, pooled.connection, &error);
+                close_after_error(&pool.health, pooled.connection, &error);
                 Err(error.into())
             }
             Err(_) => {
-                pool.missed(now);
-                Err(StoreError::late(self.give_up_after))
+                pool.record_miss(now);
+                Err(StoreError::timed_out(self.client_timeout))
             }
         }
     }

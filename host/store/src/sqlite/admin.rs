@@ -1,4 +1,5 @@
-//! Implements [`Database`] for SQLite.
+//! Implements [`Database`] for SQLite. It runs the statements of the shared code in `database/`,
+//! and has the admin operations that work differently on each database.
 
 use std::time::Duration;
 
@@ -10,23 +11,23 @@ use sqlx::sqlite::{SqliteArguments, SqliteRow};
 use sqlx::{AssertSqlSafe, Connection as _, FromRow, Row as _};
 
 use super::Sqlite;
-use super::turns::arrange_keys;
+use super::key_slots::arrange_keys;
 use crate::admin::purge::Undeletable;
-use crate::admin::record_rows::scanned;
-use crate::admin::replay::{checkpoints_deleted, requeue_json};
+use crate::admin::record_rows::read_scan;
+use crate::admin::replay::{ignore_missing_checkpoint_column, requeue_json};
 use crate::database::{AnyRow, Database, Parameter, Query, Reader, query};
 use crate::key_updates::KeyUpdate;
-use crate::refusals::Refusals;
+use crate::refusals::RefusalLog;
 use crate::row::SummaryRow;
 use crate::statement::CommonStatements;
 use crate::text::Text;
-use crate::turns::ArrangeMode;
+use crate::key_slots::ArrangeMode;
 use crate::{Finished, MessageFilter, Period, RecipientSearch, Requeue, Scanned, Search, StoreError, Tally};
 
 /// The limit at which count_backlog.sql stops counting.
-const BACKLOG: i64 = 10_000;
+const LARGE_BACKLOG: i64 = 10_000;
 
-type Bound = sqlx::query::Query<'static, sqlx::Sqlite, SqliteArguments>;
+type BoundQuery = sqlx::query::Query<'static, sqlx::Sqlite, SqliteArguments>;
 
 #[async_trait]
 impl Database for Sqlite {
@@ -38,20 +39,21 @@ impl Database for Sqlite {
         self.payload_max
     }
 
-    fn undeletable(&self) -> (&Undeletable, &Refusals) {
-        (&self.left, &self.refusals)
+    fn undeletable(&self) -> (&Undeletable, &RefusalLog) {
+        (&self.undeletable, &self.refusals)
     }
 
     async fn rows_for<T: AnyRow>(&self, reader: Reader, query: Query) -> Result<Vec<T>, StoreError> {
-        self.fetch(reader, bound(query)).await
+        self.fetch(reader, bind_parameters(query)).await
     }
 
     async fn execute(&self, query: Query) -> Result<u64, StoreError> {
-        let query = bound(query);
+        let query = bind_parameters(query);
         Ok(self.write(move |connection| Box::pin(query.execute(connection))).await?.rows_affected())
     }
 
-    /// SQLite has one writer at a time. Searches don't use its connection.
+    /// All writes share one connection, since SQLite has one writer at a time. Searches don't use
+    /// it, so they can't delay an attempt.
     async fn execute_for_attempt(&self, query: Query) -> Result<u64, StoreError> {
         Database::execute(self, query).await
     }
@@ -70,21 +72,23 @@ impl Database for Sqlite {
         after: Option<MessageId>,
         limit: u32,
     ) -> Result<Vec<SummaryRow>, StoreError> {
-        let is_few = match state {
+        // `list_undelivered.sql` is the faster statement if few messages can match.
+        let has_few_matches = match state {
             Some(State::Delivered) => false,
             Some(State::Dead | State::Held) => true,
             // Delivered messages have no reason.
             None if reason.is_none() => false,
-            // The newest messages of a large backlog are found soon among all.
-            _ => self.rows::<(i64,)>(query!(self.sql.count_backlog)).await?.iter().all(|(count,)| *count < BACKLOG),
+            // With a large backlog, reading all messages from the newest on soon finds enough
+            // matches.
+            _ => self.rows::<(i64,)>(query!(self.sql.count_backlog)).await?.iter().all(|(count,)| *count < LARGE_BACKLOG),
         };
-        let list = if is_few { &self.sql.list_undelivered } else { &self.sql.list_messages };
+        let list = if has_few_matches { &self.sql.list_undelivered } else { &self.sql.list_messages };
         self.rows(query!(list, state.map(State::as_str), topic.as_deref(), reason.as_deref(), after, limit)).await
     }
 
     async fn discard_ids(&self, ids: &[MessageId], states: &[State], limit: u32) -> Result<u64, StoreError> {
         let (sql, states) = (self.sql.clone(), Vec::from_iter(states.iter().map(State::to_string)));
-        let discard = bound(query!(sql.discard, ids, states, limit));
+        let discard = bind_parameters(query!(sql.discard, ids, states, limit));
         let discarded = self.write(move |connection| {
             Box::pin(async move {
                 let mut transaction = connection.begin_with("begin immediate").await?;
@@ -95,7 +99,7 @@ impl Database for Sqlite {
                     &mut transaction,
                     &sql,
                     &[],
-                    ArrangeMode::Ended,
+                    ArrangeMode::SlotsFreed,
                     (Pick::OLDEST, &Default::default()),
                     updates,
                 )
@@ -112,12 +116,12 @@ impl Database for Sqlite {
         self.execute(query!(purge, age, limit, skip)).await
     }
 
-    async fn release_held(&self, topic: &str, limit: u32) -> Result<u64, StoreError> {
-        let (release, forget) =
+    async fn unhold_topic(&self, topic: &str, limit: u32) -> Result<u64, StoreError> {
+        let (release, delete_keys) =
             (query!(self.sql.unhold_topic, topic, limit), query!(self.sql.delete_unused_keys, topic, limit));
-        // The keys are forgotten only when all held messages were found.
-        let (released, forgotten) = self.execute_both(release, move |found| found < limit.into(), forget).await?;
-        Ok(released + forgotten)
+        // The keys are deleted only once no held messages remain.
+        let (released, deleted) = self.execute_both(release, move |found| found < limit.into(), delete_keys).await?;
+        Ok(released + deleted)
     }
 
     async fn scan_window(
@@ -129,14 +133,15 @@ impl Database for Sqlite {
     ) -> Result<Scanned, StoreError> {
         let keys = recipients.delivered_keys(search);
         let by_key = !keys.is_empty() && crate::OutboxAdmin::finds_keys(self).await?;
+        // The comment at the top of `scan.sql` lists the parameters in order.
         let (sql, replacements) = search.statement(&self.sql.scan, |index| format!("?17 ->> {index}"));
-        let query = bound(query!(sql, window, limit))
+        let query = bind_parameters(query!(sql, window, limit))
             .bind(search.is_wide() && !by_key)
-            .bind(json!(search.state_words()).to_string());
+            .bind(json!(search.state_names()).to_string());
         let query = query.bind(search.ids.start().to_string()).bind(search.ids.end().to_string());
         let query = query.bind((search.time_ms != Search::ALWAYS).then_some(search.time_ms.start));
-        let lists = [json!(search.topics), json!(search.keys), json!(search.reason_words())];
-        let query = lists.iter().map(ToString::to_string).fold(query.bind(search.time_ms.end), Bound::bind);
+        let lists = [json!(search.topics), json!(search.keys), json!(search.reason_names())];
+        let query = lists.iter().map(ToString::to_string).fold(query.bind(search.time_ms.end), BoundQuery::bind);
         let query =
             query.bind(search.headers_json()).bind(search.needle().map(|needle| needle.text)).bind(&search.id_end);
         let query = query.bind(search.failed).bind(search.not_due).bind(json!(replacements).to_string()).bind(by_key);
@@ -146,14 +151,15 @@ impl Database for Sqlite {
             json!(recipients.patterns()),
             json!(recipients.endpoints),
         ];
-        let query = lists.iter().map(ToString::to_string).fold(query, Bound::bind);
+        let query = lists.iter().map(ToString::to_string).fold(query, BoundQuery::bind);
         let rows: Vec<(Text, i64, bool)> = self.fetch(Reader::Operator, query).await?;
-        let rows = rows.into_iter().filter_map(|(id, place, matches)| Some((id.0.parse().ok()?, place, matches)));
-        Ok(scanned(rows, window, limit))
+        let rows = rows.into_iter().filter_map(|(id, position, matches)| Some((id.0.parse().ok()?, position, matches)));
+        Ok(read_scan(rows, window, limit))
     }
 
     async fn truncate_wal(&self) -> Result<(), StoreError> {
         match self.rows::<(i64,)>(query!(self.sql.truncate_wal)).await?[..] {
+            // The first column is 0 unless another connection blocked the checkpoint.
             [(0,)] => Ok(()),
             _ => Err(StoreError::Locked("a transaction is still open; erase again when it has ended".into())),
         }
@@ -165,8 +171,8 @@ impl Database for Sqlite {
     }
 
     async fn requeue_messages(&self, messages: &[Requeue]) -> Result<u64, StoreError> {
-        let ids: Vec<MessageId> = messages.iter().map(|one| one.id).collect();
-        checkpoints_deleted(self.execute(query!(self.sql.clear_delivered_checkpoints, &ids[..])).await)?;
+        let ids: Vec<MessageId> = messages.iter().map(|message| message.id).collect();
+        ignore_missing_checkpoint_column(self.execute(query!(self.sql.clear_delivered_checkpoints, &ids[..])).await)?;
         self.execute(query!(self.sql.requeue, requeue_json(messages))).await
     }
 }
@@ -175,32 +181,35 @@ impl Sqlite {
     async fn fetch<T: for<'r> FromRow<'r, SqliteRow>>(
         &self,
         reader: Reader,
-        query: Bound,
+        query: BoundQuery,
     ) -> Result<Vec<T>, StoreError> {
         Ok(self.fetch_raw(reader, query).await?.iter().map(T::from_row).collect::<Result<_, _>>()?)
     }
 
-    async fn fetch_raw(&self, reader: Reader, query: Bound) -> Result<Vec<SqliteRow>, StoreError> {
+    async fn fetch_raw(&self, reader: Reader, query: BoundQuery) -> Result<Vec<SqliteRow>, StoreError> {
         match reader {
-            Reader::Operator => self.ask(move |connection| Box::pin(query.fetch_all(connection))).await,
+            Reader::Operator => self.read_for_admin(move |connection| Box::pin(query.fetch_all(connection))).await,
             _ => self.read(move |connection| Box::pin(query.fetch_all(connection))).await,
         }
     }
 
-    /// Runs `first`, and `then` in the same transaction if its count of changed rows `asks_for_it`. Returns both counts.
+    /// Runs `first`, and passes the number of rows that it changed to `should_continue`. If that
+    /// returns true, it runs `then` in the same transaction. Returns the number of rows that each
+    /// changed.
     async fn execute_both(
         &self,
         first: Query,
-        asks_for_it: impl FnOnce(u64) -> bool + Send + 'static,
+        should_continue: impl FnOnce(u64) -> bool + Send + 'static,
         then: Query,
     ) -> Result<(u64, u64), StoreError> {
         let written = self.write(move |connection| {
             Box::pin(async move {
                 let mut transaction = connection.begin_with("begin immediate").await?;
-                let first = bound(first).execute(&mut *transaction).await?.rows_affected();
-                let then = match asks_for_it(first) {
-                    true => bound(then).execute(&mut *transaction).await?.rows_affected(),
-                    false => 0,
+                let first = bind_parameters(first).execute(&mut *transaction).await?.rows_affected();
+                let then = if should_continue(first) {
+                    bind_parameters(then).execute(&mut *transaction).await?.rows_affected()
+                } else {
+                    0
                 };
                 transaction.commit().await?;
                 Ok((first, then))
@@ -210,7 +219,7 @@ impl Sqlite {
     }
 }
 
-fn bound(Query { sql, parameters }: Query) -> Bound {
+fn bind_parameters(Query { sql, parameters }: Query) -> BoundQuery {
     parameters.into_iter().fold(sqlx::query(AssertSqlSafe(sql)), |query, parameter| match parameter {
         Parameter::Text(text) => query.bind(text),
         Parameter::Number(number) => query.bind(number),

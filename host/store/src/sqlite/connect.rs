@@ -1,4 +1,4 @@
-//! Opens an SQLite outbox and its connections.
+//! Defines the [`Sqlite`] store, and the options that its connections are opened with.
 
 use std::path::Path;
 use std::str::FromStr;
@@ -16,52 +16,58 @@ use crate::claiming::ClaimState;
 use crate::connections::{Connections, Opener};
 use crate::effects::BinaryGate;
 use crate::job::Work;
-use crate::refusals::Refusals;
+use crate::refusals::RefusalLog;
 use crate::servers::admission::Class;
 use crate::servers::poll::Member;
 use crate::statement::Names;
 use crate::wake::Signal;
-use crate::way::Way;
+use crate::connection_health::ConnectionHealth;
 use crate::{Notify, OnDelivered, SqliteSynchronous, StoreError, StoreOptions};
 
-/// The number of rows that a connection buffers, more than a claim returns with usual settings. At the limit SQLite's
-/// thread waits for the reader, with the database locked.
-const ROWS_MAX: usize = 1024;
+/// The number of rows that a connection buffers, which is more than a claim returns with the usual
+/// settings. When the buffer is full, SQLite's thread waits for it to be read, while the database
+/// is locked.
+const ROW_BUFFER_SIZE: usize = 1024;
 
-/// The size to which the write-ahead log is cut after a checkpoint; otherwise it would keep the size of its worst hour.
-/// Bytes.
-const LOG_BYTES_KEPT: &str = "8388608";
+/// The size in bytes to which the WAL is truncated after a checkpoint. Otherwise it would keep the
+/// largest size that it ever had.
+const WAL_SIZE_LIMIT: &str = "8388608";
 
-/// The outbox in an SQLite file. One connection writes: SQLite has one writer at a time anyway, so our own statements
-/// never wait for each other inside SQLite. A second connection reads for the relay, and a third one for people, whose
-/// queries may be large.
+/// An outbox in an SQLite file, with three connections.
+///
+/// One connection does all writes. SQLite has one writer at a time anyway, and this way our own
+/// statements never wait for each other inside SQLite. The second connection reads for the relay.
+/// The third reads for operators, whose queries may be slow.
 pub(crate) struct Sqlite {
     pub(crate) sql: Arc<Statements>,
     writes: Connections<SqliteConnection>,
     reads: Connections<SqliteConnection>,
-    people: Connections<SqliteConnection>,
+    admin: Connections<SqliteConnection>,
     file: DatabaseFile,
     pub(crate) payload_max: i64,
     pub(crate) on_delivered: OnDelivered,
     pub(crate) signal: Arc<Signal>,
     pub(crate) watch: Option<WalWatch>,
-    /// Its place in a poll of many files, if it is one of many outboxes.
+    /// The outbox's membership in the shared poll, if the process has many outboxes.
     pub(crate) member: Option<Arc<Member>>,
-    pub(crate) refusals: Refusals,
-    pub(crate) left: Undeletable,
+    pub(crate) refusals: RefusalLog,
+    pub(crate) undeletable: Undeletable,
     pub(crate) claim_state: ClaimState,
     pub(crate) binary_gate: BinaryGate,
     pub(crate) long_lease: LongLease,
-    /// Held while a checkpoint is written, so that a settle waits behind one of them at most.
-    pub(crate) saving: tokio::sync::Mutex<()>,
+    /// Held while a handler's checkpoint is written, so that a settle waits behind at most one such
+    /// write.
+    pub(crate) checkpoint_lock: tokio::sync::Mutex<()>,
 }
 
 impl Sqlite {
-    /// Opens no file yet: each statement opens it if it must.
+    /// Creates the store without opening the file. Connections are opened when statements need
+    /// them.
     pub(crate) fn connect(options: &StoreOptions) -> Result<Self, StoreError> {
-        let connect = parse(options)?;
-        // Each has a way of its own: an error on one connection to a file says little about the others.
-        let connection = |_: Class| Connections::new(opener(&connect), Way::to_file(), 1, options.give_up_after());
+        let connect = connect_options(options)?;
+        // The connections don't share their health, since an error on one connection to a file says
+        // little about the others.
+        let connection = |_: Class| Connections::new(opener(&connect), ConnectionHealth::for_file(), 1, options.client_timeout());
         Self::assemble(options, connect.get_filename(), None, connection)
     }
 
@@ -78,18 +84,18 @@ impl Sqlite {
             writes: connection(Class::Settle),
             file: DatabaseFile::new(path),
             reads: connection(Class::Claim),
-            people: connection(Class::Admin),
+            admin: connection(Class::Admin),
             payload_max: i64::try_from(options.payload_max).unwrap_or(i64::MAX),
             on_delivered: options.on_delivered,
             signal,
             watch,
             member,
-            refusals: Refusals::default(),
-            left: Undeletable::default(),
+            refusals: RefusalLog::default(),
+            undeletable: Undeletable::default(),
             claim_state: Default::default(),
             binary_gate: BinaryGate::default(),
             long_lease: LongLease::default(),
-            saving: tokio::sync::Mutex::default(),
+            checkpoint_lock: tokio::sync::Mutex::default(),
         })
     }
 
@@ -113,22 +119,23 @@ impl Sqlite {
         self.reads.run(work).await
     }
 
-    /// Runs `work`, which only reads, for a person.
-    pub(crate) async fn ask<T, F>(&self, work: F) -> Result<T, StoreError>
+    /// Runs `work`, which only reads, on the connection for operators.
+    pub(crate) async fn read_for_admin<T, F>(&self, work: F) -> Result<T, StoreError>
     where
         T: Send + 'static,
         F: for<'c> FnOnce(&'c mut SqliteConnection) -> Work<'c, T> + Send + 'static,
     {
         self.check_file()?;
-        self.people.run(work).await
+        self.admin.run(work).await
     }
 
-    /// Closes a file that was replaced or removed: the next statement opens the one that is there then.
+    /// Fails and closes the connections if the file was replaced or removed. The next statement
+    /// then opens the current file.
     fn check_file(&self) -> Result<(), StoreError> {
         self.file.check().inspect_err(|_| {
             self.writes.close();
             self.reads.close();
-            self.people.close();
+            self.admin.close();
         })
     }
 }
@@ -141,10 +148,12 @@ pub(super) fn opener(connect: &SqliteConnectOptions) -> Opener<SqliteConnection>
     })
 }
 
-/// Sets up WAL mode, so that readers and the writer do not wait for each other. The log is synced before it is copied
-/// into the file, even if our commits do not wait for the disk: a power cut may undo the latest commits, but damages
-/// nothing.
-pub(crate) fn parse(options: &StoreOptions) -> Result<SqliteConnectOptions, StoreError> {
+/// Parses the URL, and returns the options for a connection.
+///
+/// They turn on WAL mode, so that readers and the writer don't wait for each other. Even if commits
+/// don't wait for the disk, the WAL is synced before it is copied into the file. So a power cut may
+/// undo the latest commits, but corrupts nothing.
+pub(crate) fn connect_options(options: &StoreOptions) -> Result<SqliteConnectOptions, StoreError> {
     if options.url.contains(":memory:") || options.url.contains("mode=memory") {
         return Err(StoreError::Broken("an SQLite database in memory is lost with its connection; name a file".into()));
     }
@@ -158,14 +167,14 @@ pub(crate) fn parse(options: &StoreOptions) -> Result<SqliteConnectOptions, Stor
     refuse_network_share(connect.get_filename())?;
     Ok(connect
         .journal_mode(SqliteJournalMode::Wal)
-        .pragma("journal_size_limit", LOG_BYTES_KEPT)
+        .pragma("journal_size_limit", WAL_SIZE_LIMIT)
         // Overwrites deleted rows wherever that takes no extra write.
         .pragma("secure_delete", "fast")
         .synchronous(match options.sqlite_synchronous {
             SqliteSynchronous::Full => Synchronous::Full,
             SqliteSynchronous::Normal => Synchronous::Normal,
         })
-        .row_buffer_size(ROWS_MAX)
+        .row_buffer_size(ROW_BUFFER_SIZE)
         .busy_timeout(options.statement_timeout)
         .disable_statement_logging())
 }
@@ -175,16 +184,16 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_commit_waits_for_the_disk_unless_it_is_told_not_to() {
+    async fn the_synchronous_option_sets_the_pragma() {
         let folder = tempfile::tempdir().unwrap();
         let url = format!("sqlite:{}?mode=rwc", folder.path().join("outbox.db").display());
         for (sqlite_synchronous, pragma) in [(SqliteSynchronous::Full, 2), (SqliteSynchronous::Normal, 1)] {
             let options = StoreOptions { url: url.clone(), sqlite_synchronous, ..StoreOptions::default() };
 
-            let mut connection = parse(&options).unwrap().connect().await.unwrap();
+            let mut connection = connect_options(&options).unwrap().connect().await.unwrap();
 
-            let said: i64 = sqlx::query_scalar("pragma synchronous").fetch_one(&mut connection).await.unwrap();
-            assert_eq!(said, pragma, "{sqlite_synchronous:?}");
+            let actual: i64 = sqlx::query_scalar("pragma synchronous").fetch_one(&mut connection).await.unwrap();
+            assert_eq!(actual, pragma, "{sqlite_synchronous:?}");
         }
     }
 }

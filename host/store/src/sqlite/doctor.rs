@@ -1,4 +1,4 @@
-//! Examines an SQLite file, and does not create a missing one.
+//! The checks of `outboxd doctor` for SQLite. They don't create a missing file.
 
 use std::path::Path;
 use std::time::SystemTime;
@@ -7,21 +7,21 @@ use sqlx::sqlite::{SqliteConnectOptions, SqliteConnection};
 use sqlx::{AssertSqlSafe, ConnectOptions, Connection};
 
 use super::Statements;
-use super::connect::parse;
+use super::connect::connect_options;
 use super::repair::compare;
-use crate::doctor::{Finding, clock, compared};
+use crate::doctor::{Finding, clock, comparison_findings};
 use crate::statement::Names;
 use crate::{SqliteSynchronous, StoreError, StoreOptions};
 
-/// The size of the write-ahead log beyond which a reader must be holding it back. Bytes.
+/// A WAL of more bytes than this shows that a reader is blocking its checkpoints.
 const WAL_MAX: u64 = 64 << 20;
 
 pub(crate) async fn examine(options: &StoreOptions) -> Vec<Finding> {
-    let file = match parse(options) {
+    let file = match connect_options(options) {
         Ok(connect) => connect.get_filename().to_path_buf(),
         Err(error) => return vec![Finding::fail("database", error.to_string(), "name a file on a local disk")],
     };
-    // A relay's options would change the journal mode that is to be checked.
+    // A relay's options would set the journal mode, which is one of the things to check.
     let connect = SqliteConnectOptions::new().filename(&file);
     let mut connection = match connect.connect().await.map_err(StoreError::from) {
         Ok(connection) => connection,
@@ -31,26 +31,28 @@ pub(crate) async fn examine(options: &StoreOptions) -> Vec<Finding> {
         }
     };
     let mut findings = Vec::new();
-    if let Err(error) = look(&mut connection, options, &file, &mut findings).await {
+    if let Err(error) = run_checks(&mut connection, options, &file, &mut findings).await {
         findings.push(Finding::fail("database", error.to_string(), "the remaining checks were skipped"));
     }
-    // An error while closing changes nothing: all answers are there.
+    // The findings are complete, so an error while closing is ignored.
     let _ = connection.close().await;
     findings
 }
 
-async fn look(
+/// Adds the findings of all checks. After an error, `findings` keeps those that were made before
+/// it.
+async fn run_checks(
     connection: &mut SqliteConnection,
     options: &StoreOptions,
     file: &Path,
     findings: &mut Vec<Finding>,
 ) -> Result<(), StoreError> {
     let sql = Statements::new(&Names::sqlite(&options.table).map_err(StoreError::Broken)?);
-    let asked = SystemTime::now();
+    let sent_at = SystemTime::now();
     let (version, journal, now_ms): (String, String, i64) =
         sqlx::query_as(AssertSqlSafe(sql.doctor_server.clone())).fetch_one(&mut *connection).await?;
     findings.push(Finding::ok("database", format!("SQLite {version}, {}", file.display())));
-    findings.push(clock(now_ms, asked, SystemTime::now()));
+    findings.push(clock(now_ms, sent_at, SystemTime::now()));
     findings.push(match journal.as_str() {
         "wal" => Finding::ok(
             "durability",
@@ -68,15 +70,16 @@ async fn look(
         ),
     });
     findings.push(writable(connection).await);
+    // The disk counts as full if less than 64 KiB is available.
     let is_full =
         rustix::fs::statvfs(file).is_ok_and(|disk| disk.f_blocks > 0 && disk.f_bavail * disk.f_frsize < 64 << 10);
     findings.extend(is_full.then(crate::doctor::full_disk));
-    findings.push(backlog(file));
-    findings.extend(compared(compare(connection, &options.table).await));
+    findings.push(wal_size(file));
+    findings.extend(comparison_findings(compare(connection, &options.table).await));
     Ok(())
 }
 
-/// Takes the write lock and releases it.
+/// Checks that the file is writable, by taking the write lock and releasing it.
 async fn writable(connection: &mut SqliteConnection) -> Finding {
     const CHECK: &str = "writable";
     let locked = sqlx::raw_sql("begin immediate; rollback").execute(connection).await;
@@ -90,9 +93,9 @@ async fn writable(connection: &mut SqliteConnection) -> Finding {
     }
 }
 
-/// Judges the size of the log. SQLite cannot name the reader of an old snapshot, but the log cannot be checkpointed as
-/// long as there is one.
-fn backlog(file: &Path) -> Finding {
+/// Detects an old snapshot by the size of the WAL. SQLite can't say who holds a snapshot, but the
+/// WAL can't be checkpointed while one is held.
+fn wal_size(file: &Path) -> Finding {
     const CHECK: &str = "snapshot";
     let mut log = file.as_os_str().to_owned();
     log.push("-wal");

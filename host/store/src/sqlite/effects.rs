@@ -1,4 +1,5 @@
-//! The statements for a settle's effects on SQLite.
+//! Builds the statements for a settle's *effects*: publishing copies and follow-ups, and deleting
+//! checkpoints.
 
 use std::sync::Arc;
 
@@ -32,6 +33,7 @@ pub(super) fn statements(sql: &Statements, effects: &Effects) -> Vec<(Arc<str>, 
     needed.map(|(sql, rows)| (sql.clone(), Value::Array(rows).to_string())).collect()
 }
 
+/// Adds the message ID and lease ID to a row, so that the statement can check the lease.
 fn fenced(held: &Held, mut row: Value) -> Value {
     row["id"] = held.id.to_string().into();
     row["lease_id"] = super::outbox::lease_text(held.lease_id).into();

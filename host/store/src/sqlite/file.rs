@@ -26,9 +26,11 @@ impl DatabaseFile {
         DatabaseFile { path: path.to_path_buf(), seen: Mutex::new(None) }
     }
 
-    /// Fails once if the file was removed or replaced. Producers would write to the new file while we read the old one.
+    /// Fails if the file was removed or replaced since the last check. Otherwise producers would
+    /// write to the new file while the relay reads the old one.
     pub(crate) fn check(&self) -> Result<(), StoreError> {
-        // SQLite reports a missing file itself, unless we have it open.
+        // A file that never existed is not an error here, since SQLite reports that when it opens
+        // it.
         let found = fs::metadata(&self.path).ok().map(|file| Identity { device: file.dev(), inode: file.ino() });
         let mut seen = self.seen.lock();
         let before = std::mem::replace(&mut *seen, found);
@@ -44,7 +46,7 @@ impl DatabaseFile {
 
 /// Rejects a file on a network file system, where SQLite's locks and shared memory don't work.
 pub(crate) fn refuse_network_share(path: &Path) -> Result<(), StoreError> {
-    // Other systems have no such file, so every folder counts as local there.
+    // Only Linux has this file. On other systems, every folder counts as local.
     let mounts = fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
     let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
     let folder = fs::canonicalize(folder).unwrap_or_else(|_| folder.to_path_buf());

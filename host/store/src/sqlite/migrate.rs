@@ -1,4 +1,5 @@
-//! Schema migrations for SQLite.
+//! Creates and upgrades the schema on SQLite, and builds the optional indexes. All pending
+//! migrations run in one transaction.
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -8,10 +9,10 @@ use sqlx::sqlite::SqliteConnection;
 use sqlx::{AssertSqlSafe, ConnectOptions, Connection};
 
 use super::Statements;
-use super::connect::parse;
+use super::connect::connect_options;
 use super::repair::compare;
 use crate::row::VersionRow;
-use crate::schema::{Migrated, Migration, REVISION, records};
+use crate::schema::{Migrated, Migration, REVISION, version_inserts};
 use crate::statement::Names;
 use crate::{StoreError, StoreOptions};
 
@@ -43,38 +44,42 @@ pub(super) const REPEATABLE: &str = concat!(
     include_str!("../../../../migrations/sqlite/repeatable_endpoints.sql")
 );
 
-/// The oldest safe library: in earlier versions two connections that reset the WAL at once could lose a commit.
+/// The oldest safe version of SQLite. In earlier ones, two connections that reset the WAL at the
+/// same time could lose a commit.
 const LIBRARY_MIN: (u32, u32, u32) = (3, 51, 3);
 
 pub(crate) async fn migrate(options: &StoreOptions) -> Result<Migrated, StoreError> {
-    let mut connection = parse(options)?.create_if_missing(true).connect().await?;
+    let mut connection = connect_options(options)?.create_if_missing(true).connect().await?;
     let migrated = apply(&mut connection, options).await;
     // The result is already known, so an error while closing is ignored.
     let _ = connection.close().await;
     migrated
 }
 
+/// Runs the migrations that are missing. In the returned plan, `from` is 0 if there was no outbox
+/// yet.
 async fn apply(connection: &mut SqliteConnection, options: &StoreOptions) -> Result<Migrated, StoreError> {
     let table = &options.table;
     let names = Names::sqlite(table).map_err(StoreError::Broken)?;
     let sql = Statements::new(&names);
-    // The lock lets one migration at a time work; the others wait.
+    // This takes the write lock, so other migrations wait.
     let mut transaction = connection.begin_with("begin immediate").await?;
     let comparison = compare(&mut transaction, table).await?;
     let plan = comparison.plan()?;
     if plan.from == plan.to {
+        // The trigger `on_endpoint_call` contains the revision of the installed routines.
         let outdated =
             sqlx::query_scalar(AssertSqlSafe(sql.routines_outdated.clone())).bind(table.derived("on_endpoint_call"));
         if !outdated.bind(REVISION).fetch_one(&mut *transaction).await? {
             comparison.log();
             return Ok(plan);
         }
-        execute(&mut transaction, names.write_into(REPEATABLE)).await?;
+        execute(&mut transaction, names.render(REPEATABLE)).await?;
         compare(&mut transaction, table).await?.log();
         transaction.commit().await?;
         return Ok(plan);
     }
-    refuse_foreign(
+    reject_foreign_tables(
         &mut transaction,
         table,
         &[("endpoints", &["previous_secret_expires_at"]), ("limits", &["relay_shares"])],
@@ -85,14 +90,14 @@ async fn apply(connection: &mut SqliteConnection, options: &StoreOptions) -> Res
         if !options.adopts && columns.fetch_optional(&mut *transaction).await?.is_some() {
             return Err(crate::schema::not_adopted(table));
         }
-        refuse_foreign(&mut transaction, table, MESSAGES).await?;
+        reject_foreign_tables(&mut transaction, table, OUTBOX_TABLE).await?;
     }
     execute(&mut transaction, sql.create_versions_table.clone()).await?;
     for migration in MIGRATIONS.iter().filter(|migration| migration.version > plan.from) {
-        execute(&mut transaction, names.write_into(migration.text)).await?;
+        execute(&mut transaction, names.render(migration.text)).await?;
     }
     record_versions(&mut transaction, &names, plan.from + 1..=plan.to, !comparison.is_recorded).await?;
-    execute(&mut transaction, names.write_into(REPEATABLE)).await?;
+    execute(&mut transaction, names.render(REPEATABLE)).await?;
     if !comparison.is_recorded {
         execute(&mut transaction, sql.create_endpoint_index.clone()).await?;
         execute(&mut transaction, sql.create_key_index.clone()).await?;
@@ -115,12 +120,12 @@ pub(super) async fn record_versions(
     versions: RangeInclusive<i64>,
     is_new: bool,
 ) -> Result<(), StoreError> {
-    execute(connection, records(&Statements::new(names).record_migration, MIGRATIONS, versions, is_new)).await
+    execute(connection, version_inserts(&Statements::new(names).record_migration, MIGRATIONS, versions, is_new)).await
 }
 
 pub(crate) async fn enable_features(options: &StoreOptions) -> Result<(), StoreError> {
     let sql = Statements::new(&Names::sqlite(&options.table).map_err(StoreError::Broken)?);
-    let mut connection = parse(options)?.connect().await?;
+    let mut connection = connect_options(options)?.connect().await?;
     sqlx::raw_sql(AssertSqlSafe(sql.create_endpoint_index.clone())).execute(&mut connection).await?;
     sqlx::raw_sql(AssertSqlSafe(sql.enable_features.clone())).execute(&mut connection).await?;
     let _ = connection.close().await;
@@ -129,52 +134,56 @@ pub(crate) async fn enable_features(options: &StoreOptions) -> Result<(), StoreE
 
 pub(crate) async fn index_keys(options: &StoreOptions) -> Result<(), StoreError> {
     let sql = Statements::new(&Names::sqlite(&options.table).map_err(StoreError::Broken)?);
-    let mut connection = parse(options)?.connect().await?;
+    let mut connection = connect_options(options)?.connect().await?;
     execute(&mut connection, sql.create_key_index.clone()).await?;
     let _ = connection.close().await;
     Ok(())
 }
 
 pub(crate) async fn check_version(options: &StoreOptions) -> Result<Migrated, StoreError> {
-    let mut connection = parse(options)?.connect().await?;
+    let mut connection = connect_options(options)?.connect().await?;
     let comparison = compare(&mut connection, &options.table).await;
     let _ = connection.close().await;
     comparison.and_then(|found| found.plan().inspect(|_| found.log()))
 }
 
 /// The columns that identify outboxd's tables, by the suffix of the table's name.
-type Needed = &'static [(&'static str, &'static [&'static str])];
+type RequiredColumns = &'static [(&'static str, &'static [&'static str])];
 
-const OWN: Needed = &[
+const OWN_TABLES: RequiredColumns = &[
     ("versions", &["version", "works_with"]),
     ("control", &["topic", "key", "paused_at"]),
     ("keys", &["topic", "key", "head", "free_at"]),
 ];
 
-/// The columns of the outbox table. Existing SQLite tables are never adopted, since constraints cannot be added later.
-const MESSAGES: Needed =
+/// The columns that an existing outbox table must already have. SQLite can't add constraints later,
+/// so an application's table without them is never adopted.
+const OUTBOX_TABLE: RequiredColumns =
     &[("", &["id", "topic", "payload", "key", "headers", "dedup_key", "state", "attempts", "available_at"])];
 
-async fn refuse_foreign(
+/// Fails if one of `tables` exists but lacks a required column, and is therefore an application's
+/// table.
+async fn reject_foreign_tables(
     connection: &mut SqliteConnection,
     table: &TableName,
-    tables: Needed,
+    tables: RequiredColumns,
 ) -> Result<(), StoreError> {
     let columns = Statements::new(&Names::sqlite(table).map_err(StoreError::Broken)?).table_columns.clone();
-    for (part, needed) in tables {
-        let name = if part.is_empty() { table.table().to_owned() } else { table.derived(part) };
-        let there: Vec<String> =
+    for (suffix, needed) in tables {
+        let name = if suffix.is_empty() { table.table().to_owned() } else { table.derived(suffix) };
+        let existing: Vec<String> =
             sqlx::query_scalar(AssertSqlSafe(columns.clone())).bind(&name).fetch_all(&mut *connection).await?;
-        let has = |needed: &str| there.iter().any(|there| there.eq_ignore_ascii_case(needed));
-        let lacking = needed.iter().find(|needed| !there.is_empty() && !has(needed));
-        if let Some(lacking) = lacking {
-            return Err(StoreError::Broken(crate::schema::foreign(&name, lacking)));
+        let has = |needed: &str| existing.iter().any(|column| column.eq_ignore_ascii_case(needed));
+        let missing = needed.iter().find(|needed| !existing.is_empty() && !has(needed));
+        if let Some(missing) = missing {
+            return Err(StoreError::Broken(crate::schema::foreign_table_error(&name, missing)));
         }
     }
     Ok(())
 }
 
-/// Refuses an SQLite that can lose data: a build may link the system's library.
+/// Fails if this version of SQLite can lose data. It may be old, since a build can link the
+/// system's library.
 async fn check_library(connection: &mut SqliteConnection) -> Result<(), StoreError> {
     let (version,): (String,) = sqlx::query_as("select sqlite_version()").fetch_one(connection).await?;
     let mut parts = version.split('.').map(|part| part.parse().unwrap_or(0));
@@ -188,14 +197,14 @@ async fn check_library(connection: &mut SqliteConnection) -> Result<(), StoreErr
     Ok(())
 }
 
-/// Reads the bookkeeping table, if it exists.
+/// Reads the schema version, or returns `None` if none is recorded.
 pub(super) async fn read_schema_version(
     connection: &mut SqliteConnection,
     table: &TableName,
     names: &Names,
 ) -> Result<Option<VersionRow>, StoreError> {
     check_library(connection).await?;
-    refuse_foreign(connection, table, OWN).await?;
+    reject_foreign_tables(connection, table, OWN_TABLES).await?;
     let sql = Statements::new(names).schema_version.clone();
     let found: (bool,) = sqlx::query_as(
         "select exists (select 1 from main.sqlite_schema where type = 'table' and name = ?1 collate nocase)",
@@ -215,6 +224,6 @@ pub(crate) fn print(table: &TableName) -> Result<String, StoreError> {
     let migrations = crate::schema::print(&names, &sql.create_versions_table, &sql.record_migration, MIGRATIONS);
     let indexes =
         [include_str!("sql/schema/create_endpoint_index.sql"), include_str!("sql/schema/create_key_index.sql")];
-    let index = indexes.map(|index| names.write_into(index.trim_end())).join(";\n\n");
-    Ok(format!("{migrations}\n{}\n{index};\n", names.write_into(REPEATABLE)))
+    let index = indexes.map(|index| names.render(index.trim_end())).join(";\n\n");
+    Ok(format!("{migrations}\n{}\n{index};\n", names.render(REPEATABLE)))
 }

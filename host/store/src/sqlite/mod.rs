@@ -1,15 +1,19 @@
-//! SQLite, in one file that several processes may use.
+//! The store for SQLite. The database is one file, which several processes may use.
+//!
+//! `connect.rs` defines [`Sqlite`]. `outbox.rs` implements the operations that relays use, and
+//! `admin.rs` those that operators use. The statements are in `sql/`. SQLite has no arrays, so
+//! lists are bound as JSON, which the statements read with `json_each`.
 
 mod admin;
 mod connect;
 mod doctor;
 mod effects;
 mod file;
+mod key_slots;
 mod migrate;
 mod outbox;
 mod repair;
 mod shared;
-mod turns;
 mod wake;
 
 pub(crate) use connect::Sqlite;

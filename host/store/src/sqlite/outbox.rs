@@ -1,4 +1,5 @@
-//! Implements [`DeliveryStore`] for SQLite.
+//! Implements [`DeliveryStore`] and [`ClaimOperations`] for SQLite. These are the operations that a relay
+//! uses to poll, claim, renew and settle.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -13,17 +14,17 @@ use sqlx::{AssertSqlSafe, Connection};
 use tracing::warn;
 
 use super::Sqlite;
-use super::turns::{FAILURES_MAX, arrange_keys, lanes_json, start_columns};
+use super::key_slots::{FAILURES_MAX, arrange_keys, lanes_json, start_columns};
 use crate::change::{Change, only_deletes};
-use crate::claiming::{ClaimState, Claims, Taken, by_kind, claim};
+use crate::claiming::{ClaimState, ClaimOperations, ClaimedMessage, split_by_key_limits, claim};
 use crate::database::{Database, query};
 use crate::delivery::{Claimed, DeliveryStore, Notes, Scan, Settled, Successors, Waiting, WaitingPage};
 use crate::effects::{Effects, lease_status, loaded_checkpoint};
 use crate::invalid_topics::{self, without_invalid};
 use crate::key_updates::KeyUpdate;
 use crate::lookahead::Edge;
-use crate::row::{ClaimRow, HeldRow, fence, in_order, milliseconds, of_lanes, statuses};
-use crate::turns::{ArrangeMode, ended, frees_slot, slots_max, window};
+use crate::row::{ClaimRow, LeaseRow, fence, sorted_by_id, milliseconds, finish_claims, lease_statuses};
+use crate::key_slots::{ArrangeMode, lanes_with_freed_slots, frees_slot, slots_max, window_size};
 use crate::{ClaimTerms, Due, OnDelivered, SleeperPage, StoreError, Wake};
 
 #[async_trait]
@@ -33,22 +34,22 @@ impl DeliveryStore for Sqlite {
     }
 
     async fn renew(&self, held: &[Held], lease: Duration) -> Result<Vec<LeaseStatus>, StoreError> {
-        let pairs: Vec<_> = in_order(held)
+        let pairs: Vec<_> = sorted_by_id(held)
             .iter()
             .map(|held| json!({ "id": held.id.to_string(), "lease_id": lease_text(held.lease_id) }))
             .collect();
         let (sql, pairs, lease_ms) =
             (AssertSqlSafe(self.sql.renew.clone()), json!(pairs).to_string(), milliseconds(lease));
-        let rows: Vec<HeldRow<String>> = self
+        let rows: Vec<LeaseRow<String>> = self
             .write(move |connection| Box::pin(sqlx::query_as(sql).bind(pairs).bind(lease_ms).fetch_all(connection)))
             .await?;
-        statuses(held.iter().copied(), rows)
+        lease_statuses(held.iter().copied(), rows)
     }
 
     async fn save(&self, held: Held, checkpoint: &Checkpoint) -> Result<LeaseStatus, StoreError> {
         let query = sqlx::query(AssertSqlSafe(self.sql.save_checkpoint.clone()));
         let query = query.bind(held.id.to_string()).bind(lease_text(held.lease_id)).bind(checkpoint.to_column());
-        let _its_turn = self.saving.lock().await;
+        let _guard = self.checkpoint_lock.lock().await;
         Ok(lease_status(self.write(move |connection| Box::pin(query.execute(connection))).await?.rows_affected()))
     }
 
@@ -75,9 +76,9 @@ impl DeliveryStore for Sqlite {
             return member.wait(at_most).await;
         }
         let Some(watch) = &self.watch else { return self.signal.wait(at_most).await };
-        watch.ensure();
-        let soon = watch.look_again().unwrap_or(at_most);
-        self.signal.wait(at_most.min(soon)).await
+        watch.ensure_started();
+        let recheck_after = watch.next_recheck().unwrap_or(at_most);
+        self.signal.wait(at_most.min(recheck_after)).await
     }
 
     fn watches(&self) -> bool {
@@ -116,31 +117,33 @@ impl DeliveryStore for Sqlite {
         notes: &Notes,
         successors: Option<&Successors>,
     ) -> Result<Settled, StoreError> {
-        let (ended, effects) = (ended(settlements), Effects::of(settlements, notes));
+        let (ended, effects) = (lanes_with_freed_slots(settlements), Effects::of(settlements, notes));
         self.binary_gate.check(&effects, self).await?;
         let effects = effects.with_stable_ids(self).await?;
         let only_deletes = settlements.iter().all(|settlement| only_deletes(settlement, self.on_delivered));
+        // The fast path, for messages that only need to be deleted.
         if !settlements.iter().any(frees_slot) && only_deletes && !effects.publishes() {
             match self.delete_all(settlements).await {
                 Ok(true) => return Ok(vec![LeaseStatus::Held; settlements.len()].into()),
-                // The statements below find the rows that cannot be deleted.
+                // The general path below finds out which rows could not be deleted.
                 Ok(false) | Err(StoreError::Refused(_)) => {}
                 Err(error) => return Err(error),
             }
         }
         let statements = vec![self.sql.settle.clone(), self.sql.settle_delete.clone()];
-        let changes = Change::settles(settlements, self.on_delivered, notes)?;
-        let (rows, claims) = match self.change_held(&changes, statements.clone(), &ended, &effects, successors).await {
+        let changes = Change::for_settle(settlements, self.on_delivered, notes)?;
+        let (rows, claims) = match self.write_changes(&changes, statements.clone(), &ended, &effects, successors).await {
+            // If the database rejects deleting a message, retry and keep it as delivered.
             Err(StoreError::Refused(error)) if successors.is_none() => {
-                let changes = Change::settles(settlements, OnDelivered::Keep, notes)?;
-                let written = self.change_held(&changes, statements, &ended, &effects, None).await?;
+                let changes = Change::for_settle(settlements, OnDelivered::Keep, notes)?;
+                let written = self.write_changes(&changes, statements, &ended, &effects, None).await?;
                 self.refusals.log("a delivered message cannot be deleted and is kept", &error);
                 written
             }
             written => written.map_err(|error| effects.refusal(error))?,
         };
         let settled = Settled {
-            statuses: statuses(settlements.iter().map(fence), rows)?,
+            statuses: lease_statuses(settlements.iter().map(fence), rows)?,
             successors: self.read_claims(claims, &ended),
         };
         if settled.leaves_free_slots(settlements) || effects.publishes() {
@@ -150,10 +153,10 @@ impl DeliveryStore for Sqlite {
     }
 
     async fn release(&self, released: &[Settlement], notes: &Notes) -> Result<Vec<LeaseStatus>, StoreError> {
-        let changes = Change::releases(released, notes)?;
+        let changes = Change::for_release(released, notes)?;
         let (rows, _) =
-            self.change_held(&changes, vec![self.sql.release.clone()], &[], &Effects::default(), None).await?;
-        statuses(released.iter().map(fence), rows)
+            self.write_changes(&changes, vec![self.sql.release.clone()], &[], &Effects::default(), None).await?;
+        lease_statuses(released.iter().map(fence), rows)
     }
 
     async fn waiting(&self, kind: Waiting, page: SleeperPage<'_>) -> Result<WaitingPage, StoreError> {
@@ -164,17 +167,17 @@ impl DeliveryStore for Sqlite {
     }
 
     async fn wake(&self, _: &str, messages: &[Position]) -> Result<u64, StoreError> {
-        let due_us: HashMap<String, i64> = messages.iter().map(|one| (one.id.to_string(), one.due_us)).collect();
+        let due_us: HashMap<String, i64> = messages.iter().map(|message| (message.id.to_string(), message.due_us)).collect();
         let query = sqlx::query(AssertSqlSafe(self.sql.make_delayed_due.clone())).bind(json!(due_us).to_string());
         Ok(self.write(move |connection| Box::pin(query.execute(connection))).await?.rows_affected())
     }
 }
 
 #[async_trait]
-impl Claims for Sqlite {
-    async fn take(&self, lanes: &[Lane], terms: ClaimTerms, starts: &Starts) -> Result<Vec<Taken>, StoreError> {
+impl ClaimOperations for Sqlite {
+    async fn lease_due(&self, lanes: &[Lane], terms: ClaimTerms, starts: &Starts) -> Result<Vec<ClaimedMessage>, StoreError> {
         let mut rows = Vec::new();
-        let (plain, by_key) = by_kind(lanes);
+        let (plain, by_key) = split_by_key_limits(lanes);
         for (lanes, sql) in [(plain, &self.sql.claim), (by_key, &self.sql.claim_by_key)] {
             if lanes.is_empty() {
                 continue;
@@ -218,13 +221,15 @@ impl Claims for Sqlite {
 }
 
 impl Sqlite {
-    /// Decodes claimed rows. One unreadable row must not cost the others their lease.
-    fn read_claims(&self, rows: Vec<ClaimRow>, lanes: &[Lane]) -> Vec<Taken> {
-        let readable = |row: ClaimRow| row.read().map_err(|error| warn!("a message cannot be delivered: {error}")).ok();
-        of_lanes(rows.into_iter().filter_map(readable).collect(), lanes, self.payload_max as u64)
+    /// Decodes claimed rows. A row that can't be decoded is logged and skipped, because failing the
+    /// claim would let the other messages' leases expire.
+    fn read_claims(&self, rows: Vec<ClaimRow>, lanes: &[Lane]) -> Vec<ClaimedMessage> {
+        let decode_row = |row: ClaimRow| row.read().map_err(|error| warn!("a message cannot be delivered: {error}")).ok();
+        finish_claims(rows.into_iter().filter_map(decode_row).collect(), lanes, self.payload_max as u64)
     }
 
-    /// Claims for lanes of one kind, by the statement for them.
+    /// Claims with `sql`, which is `claim_by_key.sql` if the lanes are ordered or limited by key,
+    /// and `claim.sql` otherwise.
     async fn claim_lanes(
         &self,
         lanes: &[Lane],
@@ -232,7 +237,7 @@ impl Sqlite {
         terms: ClaimTerms,
         starts: &Starts,
     ) -> Result<Vec<ClaimRow>, StoreError> {
-        let (slots_max, window) = (slots_max(lanes), window(lanes, ArrangeMode::Idle));
+        let (slots_max, window) = (slots_max(lanes), window_size(lanes, ArrangeMode::Idle));
         let by_key = lanes.iter().any(|lane| lane.order != Order::None);
         let lanes = lanes_json(lanes, starts);
         let (sql, lease_ms, payload_max) = (AssertSqlSafe(sql.clone()), milliseconds(terms.lease), self.payload_max);
@@ -245,20 +250,22 @@ impl Sqlite {
         .await
     }
 
-    /// Deletes all of the messages, or none if a lease is lost or a key needs an update. Returns whether it did. It
-    /// returns no rows, since that would cost more than the deletion.
+    /// Deletes all of the messages, or none if a lease is lost or a key needs an update. Returns
+    /// whether it deleted them. The statement only counts its rows, since returning them would cost
+    /// more than deleting them.
     async fn delete_all(&self, settlements: &[Settlement]) -> Result<bool, StoreError> {
         let leases: serde_json::Map<String, serde_json::Value> =
-            settlements.iter().map(|one| (one.id.to_string(), lease_text(one.lease_id).into())).collect();
+            settlements.iter().map(|settlement| (settlement.id.to_string(), lease_text(settlement.lease_id).into())).collect();
         let (leases, count) = (json!(leases).to_string(), settlements.len() as u64);
         let sql = AssertSqlSafe(self.sql.settle_delete_slotless.clone());
         self.write(move |connection| {
             Box::pin(async move {
                 let mut transaction = connection.begin_with("begin immediate").await?;
                 let deleted = sqlx::query(sql).bind(leases).execute(&mut *transaction).await?.rows_affected();
-                match deleted == count {
-                    true => transaction.commit().await?,
-                    false => transaction.rollback().await?,
+                if deleted == count {
+                    transaction.commit().await?;
+                } else {
+                    transaction.rollback().await?;
                 }
                 Ok(deleted == count)
             })
@@ -266,20 +273,21 @@ impl Sqlite {
         .await
     }
 
-    /// Runs `statements` on `changes` in one transaction, which also writes the effects and passes on the slots that
-    /// are freed in the lanes `ended`. Returns the leases that were held, and the successors.
-    async fn change_held(
+    /// Runs `statements` on `changes` in one transaction. It also writes the effects, and passes
+    /// the key slots that are freed in the lanes `ended` to the next messages. Returns the leases
+    /// that were held, and the successors that it claimed.
+    async fn write_changes(
         &self,
         changes: &[Change],
         statements: Vec<Arc<str>>,
         ended: &[Lane],
         effects: &Effects,
         successors: Option<&Successors>,
-    ) -> Result<(Vec<HeldRow<String>>, Vec<ClaimRow>), StoreError> {
+    ) -> Result<(Vec<LeaseRow<String>>, Vec<ClaimRow>), StoreError> {
         let updates = changes.iter().filter(|change| change.updates_key());
         let mut updates: HashMap<String, KeyUpdate<String>> =
             updates.map(|change| (change.id.to_string(), KeyUpdate::of(change.id.to_string(), change))).collect();
-        let (changes, sql, ended) = (json(changes), self.sql.clone(), ended.to_vec());
+        let (changes, sql, ended) = (changes_json(changes), self.sql.clone(), ended.to_vec());
         let effects = super::effects::statements(&sql, effects);
         let successors = successors.cloned();
         let payload_max = self.payload_max;
@@ -287,16 +295,16 @@ impl Sqlite {
             Box::pin(async move {
                 let mut transaction = connection.begin_with("begin immediate").await?;
                 let held = sqlx::query_as(AssertSqlSafe(sql.still_leased.clone())).bind(changes.clone());
-                let rows: Vec<HeldRow<String>> = held.fetch_all(&mut *transaction).await?;
+                let rows: Vec<LeaseRow<String>> = held.fetch_all(&mut *transaction).await?;
                 for (statement, rows) in effects {
                     sqlx::query(AssertSqlSafe(statement)).bind(rows).execute(&mut *transaction).await?;
                 }
-                let keyed: HashSet<&str> = rows.iter().filter_map(HeldRow::id_of_keyed).collect();
+                let keyed: HashSet<&str> = rows.iter().filter_map(LeaseRow::id_of_keyed).collect();
                 updates.retain(|id, _| keyed.contains(&**id));
                 let mut promoted = Vec::new();
                 if !updates.is_empty() {
                     let from = (Pick::OLDEST, &Starts::default());
-                    let keys = arrange_keys(&mut transaction, &sql, &ended, ArrangeMode::Ended, from, updates).await?;
+                    let keys = arrange_keys(&mut transaction, &sql, &ended, ArrangeMode::SlotsFreed, from, updates).await?;
                     promoted.extend(keys.into_iter().flat_map(|key| key.given));
                 }
                 for statement in statements {
@@ -321,13 +329,13 @@ impl Sqlite {
     }
 }
 
-/// The lease id as the claim wrote it: hexadecimal digits without hyphens.
+/// Formats a lease ID as the claim stores it, in hexadecimal digits without hyphens.
 pub(super) fn lease_text(lease_id: LeaseId) -> String {
     lease_id.0.simple().to_string()
 }
 
-/// The changes as the statements' `json_each` reads them.
-fn json(changes: &[Change]) -> String {
+/// Returns the changes as the JSON array that the statements read.
+fn changes_json(changes: &[Change]) -> String {
     let rows: Vec<_> = changes
         .iter()
         .map(|change| {

@@ -1,4 +1,5 @@
-//! Compares an outbox with what its version needs, and repairs the difference.
+//! Compares the schema with the objects that its version should have, and recreates those that are
+//! missing or damaged.
 
 use std::sync::LazyLock;
 
@@ -8,13 +9,14 @@ use sqlx::sqlite::SqliteConnection;
 use sqlx::{AssertSqlSafe, ConnectOptions, Connection};
 
 use super::Statements;
-use super::connect::parse;
+use super::connect::connect_options;
 use super::migrate::{MIGRATIONS, REPEATABLE, execute, read_schema_version, record_versions};
 use crate::objects::{self, Comparison, Kind, Object};
 use crate::schema::REPEATABLE_VERSION;
 use crate::statement::Names;
 use crate::{StoreError, StoreOptions};
 
+/// The tables, indexes and other objects that an outbox must have, parsed from the migrations.
 static OBJECTS: LazyLock<Vec<Object>> = LazyLock::new(|| {
     let migrations = MIGRATIONS.iter().map(|migration| (migration.version, migration.text));
     let latest =
@@ -22,7 +24,7 @@ static OBJECTS: LazyLock<Vec<Object>> = LazyLock::new(|| {
     let mut objects = objects::read(
         [(1, include_str!("sql/schema/create_versions_table.sql"))].into_iter().chain(migrations).chain(latest),
     );
-    // SQLite can neither drop nor add one.
+    // Primary keys need no check, since SQLite can neither drop nor add one.
     objects.retain(|object| object.kind != Kind::PrimaryKey);
     objects
 });
@@ -31,23 +33,23 @@ pub(super) async fn compare(connection: &mut SqliteConnection, table: &TableName
     let names = Names::sqlite(table).map_err(StoreError::Broken)?;
     let recorded = read_schema_version(connection, table, &names).await?;
     let catalog = sqlx::query_as(AssertSqlSafe(Statements::new(&names).catalog.clone()));
-    let found = catalog.bind(json!(Comparison::wanted(&OBJECTS, table)).to_string()).fetch_all(connection).await?;
+    let found = catalog.bind(json!(Comparison::names_to_look_up(&OBJECTS, table)).to_string()).fetch_all(connection).await?;
     Ok(Comparison::new(&OBJECTS, (table, &names), recorded, &found, &|_| true))
 }
 
-/// Returns what was wrong.
+/// Repairs the schema, and returns a description of what was wrong, if anything.
 pub(crate) async fn repair(options: &StoreOptions) -> Result<Option<String>, StoreError> {
     let names = Names::sqlite(&options.table).map_err(StoreError::Broken)?;
-    let mut connection = parse(options)?.create_if_missing(true).connect().await?;
+    let mut connection = connect_options(options)?.create_if_missing(true).connect().await?;
     let mut transaction = connection.begin_with("begin immediate").await?;
     let comparison = compare(&mut transaction, &options.table).await?;
     for object in comparison.to_repair()?.iter().map(|damage| damage.object) {
-        // A table that was renamed keeps the names of its indexes and triggers.
+        // The name may be taken, since a table that was renamed keeps its indexes and triggers.
         if matches!(object.kind, Kind::Trigger | Kind::Index) {
             let drop = format!("drop {} if exists {}", object.kind.as_str(), object.name);
-            execute(&mut transaction, names.write_into(&drop)).await?;
+            execute(&mut transaction, names.render(&drop)).await?;
         }
-        execute(&mut transaction, names.write_into(&object.definition)).await?;
+        execute(&mut transaction, names.render(&object.definition)).await?;
     }
     if let Some(applied) = comparison.applied.filter(|_| !comparison.is_recorded) {
         record_versions(&mut transaction, &names, 1..=applied.version, true).await?;

@@ -1,7 +1,9 @@
-//! What many SQLite outboxes share: a limit on open connections, each of which is a thread, and one poll.
+//! The resources that many SQLite outboxes share: a limit on open connections, each of which is a
+//! thread, and one poll for all files.
 //!
-//! The poll compares the files' sizes and times, so an idle file needs no connection. File system events would take a
-//! watch per folder and a thread per watcher, and Linux allows a user 128 watchers.
+//! The poll compares the files' sizes and modification times, so an idle file needs no connection.
+//! File system events would need a watch per folder and a thread per watcher, and Linux allows a
+//! user only 128 watchers.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt;
@@ -15,40 +17,41 @@ use sqlx::sqlite::SqliteConnection;
 use tokio::task::spawn_blocking;
 
 use super::Sqlite;
-use super::connect::{opener, parse};
+use super::connect::{connect_options, opener};
 use crate::connections::Connections;
 use crate::servers::SharedDatabase;
 use crate::servers::admission::Class;
 use crate::servers::budget::{Budget, Slot};
 use crate::servers::poll::{Member, Poller, Probe};
 use crate::servers::pool::{Borrower, DatabasePool, ServerPool, new_id};
-use crate::way::Way;
+use crate::connection_health::ConnectionHealth;
 use crate::{Store, StoreError, StoreOptions};
 
 /// The most connections to all files together. Each takes a thread and three file descriptors.
 const CONNECTIONS_MAX: usize = 64;
 
+/// The poll's interval grows with the number of outboxes, from this minimum.
 const INTERVAL_MIN: Duration = Duration::from_millis(25);
 const INTERVAL_PER_OUTBOX: Duration = Duration::from_millis(1);
 
-/// The times after a write at which the outbox looks again. A commit is only visible after its sync, which changes no
-/// file's size or time.
+/// The times after a write at which the outbox is woken again. A commit only becomes visible after
+/// its sync, which changes neither the size nor the time of a file.
 const RECHECK_AFTER: [Duration; 4] =
     [Duration::from_millis(20), Duration::from_millis(150), Duration::from_secs(1), Duration::from_secs(6)];
 
 /// The connections and the poll of all files.
 pub(crate) struct Files {
     pool: Arc<ServerPool<SqliteConnection>>,
-    poller: Poller<Stamps>,
+    poller: Poller<FilePoll>,
 }
 
 impl Files {
     pub(crate) fn new(poll_interval: Duration) -> Self {
-        Files { pool: Arc::new(ServerPool::for_files(CONNECTIONS_MAX)), poller: Poller::start(Stamps, poll_interval) }
+        Files { pool: Arc::new(ServerPool::for_files(CONNECTIONS_MAX)), poller: Poller::start(FilePoll, poll_interval) }
     }
 }
 
-/// One file.
+/// The resources that the outboxes in one file share.
 pub(crate) struct Shared {
     files: Arc<Files>,
     path: PathBuf,
@@ -56,10 +59,10 @@ pub(crate) struct Shared {
 }
 
 impl Shared {
-    /// Opens no file yet.
+    /// Creates the shared resources without opening the file.
     pub(crate) fn new(options: &StoreOptions, files: Arc<Files>) -> Result<Self, StoreError> {
-        let connect = parse(options)?;
-        let pool = DatabasePool::new(files.pool.clone(), opener(&connect), Way::to_file(), options.give_up_after());
+        let connect = connect_options(options)?;
+        let pool = DatabasePool::new(files.pool.clone(), opener(&connect), ConnectionHealth::for_file(), options.client_timeout());
         Ok(Shared { files, path: connect.get_filename().to_owned(), pool })
     }
 }
@@ -67,19 +70,19 @@ impl Shared {
 #[async_trait]
 impl SharedDatabase for Shared {
     fn store(&self, options: &StoreOptions, member: Arc<Member>) -> Result<Store, StoreError> {
-        self.files.poller.add(&member, Arc::new(Mutex::new(Changes::of(&self.path))));
+        self.files.poller.add(&member, Arc::new(Mutex::new(FileChanges::of(&self.path))));
         let id = new_id();
         let connection =
-            |class| Connections::Shared(Borrower::new(&self.pool, id, class, "".into(), 1, options.give_up_after()));
-        Ok(Store::over(Arc::new(Sqlite::assemble(options, &self.path, Some(member), connection)?)))
+            |class| Connections::Shared(Borrower::new(&self.pool, id, class, "".into(), 1, options.client_timeout()));
+        Ok(Store::from_backend(Arc::new(Sqlite::assemble(options, &self.path, Some(member), connection)?)))
     }
 
     fn budget(&self) -> &Budget {
         self.pool.budget()
     }
 
-    async fn vacancy(&self, class: Class) -> Slot {
-        self.pool.vacancy(class).await
+    async fn reserve_slot(&self, class: Class) -> Slot {
+        self.pool.reserve_slot(class).await
     }
 
     fn lock_timeout<'a>(&self, options: &'a mut StoreOptions) -> &'a mut Duration {
@@ -87,12 +90,12 @@ impl SharedDatabase for Shared {
     }
 
     async fn identity(&self, options: &StoreOptions) -> Result<String, StoreError> {
-        Ok(format!("sqlite {:?}", (resolved(&self.path), options.table.table().to_ascii_lowercase())))
+        Ok(format!("sqlite {:?}", (resolve_links(&self.path), options.table.table().to_ascii_lowercase())))
     }
 }
 
-/// The path without links, also if the file does not exist yet.
-fn resolved(path: &Path) -> PathBuf {
+/// Returns the path with its symbolic links resolved, even if the file doesn't exist yet.
+fn resolve_links(path: &Path) -> PathBuf {
     let in_folder = || {
         let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
         Some(fs::canonicalize(folder).ok()?.join(path.file_name()?))
@@ -100,34 +103,38 @@ fn resolved(path: &Path) -> PathBuf {
     fs::canonicalize(path).ok().or_else(in_folder).unwrap_or_else(|| path.to_owned())
 }
 
-/// A file's inode, size and time of modification.
-type Stamp = Option<(u64, u64, i64, i64)>;
+/// A file's inode, size, and modification time in seconds and nanoseconds. It is `None` if the file
+/// is missing or empty.
+type FileState = Option<(u64, u64, i64, i64)>;
 
 /// Tracks the writes to a database file and its WAL.
-struct Changes {
+struct FileChanges {
     paths: [PathBuf; 2],
-    stamps: Option<[Stamp; 2]>,
+    states: Option<[FileState; 2]>,
     changed_at: Instant,
+    /// How many of the times in [`RECHECK_AFTER`] have passed since the last change.
     rechecks: usize,
+    /// A counter that increases whenever the outbox should be woken.
     mark: i64,
 }
 
-impl Changes {
+impl FileChanges {
     fn of(path: &Path) -> Self {
         // SQLite puts the WAL beside the target of a link.
-        let mut wal = resolved(path).into_os_string();
+        let mut wal = resolve_links(path).into_os_string();
         wal.push("-wal");
-        Changes { paths: [path.to_owned(), wal.into()], stamps: None, changed_at: Instant::now(), rechecks: 0, mark: 0 }
+        FileChanges { paths: [path.to_owned(), wal.into()], states: None, changed_at: Instant::now(), rechecks: 0, mark: 0 }
     }
 
-    /// Returns a new mark if the outbox has to look.
-    fn look(&mut self, now: Instant) -> Option<i64> {
+    /// Returns a new mark if the outbox should be woken, because a file has changed or a recheck is
+    /// due.
+    fn check(&mut self, now: Instant) -> Option<i64> {
         // Readers create and delete an empty WAL, which must not count as a change.
-        let stamps = self.paths.each_ref().map(|path| {
+        let states = self.paths.each_ref().map(|path| {
             let file = fs::metadata(path).ok().filter(|file| file.len() > 0)?;
             Some((file.ino(), file.len(), file.mtime(), file.mtime_nsec()))
         });
-        if self.stamps.replace(stamps) != Some(stamps) {
+        if self.states.replace(states) != Some(states) {
             (self.changed_at, self.rechecks) = (now, 0);
         } else {
             let passed = RECHECK_AFTER.iter().filter(|after| self.changed_at + **after <= now).count();
@@ -140,11 +147,12 @@ impl Changes {
     }
 }
 
-struct Stamps;
+/// Polls the outboxes by checking their files.
+struct FilePoll;
 
 #[async_trait]
-impl Probe for Stamps {
-    type Part = Arc<Mutex<Changes>>;
+impl Probe for FilePoll {
+    type Part = Arc<Mutex<FileChanges>>;
 
     fn interval(&self, outboxes: usize) -> Duration {
         INTERVAL_PER_OUTBOX.saturating_mul(u32::try_from(outboxes).unwrap_or(u32::MAX)).max(INTERVAL_MIN)
@@ -152,7 +160,7 @@ impl Probe for Stamps {
 
     async fn probe(&self, parts: &[Self::Part], _horizon: Duration) -> Result<Vec<Option<i64>>, StoreError> {
         let parts = parts.to_vec();
-        let look = move || parts.iter().map(|changes| changes.lock().look(Instant::now())).collect::<Vec<_>>();
-        spawn_blocking(look).await.map_err(StoreError::aborted)
+        let check_all = move || parts.iter().map(|changes| changes.lock().check(Instant::now())).collect::<Vec<_>>();
+        spawn_blocking(check_all).await.map_err(StoreError::aborted)
     }
 }

@@ -49,12 +49,13 @@ impl WalWatch {
         let mut wal = file.file_name().unwrap_or_default().to_os_string();
         wal.push("-wal");
         let watch = WalWatch { folder, wal, signal, rechecks: Arc::default(), state: Mutex::new(State::NotStarted) };
-        watch.ensure();
+        watch.ensure_started();
         watch
     }
 
-    /// Starts the watch if it does not run yet: the folder may have been created since the last try.
-    pub(crate) fn ensure(&self) {
+    /// Starts the watch unless it is running. A failed start is tried again, since the folder may
+    /// have been created in the meantime.
+    pub(crate) fn ensure_started(&self) {
         let mut state = self.state.lock();
         if matches!(*state, State::Watching(_)) {
             return;
@@ -77,7 +78,7 @@ impl WalWatch {
     }
 
     /// Returns the delay until the next recheck, or `None` if the last write is too old for its commit to still appear.
-    pub(crate) fn look_again(&self) -> Option<Duration> {
+    pub(crate) fn next_recheck(&self) -> Option<Duration> {
         let next = |rechecks| (rechecks < RECHECK_DELAYS.len()).then_some(rechecks + 1);
         let rechecks = self.rechecks.fetch_update(Ordering::Relaxed, Ordering::Relaxed, next);
         rechecks.ok().map(|rechecks| RECHECK_DELAYS[rechecks])

@@ -1,4 +1,7 @@
-//! Divides a batch into requests that AWS accepts, and finds each message's outcome.
+//! Splits a batch into requests that AWS accepts, and turns their responses into one outcome per
+//! message.
+//!
+//! An *entry* is one message of a batch request. A *receipt* is AWS's confirmation of one entry.
 
 use outboxd_plugin::{Failure, Outcomes, cancel, retry};
 
@@ -8,11 +11,14 @@ use crate::target::Target;
 
 /// The most messages in one request to SQS or SNS.
 const ENTRIES_MAX: usize = 10;
-/// The most that SNS takes in one request, bodies and attributes together. SQS takes more only if the queue allows it. Bytes.
+/// The largest request that SNS accepts, counting bodies and attributes. SQS accepts a larger one
+/// only if the queue allows it.
 const REQUEST_BYTES_MAX: usize = 256 << 10;
-/// The default of `limits.requests` is 32. That leaves room to send the messages of a rejected request one by one.
+/// The most requests planned for one batch. The default of `limits.requests` is 32, which leaves
+/// room to resend the messages of a rejected request one by one.
 const REQUESTS_MAX: usize = 20;
 
+/// A message that is ready to send, and the queue or topic that it goes to.
 pub struct Entry<'a> {
     pub target: Target,
     pub message: Outgoing<'a>,
@@ -21,35 +27,45 @@ pub struct Entry<'a> {
 /// The result for each entry of a request, unless AWS rejected the whole request.
 pub type Receipts = Result<Vec<Result<(), Refusal>>, Refusal>;
 
-/// Sends the valid entries. `send` makes one request, and fails if there is no response. A cancel makes the host split the batch, so it
-/// is only returned before a message has been sent.
+/// Sends the valid entries, and returns an outcome for each entry. `send` makes one request, and
+/// fails if there is no response.
+///
+/// The error is always a cancel, which makes the host split the batch and deliver the parts again.
+/// To avoid duplicates, it is only returned before any message has been sent.
 pub fn deliver<'a>(
     entries: &[Result<Entry<'a>, Failure>],
     mut send: impl FnMut(&[&Entry<'a>]) -> Result<Receipts, Failure>,
 ) -> Result<Outcomes, Failure> {
-    let mut requests = requests(entries);
+    let mut requests = split_into_requests(entries);
     if requests.len() > REQUESTS_MAX {
         return Err(cancel("the batch needs too many requests"));
     }
     let mut outcomes: Outcomes = entries.iter().map(|entry| entry.as_ref().map(|_| ()).map_err(Clone::clone)).collect();
-    // After a request without a response, the others would only wait for their timeouts.
-    let mut unreachable: Option<Failure> = None;
-    let mut is_first = true;
+    // After one request got no response, the remaining ones fail without being sent. They would
+    // only wait for their timeouts.
+    let mut no_response: Option<Failure> = None;
+    let mut is_first_request = true;
     requests.reverse();
     while let Some((positions, entries)) = requests.pop() {
-        let results = match unreachable.clone().map_or_else(|| send(&entries), Err) {
+        let response = match &no_response {
+            Some(failure) => Err(failure.clone()),
+            None => send(&entries),
+        };
+        let results = match response {
             Ok(Ok(receipts)) => receipts.iter().map(|receipt| receipt.as_ref().map_err(failure).copied()).collect(),
+            // One message may have spoiled the whole request. Let the host split the batch if
+            // nothing has been sent yet. Otherwise, resend these messages one by one.
             Ok(Err(refusal)) if entries.len() > 1 && matches!(refusal.cause, Cause::Message | Cause::Parameter) => {
-                if is_first {
+                if is_first_request {
                     return Err(cancel(refusal.reason));
                 }
                 requests.extend(positions.into_iter().zip(entries).rev().map(|(at, entry)| (vec![at], vec![entry])));
                 continue;
             }
             Ok(Err(refusal)) => vec![Err(failure(&refusal)); entries.len()],
-            Err(failure) => vec![Err(unreachable.insert(failure).clone()); entries.len()],
+            Err(failure) => vec![Err(no_response.insert(failure).clone()); entries.len()],
         };
-        is_first = false;
+        is_first_request = false;
         assert_eq!(results.len(), positions.len());
         positions.into_iter().zip(results).for_each(|(at, result)| outcomes[at] = result);
     }
@@ -65,6 +81,7 @@ pub fn is_throttled(receipts: &Receipts) -> bool {
     }
 }
 
+/// Dead-letters a message that is itself at fault, and retries any other.
 pub fn failure(refusal: &Refusal) -> Failure {
     match refusal.cause {
         Cause::Message => cancel(&refusal.reason),
@@ -75,8 +92,9 @@ pub fn failure(refusal: &Refusal) -> Failure {
 /// The entries of one request, and their positions in the batch.
 type Request<'e, 'a> = (Vec<usize>, Vec<&'e Entry<'a>>);
 
-/// Only a target's last request is filled up, which keeps its messages in the order of the batch.
-fn requests<'e, 'a>(entries: &'e [Result<Entry<'a>, Failure>]) -> Vec<Request<'e, 'a>> {
+/// Groups the valid entries by target. An entry only ever joins its target's latest request, which
+/// keeps each target's messages in the order of the batch.
+fn split_into_requests<'e, 'a>(entries: &'e [Result<Entry<'a>, Failure>]) -> Vec<Request<'e, 'a>> {
     let mut requests: Vec<Request<'e, 'a>> = vec![];
     for (at, entry) in entries.iter().enumerate() {
         let Ok(entry) = entry else { continue };
@@ -111,11 +129,11 @@ mod tests {
     }
 
     fn positions(entries: &[Result<Entry<'_>, Failure>]) -> Vec<Vec<usize>> {
-        requests(entries).into_iter().map(|(positions, _)| positions).collect()
+        split_into_requests(entries).into_iter().map(|(positions, _)| positions).collect()
     }
 
     /// Rejects each request that contains the body `bad`.
-    fn picky(entries: &[&Entry<'_>]) -> Result<Receipts, Failure> {
+    fn reject_bad_body(entries: &[&Entry<'_>]) -> Result<Receipts, Failure> {
         Ok(match entries.iter().any(|entry| entry.message.body == "bad") {
             true => Err(Refusal::of(400, "<Code>BatchRequestTooLong</Code>")),
             false => Ok(entries.iter().map(|_| Ok(())).collect()),
@@ -136,10 +154,10 @@ mod tests {
     fn a_rejected_request_fails_only_the_message_that_caused_it() {
         let later = [entry("a", "{}"), entry("b", "{}"), entry("b", "bad"), Err(cancel("invalid")), entry("b", "{}")];
 
-        let outcomes = deliver(&later, picky).unwrap();
+        let outcomes = deliver(&later, reject_bad_body).unwrap();
 
         assert!(matches!(outcomes[..], [Ok(()), Ok(()), Err(Failure::Cancel(_)), Err(Failure::Cancel(_)), Ok(())]));
-        assert!(matches!(deliver(&later[1..], picky), Err(Failure::Cancel(_))), "the host splits it");
+        assert!(matches!(deliver(&later[1..], reject_bad_body), Err(Failure::Cancel(_))), "the host splits it");
     }
 
     #[test]
@@ -148,7 +166,7 @@ mod tests {
 
         let outcomes = deliver(&[entry("a", "{}"), entry("b", "{}"), entry("c", "{}")], |entries| {
             count += 1;
-            if count == 1 { picky(entries) } else { Err(retry("no answer", None)) }
+            if count == 1 { reject_bad_body(entries) } else { Err(retry("no response", None)) }
         });
 
         assert!(matches!(outcomes.unwrap()[..], [Ok(()), Err(Failure::Retry(_)), Err(Failure::Retry(_))]));

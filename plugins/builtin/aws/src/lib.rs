@@ -1,5 +1,6 @@
-//! Sends each message to a queue of Amazon SQS or a topic of Amazon SNS. The host signs the request. Only this file touches the host:
-//! `cargo test` tries the others on any machine.
+//! Sends each message to an Amazon SQS queue or an Amazon SNS topic. The host signs the request.
+//!
+//! Only this file calls the host, so `cargo test` runs the others on any machine.
 
 mod batch;
 mod number;
@@ -20,8 +21,8 @@ use crate::refusal::{Cause, Refusal};
 use crate::settings::Settings;
 use crate::target::{Service, Target};
 
-/// The rest of a message's key after AWS has throttled it. Milliseconds.
-const REST_MS: u64 = 1_000;
+/// How long a message's key is paused after AWS throttled the message.
+const KEY_PAUSE_MS: u64 = 1_000;
 
 outboxd_plugin::batch_handler!(deliver_all, single = deliver);
 
@@ -31,7 +32,7 @@ fn deliver(message: &Message) -> Result<(), Failure> {
     send(&entry, &settings)?.map_err(|refusal| {
         if refusal.cause == Cause::Throttling {
             report_throttled(None);
-            context::pause_key(REST_MS);
+            context::pause_key(KEY_PAUSE_MS);
         }
         batch::failure(&refusal)
     })
@@ -52,7 +53,7 @@ fn deliver_all(messages: &[Message]) -> Result<Outcomes, Failure> {
     })
 }
 
-/// Wrong settings are the operator's to correct, and no reason to lose a message.
+/// Reads the settings. If they are invalid, the message is retried, since an operator can fix them.
 fn settings() -> Result<Settings, Failure> {
     Settings::parse(outboxd_plugin::settings()?).map_err(|why| retry(why, None))
 }
@@ -70,6 +71,8 @@ fn entry<'a>(message: &'a Message, settings: &Settings, traceparent: Option<Stri
     Ok(Entry { target, message })
 }
 
+/// Sends one message. The outer error means that there was no response, and the inner one that AWS
+/// did not confirm the message.
 fn send(Entry { target, message }: &Entry<'_>, settings: &Settings) -> Result<Result<(), Refusal>, Failure> {
     let request = signed_post(target, settings);
     Ok(match target.service {
@@ -78,7 +81,7 @@ fn send(Entry { target, message }: &Entry<'_>, settings: &Settings) -> Result<Re
     })
 }
 
-/// The entries have the same target.
+/// Sends entries that all have the same target in one request.
 fn send_all(entries: &[&Entry<'_>], settings: &Settings) -> Result<Receipts, Failure> {
     let target = &entries[0].target;
     let messages: Vec<_> = entries.iter().map(|entry| &entry.message).collect();
@@ -89,6 +92,8 @@ fn send_all(entries: &[&Entry<'_>], settings: &Settings) -> Result<Receipts, Fai
     })
 }
 
+/// Starts a request whose `authorization` is a placeholder, which the host replaces with a SigV4
+/// signature.
 fn signed_post(target: &Target, settings: &Settings) -> http::Request {
     let fields =
         [&target.region, target.service.name(), &settings.access_key_id, &settings.secret_access_key].join(":");

@@ -17,8 +17,8 @@ pub fn check_number(value: &str) -> Result<(), String> {
     {
         return Ok(());
     }
-    let shown: String = value.chars().take(60).collect();
-    Err(format!("{shown:?} is not a number that AWS accepts, such as 12 or -0.5, with up to {DIGITS_MAX} digits"))
+    let excerpt: String = value.chars().take(60).collect();
+    Err(format!("{excerpt:?} is not a number that AWS accepts, such as 12 or -0.5, with up to {DIGITS_MAX} digits"))
 }
 
 #[cfg(test)]

@@ -1,4 +1,5 @@
-//! A message in the terms that SQS and SNS share, within their limits.
+//! Converts an outbox message to the body, attributes and IDs that both SQS and SNS use, and checks
+//! them against AWS's limits.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -11,13 +12,15 @@ use outboxd_placeholders::{CONTENT_TYPE_HEADER, Fields};
 use crate::number::check_number;
 use crate::settings::Settings;
 
-/// The most that any queue or topic takes, body and attributes together. A larger message is dead. Bytes.
+/// The largest message that any queue or topic accepts, counting body and attributes. A larger one
+/// is dead-lettered.
 const MESSAGE_BYTES_MAX: usize = 1 << 20;
 
-/// The most attributes that SQS takes. SNS takes more, and then fails to pass the message on to a queue.
+/// The most attributes that SQS accepts. SNS accepts more, but then fails to forward the message to
+/// a queue.
 const ATTRIBUTES_MAX: usize = 10;
 
-/// The longest id of a group; a longer key is hashed. Bytes.
+/// The longest `MessageGroupId`. A longer key is hashed.
 const GROUP_BYTES_MAX: usize = 128;
 
 const CHOOSE_HEADERS: &str = "set `headers = \"none\"` and choose attributes by \"attribute.NAME\" in [settings]";
@@ -28,14 +31,15 @@ pub struct Outgoing<'a> {
     pub attributes: BTreeMap<String, String>,
     /// The names of the attributes of type `Number`.
     numbers: Vec<String>,
-    /// The ids of group and deduplication that are sent, by the name of their parameter.
+    /// `MessageGroupId` and `MessageDeduplicationId`, where they apply, as parameter name and
+    /// value.
     pub ids: Vec<(&'static str, String)>,
     /// The size that AWS counts: the body and the attributes.
     pub bytes: usize,
 }
 
 impl<'a> Outgoing<'a> {
-    /// The error says why no attempt could send the message.
+    /// Fails if the message can never be sent, so that a retry would be pointless.
     pub fn new(
         message: &Fields<'_>,
         payload: &'a [u8],
@@ -98,12 +102,12 @@ fn attributes(
         }
         attributes.insert(name.clone(), value);
     }
-    let own = [
+    let built_in = [
         ("outboxd-id", message.id),
         ("outboxd-topic", message.topic),
         ("outboxd-key", message.key.unwrap_or_default()),
     ];
-    attributes.extend(own.map(|(name, value)| (name.into(), value.into())));
+    attributes.extend(built_in.map(|(name, value)| (name.into(), value.into())));
     // AWS refuses an empty value.
     attributes.retain(|_, value| !value.is_empty());
     for (name, value) in &attributes {
@@ -117,7 +121,8 @@ fn attributes(
     if count > ATTRIBUTES_MAX {
         return Err(format!("the message has {count} attributes, and AWS takes {ATTRIBUTES_MAX}; {CHOOSE_HEADERS}"));
     }
-    // A message must not die because traces are on.
+    // The trace context is added only if there is room, so that tracing never dead-letters a
+    // message.
     if count < ATTRIBUTES_MAX {
         attributes.extend(traceparent.map(|parent| ("traceparent".into(), parent)));
     }
@@ -136,7 +141,8 @@ pub fn check_attribute_name(name: &str) -> Result<(), String> {
     Ok(())
 }
 
-/// The key itself if AWS takes it, else its hash. Two keys with one hash would only share their order.
+/// Returns the key if it is a valid `MessageGroupId`, and its hash otherwise. A collision is
+/// harmless: the two keys would only be ordered together.
 fn group_id(key: String) -> String {
     let fits = (1..=GROUP_BYTES_MAX).contains(&key.len()) && key.bytes().all(|byte| byte.is_ascii_graphic());
     if fits { key } else { md5(&key) }
@@ -178,13 +184,13 @@ mod tests {
     }
 
     #[test]
-    fn a_standard_queue_gets_a_group_only_by_the_setting() {
+    fn a_standard_queue_gets_a_group_only_if_the_settings_name_one() {
         assert_eq!(sent(&ORDER, &[], false).unwrap().ids, []);
         assert_eq!(sent(&ORDER, &[("group", "{topic}")], false).unwrap().ids, [("MessageGroupId", "orders".into())]);
     }
 
     #[test]
-    fn the_trace_gives_way_to_headers_and_too_many_headers_can_be_left_out() {
+    fn traceparent_is_dropped_at_the_attribute_limit_and_headers_can_be_left_out() {
         let headers: Vec<_> = (0..9).map(|n| (format!("h{n}"), "v".into())).collect();
         let with = |count: usize, settings| sent(&Fields { headers: &headers[..count], ..ORDER }, settings, false);
 
@@ -209,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn a_header_cannot_pass_for_id_or_key_and_an_odd_name_is_refused() {
+    fn a_header_cannot_override_the_id_or_key_and_an_invalid_name_is_rejected() {
         let with =
             |headers| sent(&Fields { headers: &pairs(headers), ..ORDER }, &[], false).map(|sent| sent.attributes);
 

@@ -1,8 +1,8 @@
-//! An answer of AWS that is no receipt, and its meaning for the message.
+//! Parses an AWS response that does not confirm a message, and classifies its cause.
 
 use serde_json::Value;
 
-/// The most that a reason quotes. Characters.
+/// How many characters of the response a reason quotes.
 const EXCERPT_MAX: usize = 300;
 
 pub struct Refusal {
@@ -12,17 +12,19 @@ pub struct Refusal {
 
 #[derive(Debug, PartialEq, Eq)]
 pub enum Cause {
-    /// No further attempt would pass.
+    /// The message itself is invalid, so no retry would succeed.
     Message,
     /// A value is invalid, and the response does not tell whether it came from a message or from the settings.
     Parameter,
     Throttling,
-    /// Keys, rights, a missing queue, a fault of AWS: all may be mended while the message waits.
+    /// Credentials, privileges, a missing queue or a failure at AWS. All of these can be fixed
+    /// while the message waits.
     Other,
 }
 
 impl Refusal {
-    /// Reads an error in JSON or XML: a whole response, or one entry of a batch's.
+    /// Parses an error in JSON or XML. `body` is a whole response, or one entry of a batch
+    /// response.
     pub fn of(status: u16, body: &str) -> Refusal {
         let json: Value = serde_json::from_str(body).unwrap_or_default();
         let code = json["__type"].as_str().and_then(|name| name.rsplit('#').next());
@@ -36,7 +38,7 @@ impl Refusal {
 }
 
 fn cause(status: u16, code: &str, text: &str) -> Cause {
-    // One code serves for a message that is too large and for a wrong address.
+    // AWS uses the same code for a message that is too large and for a wrong address.
     let is_too_large = code.starts_with("InvalidParameter")
         && ["Message must be shorter", "Message too long"].iter().any(|words| text.contains(words));
     if status == 413 || is_too_large || code == "InvalidMessageContents" || code.contains("BatchRequestTooLong") {
@@ -60,7 +62,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_fault_of_the_message_ends_it() {
+    fn errors_are_classified_by_their_cause() {
         for (status, body, cause) in [
             (400, r#"{"__type": "com.amazonaws.sqs#InvalidMessageContents"}"#, Cause::Message),
             (

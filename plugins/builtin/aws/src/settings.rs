@@ -1,4 +1,4 @@
-//! The manifest's `[settings]`, as the plugin means them. README.md describes each.
+//! Parses and validates the manifest's `[settings]`. README.md describes each setting.
 
 use outboxd_placeholders::{Fields, Template};
 
@@ -11,6 +11,7 @@ const KNOWN: &str = "queue_url, topic_arn, region, endpoint, group, headers, att
 #[derive(Debug, Default)]
 pub struct Settings {
     service: Service,
+    /// The queue's URL or the topic's ARN.
     address: Template,
     endpoint: Option<String>,
     region: Option<String>,
@@ -19,7 +20,7 @@ pub struct Settings {
     pub attributes: Vec<(String, Template)>,
     /// The attributes of type `Number`.
     pub numbers: Vec<(String, Template)>,
-    /// The name of a secret, like the next two.
+    /// This field and the next two hold the names of secrets, not their values.
     pub access_key_id: String,
     pub secret_access_key: String,
     pub session_token: Option<String>,
@@ -59,12 +60,13 @@ impl Settings {
             return Err("[settings] of the manifest need either `queue_url` for SQS or `topic_arn` for SNS".into());
         };
         (settings.service, settings.address) = (*service, Template::setting(name, address)?);
-        // A mistake in the address itself must not pass for the fault of each message.
+        // Check the address now. Otherwise a mistake in it would dead-letter every message.
         settings.target_at(address).map_err(|why| format!("setting `{name}`: {why}"))?;
         Ok(settings)
     }
 
-    /// The queue or topic of a message. Its values are encoded as in a URL, so that none leaves its place in the address.
+    /// Returns the queue or topic for a message. Placeholder values are percent-encoded, so they
+    /// cannot change other parts of the address.
     pub fn target(&self, message: &Fields<'_>) -> Result<Target, String> {
         self.target_at(&self.address.url(message)?)
     }
@@ -114,8 +116,8 @@ pub mod tests {
     }
 
     #[test]
-    fn a_wrong_setting_is_named() {
-        for (entries, said) in [
+    fn an_invalid_setting_is_reported() {
+        for (entries, expected) in [
             (&[][..], "need either `queue_url`"),
             (&[TOPIC, ("queue_url", "http://localhost/1/q")], "need either `queue_url`"),
             (&[("queue_url", "orders")], "`queue_url`: \"orders\" is not a queue URL"),
@@ -132,12 +134,12 @@ pub mod tests {
         ] {
             let error = Settings::parse(pairs(entries)).unwrap_err();
 
-            assert!(error.contains(said), "{error}");
+            assert!(error.contains(expected), "{error}");
         }
     }
 
     #[test]
-    fn a_value_cannot_leave_its_place_in_an_address() {
+    fn a_placeholder_value_is_percent_encoded_in_an_address() {
         let message = Fields { id: "m-1", topic: "orders", key: Some("a:b/c"), headers: &[], outbox: || None };
 
         let target = Settings::parse(pairs(&[TOPIC])).unwrap().target(&message).unwrap();

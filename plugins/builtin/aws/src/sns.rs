@@ -1,4 +1,5 @@
-//! `Publish` and `PublishBatch` of SNS, which takes a form and answers XML.
+//! The SNS actions `Publish` and `PublishBatch`. A request is a URL-encoded form, and a response is
+//! XML.
 
 use outboxd_placeholders::percent_encoded;
 use outboxd_plugin::http::{Answer, Request};
@@ -13,7 +14,7 @@ pub fn request(post: Request, topic_arn: &str, message: &Outgoing<'_>) -> Reques
     form.into_body_of(post)
 }
 
-/// An entry's ID is its position.
+/// Builds a `PublishBatch` request. Each entry's ID is its position in `messages`.
 pub fn batch_request(post: Request, topic_arn: &str, messages: &[&Outgoing<'_>]) -> Request {
     let mut form = Form::new("PublishBatch", topic_arn);
     for (at, message) in messages.iter().enumerate() {
@@ -56,18 +57,19 @@ impl Form {
     }
 }
 
-/// A status of 200 is not enough: a receipt has an id.
-pub fn receipt(answer: &Answer) -> Result<(), Refusal> {
-    let text = answer.text();
-    if answer.status == 200 && has_id(&text) { Ok(()) } else { Err(Refusal::of(answer.status, &text)) }
+/// Checks the response to `Publish`. A status of 200 is not enough: it must contain a `MessageId`.
+pub fn receipt(response: &Answer) -> Result<(), Refusal> {
+    let text = response.text();
+    if response.status == 200 && has_id(&text) { Ok(()) } else { Err(Refusal::of(response.status, &text)) }
 }
 
-/// The response lists the entries in any order. One that it leaves out is retried.
-pub fn receipts(answer: &Answer, count: usize) -> Receipts {
-    let text = answer.text();
+/// Checks the response to `PublishBatch`, which lists the entries in any order. An entry that it
+/// leaves out is retried.
+pub fn receipts(response: &Answer, count: usize) -> Receipts {
+    let text = response.text();
     let (failed, successful) = (element(&text, "Failed"), element(&text, "Successful"));
-    if answer.status != 200 || failed.or(successful).is_none() {
-        return Err(Refusal::of(answer.status, &text));
+    if response.status != 200 || failed.or(successful).is_none() {
+        return Err(Refusal::of(response.status, &text));
     }
     let receipts = (0..count).map(|at| match (member(failed, at), member(successful, at)) {
         (Some(error), _) => Err(Refusal::of(200, error)),
@@ -96,9 +98,9 @@ mod tests {
         let body = "<PublishBatchResult><Failed>\
             <member><Code>Throttled</Code><Message>slow down</Message><Id>2</Id></member></Failed><Successful>\
             <member><MessageId>b</MessageId><Id>1</Id></member><member><Id>0</Id></member></Successful></PublishBatchResult>";
-        let answer = Answer { status: 200, headers: vec![], body: body.into() };
+        let response = Answer { status: 200, headers: vec![], body: body.into() };
 
-        let receipts = receipts(&answer, 4).ok().unwrap();
+        let receipts = receipts(&response, 4).ok().unwrap();
 
         let causes: Vec<_> = receipts.into_iter().map(|receipt| receipt.err().map(|refusal| refusal.cause)).collect();
         assert_eq!(causes, [Some(Cause::Other), None, Some(Cause::Throttling), Some(Cause::Other)]);

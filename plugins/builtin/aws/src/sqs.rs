@@ -1,4 +1,4 @@
-//! `SendMessage` and `SendMessageBatch` of SQS, which speaks JSON.
+//! The SQS actions `SendMessage` and `SendMessageBatch`. Requests and responses are JSON.
 
 use outboxd_plugin::http::{Answer, Request};
 use serde_json::{Value, json};
@@ -11,7 +11,7 @@ pub fn request(post: Request, queue_url: &str, message: &Outgoing<'_>) -> Reques
     action(post, "SendMessage", queue_url, parameters(message))
 }
 
-/// An entry's ID is its position.
+/// Builds a `SendMessageBatch` request. Each entry's ID is its position in `messages`.
 pub fn batch_request(post: Request, queue_url: &str, messages: &[&Outgoing<'_>]) -> Request {
     let entries = messages.iter().enumerate().map(|(at, message)| {
         let mut entry = parameters(message);
@@ -39,20 +39,22 @@ fn action(post: Request, name: &str, queue_url: &str, mut body: Value) -> Reques
         .body(body.to_string())
 }
 
-/// A status of 200 is not enough: a receipt has an id, and the checksum of the body that was `sent`.
-pub fn receipt(answer: &Answer, sent: &str) -> Result<(), Refusal> {
-    let receipt: Value = serde_json::from_slice(&answer.body).unwrap_or_default();
-    if answer.status != 200 || !receipt["MessageId"].is_string() {
-        return Err(Refusal::of(answer.status, &answer.text()));
+/// Checks the response to `SendMessage`. A status of 200 is not enough: it must contain a
+/// `MessageId`, and the checksum of the body that was `sent`.
+pub fn receipt(response: &Answer, sent: &str) -> Result<(), Refusal> {
+    let receipt: Value = serde_json::from_slice(&response.body).unwrap_or_default();
+    if response.status != 200 || !receipt["MessageId"].is_string() {
+        return Err(Refusal::of(response.status, &response.text()));
     }
     compare_checksum(&receipt, sent)
 }
 
-/// The response lists the entries in any order. One that it leaves out is retried.
-pub fn receipts(answer: &Answer, sent: &[&Outgoing<'_>]) -> Receipts {
-    let lists: Value = serde_json::from_slice(&answer.body).unwrap_or_default();
-    if answer.status != 200 || !(lists["Successful"].is_array() || lists["Failed"].is_array()) {
-        return Err(Refusal::of(answer.status, &answer.text()));
+/// Checks the response to `SendMessageBatch`, which lists the entries in any order. An entry that
+/// it leaves out is retried.
+pub fn receipts(response: &Answer, sent: &[&Outgoing<'_>]) -> Receipts {
+    let lists: Value = serde_json::from_slice(&response.body).unwrap_or_default();
+    if response.status != 200 || !(lists["Successful"].is_array() || lists["Failed"].is_array()) {
+        return Err(Refusal::of(response.status, &response.text()));
     }
     let receipts = sent.iter().enumerate().map(|(at, message)| {
         let id = at.to_string();
@@ -94,9 +96,9 @@ mod tests {
             ],
             "Failed": [{ "Id": "1", "Code": "InvalidMessageContents", "SenderFault": true }],
         });
-        let answer = Answer { status: 200, headers: vec![], body: body.to_string().into() };
+        let response = Answer { status: 200, headers: vec![], body: body.to_string().into() };
 
-        let receipts = receipts(&answer, &[&message; 4]).ok().unwrap();
+        let receipts = receipts(&response, &[&message; 4]).ok().unwrap();
 
         let causes: Vec<_> = receipts.into_iter().map(|receipt| receipt.err().map(|refusal| refusal.cause)).collect();
         assert_eq!(causes, [Some(Cause::Other), Some(Cause::Message), None, Some(Cause::Other)]);

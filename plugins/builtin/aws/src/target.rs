@@ -8,7 +8,7 @@ pub enum Service {
 }
 
 impl Service {
-    /// The name in signatures.
+    /// The service's name in a SigV4 signature.
     pub fn name(self) -> &'static str {
         match self {
             Service::Sqs => "sqs",
@@ -27,23 +27,24 @@ pub struct Target {
 }
 
 impl Target {
-    /// Reads an address. `endpoint` and `region` replace those that it implies.
+    /// Parses a queue URL or a topic ARN. `endpoint` and `region` override the ones that it
+    /// implies.
     pub fn new(
         service: Service,
         address: &str,
         endpoint: Option<&str>,
         region: Option<&str>,
     ) -> Result<Target, String> {
-        let (own_endpoint, own_region) = match service {
-            Service::Sqs => of_queue(address)?,
-            Service::Sns => of_topic(address)?,
+        let (implied_endpoint, implied_region) = match service {
+            Service::Sqs => parse_queue_url(address)?,
+            Service::Sns => parse_topic_arn(address)?,
         };
         let region =
-            region.or(own_region).ok_or_else(|| format!("{address:?} names no region; add the setting `region`"))?;
+            region.or(implied_region).ok_or_else(|| format!("{address:?} names no region; add the setting `region`"))?;
         if region.is_empty() || !region.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-') {
             return Err(format!("{region:?} is not a valid region; write it as in \"eu-west-1\""));
         }
-        let endpoint = endpoint.map_or(own_endpoint, str::to_owned);
+        let endpoint = endpoint.map_or(implied_endpoint, str::to_owned);
         Ok(Target { service, address: address.into(), endpoint, region: region.into() })
     }
 
@@ -52,7 +53,8 @@ impl Target {
     }
 }
 
-fn of_queue(url: &str) -> Result<(String, Option<&str>), String> {
+/// Returns the endpoint, and the region if the host name contains one.
+fn parse_queue_url(url: &str) -> Result<(String, Option<&str>), String> {
     let [scheme @ ("https:" | "http:"), "", host, _, ..] = url.split('/').collect::<Vec<_>>()[..] else {
         return Err(format!("{url:?} is not a queue URL; write https://sqs.REGION.amazonaws.com/ACCOUNT/NAME"));
     };
@@ -60,7 +62,8 @@ fn of_queue(url: &str) -> Result<(String, Option<&str>), String> {
     Ok((format!("{scheme}//{host}/"), region))
 }
 
-fn of_topic(arn: &str) -> Result<(String, Option<&str>), String> {
+/// Returns the endpoint and the region.
+fn parse_topic_arn(arn: &str) -> Result<(String, Option<&str>), String> {
     let ["arn", partition, "sns", region, _, _] = arn.split(':').collect::<Vec<_>>()[..] else {
         return Err(format!("{arn:?} is not a topic ARN; write arn:aws:sns:REGION:ACCOUNT:NAME"));
     };

@@ -1,4 +1,4 @@
-//! The media type of a CloudEvent's data.
+//! Decides whether a CloudEvent's data is JSON or bytes, and which media type it has.
 
 use serde::de::IgnoredAny;
 
@@ -6,19 +6,22 @@ use serde::de::IgnoredAny;
 #[derive(Debug, PartialEq, Eq)]
 pub enum Data {
     Json,
-    /// With its media type.
+    /// Any other data, with its media type.
     Bytes(String),
 }
 
 impl Data {
-    /// `declared` is the message's `content-type`. It decides for binary formats, whose bytes can be valid JSON by chance.
+    /// Classifies a payload that was not published as binary. `declared` is the message's
+    /// `content-type`. If it names a binary format, the payload counts as bytes even if it happens
+    /// to be valid JSON.
     pub fn of(payload: &[u8], declared: Option<&str>) -> Data {
         let declared = declared.unwrap_or_default();
-        let essence = declared.split(';').next().unwrap_or_default().trim().to_ascii_lowercase();
-        // Receivers would take a binary event of the type `application/cloudevents…` for a structured one.
+        let base_type = declared.split(';').next().unwrap_or_default().trim().to_ascii_lowercase();
+        // `application/cloudevents…` is ignored, or receivers would mistake an event in binary mode
+        // for one in structured mode.
         let is_specific =
-            !(essence.is_empty() || essence.ends_with("json") || essence.starts_with("application/cloudevents"));
-        if (!is_specific || essence.starts_with("text/")) && is_json(payload) {
+            !(base_type.is_empty() || base_type.ends_with("json") || base_type.starts_with("application/cloudevents"));
+        if (!is_specific || base_type.starts_with("text/")) && is_json(payload) {
             Data::Json
         } else {
             Data::Bytes(if is_specific { declared } else { "application/octet-stream" }.into())
@@ -39,7 +42,8 @@ impl Data {
     }
 }
 
-/// Skipping a value needs no recursion, so deep nesting cannot overflow the small stack. It does not check UTF-8.
+/// `IgnoredAny` parses without recursion, so deep nesting cannot overflow the small stack. It does
+/// not validate UTF-8, so that is checked first.
 fn is_json(payload: &[u8]) -> bool {
     str::from_utf8(payload).is_ok_and(|text| serde_json::from_str::<IgnoredAny>(text).is_ok())
 }

@@ -1,4 +1,8 @@
-//! A message as a CloudEvent 1.0, and its form in each protocol's binding. Redis has no binding, and gets Kafka's names.
+//! Converts a message to a CloudEvent 1.0, in the form that each protocol's binding prescribes.
+//!
+//! In *binary mode*, the event's attributes are headers and the payload is the body. In *structured
+//! mode*, the body is one JSON object with both. Redis has no binding, so it uses Kafka's header
+//! names.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -41,14 +45,16 @@ impl Event {
         self.attributes.into_iter().flat_map(move |(name, value)| match protocol {
             Protocol::Nats => vec![(format!("ce-{name}"), percent_encoded(&value, is_plain_in_nats))],
             _ if name == "datacontenttype" => vec![("content-type".into(), value)],
-            // The binding for AMQP 1.0, and Knative's for RabbitMQ, which the SDKs use.
+            // Both names are sent: that of the AMQP 1.0 binding, and that of Knative's RabbitMQ
+            // binding, which the CloudEvents SDKs use.
             Protocol::Amqp => vec![(format!("cloudEvents_{name}"), value.clone()), (format!("ce-{name}"), value)],
             Protocol::Kafka | Protocol::Redis => vec![(format!("ce_{name}"), value)],
         })
     }
 
-    /// The body of the structured mode. JSON is copied, so its numbers and its order stay as they are.
-    pub fn around(self, payload: &[u8]) -> Vec<u8> {
+    /// Returns the body for structured mode. A JSON payload is copied byte for byte, so its numbers
+    /// and the order of its members don't change.
+    pub fn structured_body(self, payload: &[u8]) -> Vec<u8> {
         let member = |(name, value): &(&str, String)| format!("\"{name}\":{},", json!(value));
         let members: String = self.attributes.iter().map(member).collect();
         match self.data {

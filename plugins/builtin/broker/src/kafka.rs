@@ -1,4 +1,5 @@
-//! The settings of a Kafka record. The host reads each from a reserved header, and encodes the record.
+//! The settings that only apply to Kafka records. The plugin passes each to the host in a reserved
+//! header, and the host encodes the record.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +12,9 @@ pub const NAMES: [&str; 6] =
 
 #[derive(Debug, Default)]
 pub struct KafkaSettings {
+    /// The settings that are the same for every message.
     fixed: BTreeMap<String, String>,
+    /// The settings that contain a placeholder.
     templates: Vec<(String, Template)>,
 }
 
@@ -50,11 +53,13 @@ impl KafkaSettings {
         self.fixed.get(converter).is_some_and(|value| value == "json")
     }
 
+    /// Returns the name of any Kafka setting that is set.
     pub fn first_name(&self) -> Option<&String> {
         self.fixed.keys().chain(self.templates.iter().map(|(name, _)| name)).next()
     }
 
-    /// A message that lacks a placeholder's value gets Kafka's default, as a null column does with Debezium.
+    /// Returns the reserved headers for a message. If the message lacks a placeholder's value, that
+    /// header is left out and Kafka's default applies, as with a null column in Debezium.
     pub fn headers(&self, message: &Fields<'_>) -> impl Iterator<Item = (String, String)> {
         let fixed = self.fixed.iter().map(|(name, value)| (name, value.clone()));
         let filled = self.templates.iter().filter_map(|(name, template)| Some((name, template.text(message).ok()?)));

@@ -1,5 +1,6 @@
-//! Sends each message to a broker of the relay, as it is or as a CloudEvent. Only this file touches the host: `cargo test` tries the
-//! others on any machine.
+//! Sends each message to one of the relay's brokers, unchanged or as a CloudEvent.
+//!
+//! Only this file calls the host, so `cargo test` runs the others on any machine.
 
 mod compact;
 mod data;
@@ -29,7 +30,14 @@ fn deliver_all(messages: &[Message]) -> Result<Outcomes, Failure> {
     let mut outcomes = Outcomes::with_capacity(messages.len());
     for message in messages {
         let prepared = outgoing(message, &settings, protocol, message.traceparent().map(Into::into)).map_err(cancel);
-        outcomes.push(prepared.map(|prepared| valid.push(Outgoing { id: Some(message.id.clone()), ..prepared })));
+        match prepared {
+            Ok(prepared) => {
+                valid.push(Outgoing { id: Some(message.id.clone()), ..prepared });
+                // The broker's result replaces this below.
+                outcomes.push(Ok(()));
+            }
+            Err(failure) => outcomes.push(Err(failure)),
+        }
     }
     if !valid.is_empty() {
         let mut sent = broker::send_all(&settings.broker, &valid).into_iter();
@@ -40,7 +48,8 @@ fn deliver_all(messages: &[Message]) -> Result<Outcomes, Failure> {
     Ok(outcomes)
 }
 
-/// Wrong settings are the operator's to correct, and no reason to lose a message.
+/// Reads the settings and the broker's protocol. If either is invalid, the message is retried,
+/// since an operator can fix it.
 fn configuration() -> Result<(Settings, Protocol), Failure> {
     let settings = Settings::parse(outboxd_plugin::settings()?).map_err(|why| retry(why, None))?;
     let name = &settings.broker;

@@ -1,4 +1,4 @@
-//! Makes the broker's message of the outbox's.
+//! Converts an outbox message to a broker message: its destination, key, headers and body.
 
 use outboxd_placeholders::{CONTENT_TYPE_HEADER, Fields, Template};
 use outboxd_plugin::Message;
@@ -22,26 +22,28 @@ pub fn outgoing(
     let fields = Fields { id, topic, key: key.as_deref(), headers, outbox: outboxd_plugin::outbox_name };
     let filled = |template: &Option<Template>| template.as_ref().map(|template| template.text(&fields)).transpose();
     let destination = filled(&settings.destination)?.unwrap_or_else(|| topic.clone());
-    // Only the setting turns the key off. A message's empty key is a key: Kafka gives it one partition.
+    // Only an empty `key` setting removes the key. A message's own empty key is still a key, which
+    // Kafka maps to one partition.
     let key = filled(&settings.key)?.map_or_else(|| key.clone(), |key| (!key.is_empty()).then_some(key));
 
     let mut headers = headers.clone();
     if let Some(content_type) = fields.content_type()? {
-        remove(&mut headers, CONTENT_TYPE_HEADER);
-        replace(&mut headers, [("content-type".into(), content_type.into())]);
+        remove_header(&mut headers, CONTENT_TYPE_HEADER);
+        set_headers(&mut headers, [("content-type".into(), content_type.into())]);
     }
-    // Only the manifest sets these: an expiration from a producer's header would let RabbitMQ drop the message.
+    // Only the manifest may set Kafka options and RabbitMQ properties, so a producer's headers with
+    // those names get a prefix. An expiration from a producer would let RabbitMQ drop the message.
     let is_reserved =
         |name: &str| name.starts_with(kafka::HEADER_PREFIX) || (protocol == Protocol::Amqp && is_property(name));
     headers.iter_mut().filter(|(name, _)| is_reserved(name)).for_each(|(name, _)| name.insert_str(0, "header-"));
     headers.extend(settings.kafka.headers(&fields));
-    replace(&mut headers, traceparent.map(|parent| ("traceparent".into(), parent)));
+    set_headers(&mut headers, traceparent.map(|parent| ("traceparent".into(), parent)));
     for (name, value) in settings.headers.iter().chain(&settings.properties) {
-        replace(&mut headers, [(name.clone(), value.text(&fields)?)]);
+        set_headers(&mut headers, [(name.clone(), value.text(&fields)?)]);
     }
 
     if protocol == Protocol::Redis {
-        // It would pass for the key of a message that has none.
+        // Redis stores the key in a field named `key`, so such a header would be mistaken for it.
         headers.iter_mut().filter(|(name, _)| name == "key").for_each(|(name, _)| *name = "header-key".into());
     }
 
@@ -57,33 +59,35 @@ pub fn outgoing(
     let body = match settings.format {
         Format::Raw => payload,
         Format::Binary => {
-            // Receivers tell the modes apart by this header, also on NATS, where the event does not set it.
-            remove(&mut headers, "content-type");
-            replace(&mut headers, event()?.headers(protocol));
+            // Receivers use this header to tell binary mode from structured mode. They do so on
+            // NATS too, where the event would not overwrite it.
+            remove_header(&mut headers, "content-type");
+            set_headers(&mut headers, event()?.headers(protocol));
             payload
         }
         Format::Structured => {
-            replace(&mut headers, [structured_header(protocol)]);
-            event()?.around(&payload)
+            set_headers(&mut headers, [structured_header(protocol)]);
+            event()?.structured_body(&payload)
         }
     };
     Ok(Outgoing { destination, key, id: None, headers, body: (!is_tombstone).then_some(body) })
 }
 
-/// SQL's null in an adopted table arrives as an empty payload. In a format such as Protobuf, that is a valid message.
+/// Returns whether the payload stands for null. SQL's null in an adopted table arrives as an empty
+/// payload, but in a format such as Protobuf an empty payload is a valid message.
 fn is_null(payload: &[u8], content_type: Option<&str>) -> bool {
     payload.trim_ascii() == b"null" || (payload.is_empty() && Data::of(b"null", content_type) == Data::Json)
 }
 
-/// Adds headers, each in place of those of its name.
-fn replace(headers: &mut Vec<(String, String)>, new: impl IntoIterator<Item = (String, String)>) {
+/// Adds headers, and removes existing ones with the same names.
+fn set_headers(headers: &mut Vec<(String, String)>, new: impl IntoIterator<Item = (String, String)>) {
     for header in new {
-        remove(headers, &header.0);
+        remove_header(headers, &header.0);
         headers.push(header);
     }
 }
 
-fn remove(headers: &mut Vec<(String, String)>, name: &str) {
+fn remove_header(headers: &mut Vec<(String, String)>, name: &str) {
     headers.retain(|(known, _)| !known.eq_ignore_ascii_case(name));
 }
 
@@ -116,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn a_message_goes_as_it_is_by_default() {
+    fn a_message_is_sent_unchanged_by_default() {
         let sent = sent(&order(), &[], Protocol::Kafka);
 
         assert_eq!((sent.destination, sent.key), (order().topic, order().key));
@@ -147,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn a_value_that_the_message_lacks_is_named() {
+    fn a_missing_placeholder_value_is_reported() {
         let settings = with_a_broker(&[("destination", "orders.{header.region}")]).unwrap();
 
         let error = outgoing(&order(), &settings, Protocol::Nats, None).unwrap_err();

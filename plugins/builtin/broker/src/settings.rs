@@ -1,4 +1,4 @@
-//! The manifest's `[settings]`, as the plugin means them.
+//! Parses and validates the manifest's `[settings]`.
 
 use outboxd_placeholders::Template;
 use outboxd_plugin::broker::Protocol;
@@ -21,18 +21,19 @@ pub enum Format {
     Structured,
 }
 
-/// The broker, and the way to make its message.
+/// Which broker to send to, and how to build its messages.
 #[derive(Debug, Default)]
 pub struct Settings {
-    /// `broker`: a name of `[brokers]`. Required.
+    /// `broker`: a name from `[brokers]` in outboxd.toml. Required.
     pub broker: String,
     /// `destination`. Default: the message's topic.
     pub destination: Option<Template>,
-    /// `key`; an empty one sends none. Default: the message's key, if it has one.
+    /// `key`. If it is empty, no key is sent. Default: the message's key, if it has one.
     pub key: Option<Template>,
-    /// `header.NAME`: one more header. Its name keeps its letter case, which brokers distinguish.
+    /// `header.NAME`: an extra header. Its name keeps its letter case, which brokers distinguish.
     pub headers: Vec<(String, Template)>,
-    /// `property.NAME`: one of RabbitMQ's message properties, by the header that carries it.
+    /// `property.NAME`: RabbitMQ's message properties, each under the name of the header that
+    /// carries it.
     pub properties: Vec<(String, Template)>,
     pub format: Format,
     /// `source` of a CloudEvent. Default: `/outboxd`.
@@ -49,8 +50,8 @@ pub struct Settings {
 }
 
 impl Settings {
-    /// Reads the entries of `wasi:config/store`. A key without effect is an error: a misspelled `destination` must not send messages
-    /// elsewhere in silence.
+    /// Parses the entries of `wasi:config/store`. An unknown key is an error, so that a misspelled
+    /// `destination` doesn't silently send messages elsewhere.
     pub fn parse(entries: impl IntoIterator<Item = (String, String)>) -> Result<Settings, String> {
         let mut settings = Settings::default();
         for (name, value) in entries {
@@ -82,6 +83,7 @@ impl Settings {
         Ok(settings)
     }
 
+    /// Rejects settings that belong to another protocol than the broker's.
     pub fn check_protocol(&self, protocol: Protocol) -> Result<(), String> {
         if let Some(name) = self.kafka.first_name().filter(|_| protocol != Protocol::Kafka) {
             return Err(format!("setting `{name}` is for Kafka; for broker {:?}, leave it out", self.broker));
@@ -150,9 +152,9 @@ pub mod tests {
     }
 
     #[test]
-    fn mistakes_are_named() {
+    fn invalid_settings_are_reported() {
         assert!(Settings::parse([]).unwrap_err().contains("`broker` is missing"));
-        for (entries, words) in [
+        for (entries, expected) in [
             (&[("destinaton", "orders")][..], "unknown setting \"destinaton\""),
             (&[("header.", "a")], "unknown setting \"header.\""),
             (&[("destination", "")], "`destination` is empty"),
@@ -174,7 +176,7 @@ pub mod tests {
         ] {
             let error = with_a_broker(entries).unwrap_err();
 
-            assert!(error.contains(words), "{error}");
+            assert!(error.contains(expected), "{error}");
         }
     }
 }

@@ -1,4 +1,5 @@
-//! Logs each message, for a first look at what the relay would send. The host adds topic, id and attempt to the line.
+//! Logs each message, so that you can see what the relay would send. The host adds the topic, ID
+//! and attempt to the line.
 
 mod line;
 

@@ -1,23 +1,27 @@
-//! The text of a log line, by plain Rust, which `cargo test` tries on any machine.
+//! Formats a message as one log line. It doesn't call the host, so `cargo test` runs it on any
+//! machine.
 
 use outboxd_plugin::CONTENT_TYPE_HEADER;
 
-/// The payload is cut at this length, so that key and headers fit on the same line of the host's log. Bytes.
+/// The payload is truncated to this length, so that the key and headers fit on the same log line.
 const PAYLOAD_BYTES_MAX: usize = 3 << 10;
-/// The host logs no more of a call, and a line of megabytes would end it as a trap. Bytes.
+/// The host logs at most this much per call, and a line of megabytes would end the call with a
+/// trap.
 const LINE_BYTES_MAX: usize = 64 << 10;
 
-/// The payload as it is, or with escapes if it is binary, then the key and the headers, if there are any.
+/// Returns the payload, followed by the key and the headers if there are any. A binary payload is
+/// escaped.
 pub fn line(key: Option<&str>, headers: &[(String, String)], payload: &[u8]) -> String {
     let is_binary = headers.iter().any(|(name, _)| name == CONTENT_TYPE_HEADER);
     // An escape such as `\xff` has four characters.
-    let shown = &payload[..payload.len().min(if is_binary { PAYLOAD_BYTES_MAX / 4 } else { PAYLOAD_BYTES_MAX })];
-    let mut line = match is_binary {
-        true => format!("b\"{}\"", shown.escape_ascii()),
-        // JSON has line breaks only between its parts, where a space means the same.
-        false => String::from_utf8_lossy(shown).replace(['\n', '\r'], " "),
+    let excerpt = &payload[..payload.len().min(if is_binary { PAYLOAD_BYTES_MAX / 4 } else { PAYLOAD_BYTES_MAX })];
+    let mut line = if is_binary {
+        format!("b\"{}\"", excerpt.escape_ascii())
+    } else {
+        // JSON has line breaks only between its tokens, where a space means the same.
+        String::from_utf8_lossy(excerpt).replace(['\n', '\r'], " ")
     };
-    if payload.len() > shown.len() {
+    if payload.len() > excerpt.len() {
         line += &format!("… ({} bytes)", payload.len());
     }
     if let Some(key) = key {
@@ -43,14 +47,14 @@ mod tests {
     }
 
     #[test]
-    fn huge_headers_are_cut() {
+    fn huge_headers_are_truncated() {
         let headers = [("a".to_owned(), "é".repeat(2 << 20))];
 
         assert!(line(None, &headers, b"{}").len() <= LINE_BYTES_MAX);
     }
 
     #[test]
-    fn a_long_payload_is_cut_and_its_length_is_told() {
+    fn a_long_payload_is_truncated_and_its_length_is_logged() {
         let long = line(Some("7"), &[], "é".repeat(100_000).as_bytes());
 
         assert!(long.ends_with("é… (200000 bytes) key=\"7\""), "{}", &long[3000..]);

@@ -1,4 +1,7 @@
-//! Adds each message to a stream of Redis, once.
+//! Adds each message to a Redis stream, without duplicates.
+//!
+//! With the setting `broker`, it sends through the relay's connection. With `address`, it connects
+//! by itself (see `direct.rs`).
 
 mod cluster;
 mod direct;
@@ -9,18 +12,18 @@ use outboxd_plugin::{Failure, Message, optional_setting, retry, setting};
 
 outboxd_plugin::raw_handler!(deliver);
 
-/// Settings of a connection of the plugin's own. Beside `broker` they would have no effect.
+/// The settings that only apply with `address`. With `broker`, they would have no effect.
 const DIRECT_ONLY: [&str; 4] = ["length", "remember_seconds", "user", "password"];
 
 fn deliver(message: &Message) -> Result<(), Failure> {
     let stream = optional_setting("stream").unwrap_or_else(|| message.topic.clone());
     match optional_setting("address") {
         Some(addresses) => direct::deliver(message, stream, &addresses),
-        None => through_the_relay(message, stream, &setting("broker")?),
+        None => deliver_through_broker(message, stream, &setting("broker")?),
     }
 }
 
-fn through_the_relay(message: &Message, stream: String, broker: &str) -> Result<(), Failure> {
+fn deliver_through_broker(message: &Message, stream: String, broker: &str) -> Result<(), Failure> {
     if let Some(name) = DIRECT_ONLY.into_iter().find(|name| optional_setting(name).is_some()) {
         return Err(retry(
             format!("setting `{name}` has no effect with `broker`: use [brokers] of outboxd.toml"),
@@ -33,7 +36,8 @@ fn through_the_relay(message: &Message, stream: String, broker: &str) -> Result<
             None,
         ));
     }
-    // The key travels among the fields, so that an entry has the same order of fields both ways.
+    // The key is passed as a field, so that an entry's fields have the same order as with
+    // `address`.
     let entry = Outgoing {
         destination: stream,
         key: None,

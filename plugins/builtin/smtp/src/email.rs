@@ -37,8 +37,9 @@ pub fn outgoing(message: &Message, settings: &Settings) -> Result<Outgoing, Stri
     })
 }
 
-/// Takes the fields that the settings leave open. Settings that name the recipients or the content name all of it, so
-/// a payload that happens to have a field `bcc` or `html` adds nothing.
+/// Fills in the email's remaining fields from the payload. If the settings have `to`, they define
+/// all recipients, and if they have `text` or `html`, all content. So a payload that happens to
+/// have a field `bcc` or `html` adds nothing.
 fn add_from_payload(fields: &mut BTreeMap<&str, Box<RawValue>>, payload: &[u8]) -> Result<(), String> {
     let (has_recipients, has_content) =
         (fields.contains_key("to"), fields.contains_key("text") || fields.contains_key("html"));
@@ -64,7 +65,9 @@ fn is_spelling_of(given: &str, name: &str) -> bool {
     given.replace(['_', '-'], "").eq_ignore_ascii_case(&name.replace('_', ""))
 }
 
-/// Lists the fields of a payload that is the email itself, and that neither an email has nor a setting uses.
+/// Lists the payload's fields that are not email fields and that no setting uses, for a warning.
+/// Returns none if the settings have `to`, `text` or `html`: the payload is then an ordinary event,
+/// not an email.
 pub fn ignored_fields(message: &Message, settings: &[(String, String)]) -> Vec<String> {
     const FIELDS: [&str; 8] = ["to", "cc", "bcc", "reply_to", "subject", "text", "html", "attachments"];
     let is_event = settings.iter().any(|(name, _)| ["to", "text", "html"].contains(&name.as_str()));
@@ -106,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn the_payload_fills_only_what_the_settings_leave_open() {
+    fn the_payload_fills_only_fields_that_the_settings_do_not_define() {
         let payload = r#"{"to": "a@a.test", "bcc": "b@a.test", "subject": "S", "html": "H", "from": "x@a.test"}"#;
 
         let open = email(&[("bcc", "")], payload).unwrap();
@@ -128,8 +131,8 @@ mod tests {
     }
 
     #[test]
-    fn mistakes_are_named() {
-        for (name, value, words) in [
+    fn invalid_settings_and_payloads_are_reported() {
+        for (name, value, expected) in [
             ("too", "a@a.test", "unknown setting \"too\""),
             ("to", "Doe, J <j@a.test>", "must look like"),
             ("subject", "{order}", "{payload.FIELD}"),
@@ -140,7 +143,7 @@ mod tests {
         ] {
             let error = email(&[(name, value)], r#"{"order": null, "list": ["a@a.test", "b@a.test"]}"#).unwrap_err();
 
-            assert!(error.contains(words), "{error}");
+            assert!(error.contains(expected), "{error}");
         }
     }
 }

@@ -17,7 +17,8 @@ fn deliver(message: &Message) -> Result<(), Failure> {
     let ignored = email::ignored_fields(message, &entries);
     let settings = Settings::parse(entries).map_err(|why| retry(why, None))?;
     let name = &settings.broker;
-    // The contract has no protocol for SMTP.
+    // The plugin interface has no `Protocol` for SMTP, so a broker that has one is not an SMTP
+    // server.
     if broker::protocol_of(name).is_some() {
         let advice = format!(r#"give it an smtp:// URL; in a test case, add "brokers": {{{name:?}: "smtp"}}"#);
         return Err(retry(format!("broker {name:?} is not an SMTP server: {advice}"), None));

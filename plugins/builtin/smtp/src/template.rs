@@ -1,4 +1,5 @@
-//! Settings with placeholders. In addition to the shared ones, `{payload.PATH}` inserts a value of the JSON payload.
+//! Settings with placeholders. Besides those of `outboxd_placeholders`, such as `{topic}`,
+//! `{payload.PATH}` inserts a value from the JSON payload.
 
 use std::collections::BTreeMap;
 
@@ -77,10 +78,10 @@ pub fn value_at<'a>(message: &'a Message, path: &str) -> Option<&'a RawValue> {
 fn scalar(message: &Message, path: &str) -> Result<String, String> {
     let value =
         value_at(message, path).ok_or_else(|| format!("the payload has no {path:?}, which the settings require"))?;
-    let wrong = || format!("{path:?} in the payload must be a string, a number or a boolean");
+    let not_scalar = || format!("{path:?} in the payload must be a string, a number or a boolean");
     match value.get() {
-        json if json.starts_with('"') => serde_json::from_str(json).map_err(|_| wrong()),
-        json if json.starts_with(['{', '[']) => Err(wrong()),
+        json if json.starts_with('"') => serde_json::from_str(json).map_err(|_| not_scalar()),
+        json if json.starts_with(['{', '[']) => Err(not_scalar()),
         json => Ok(json.into()),
     }
 }

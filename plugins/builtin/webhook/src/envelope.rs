@@ -4,7 +4,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use outboxd_placeholders::time::rfc3339;
 
-/// `content_type` is that of a binary payload, which JSON can hold only in base64.
+/// Wraps a payload. `content_type` is set only for a binary payload, which is embedded in base64.
 pub fn envelope(event_type: &str, created_at_ms: u64, payload: &[u8], content_type: Option<&str>) -> Vec<u8> {
     let start = format!(r#"{{"type":{},"timestamp":"{}","data":"#, quoted(event_type), rfc3339(created_at_ms));
     let binary = content_type
@@ -12,6 +12,7 @@ pub fn envelope(event_type: &str, created_at_ms: u64, payload: &[u8], content_ty
     [start.as_bytes(), binary.as_ref().map_or(payload, String::as_bytes), b"}"].concat()
 }
 
+/// Encodes a string as JSON.
 fn quoted(text: &str) -> String {
     let mut json = String::from('"');
     for char in text.chars() {

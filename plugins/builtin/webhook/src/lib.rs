@@ -1,11 +1,12 @@
-//! POSTs each message's payload to a URL, signed as [Standard Webhooks](https://www.standardwebhooks.com) asks.
+//! POSTs each message's payload to a URL, signed as [Standard
+//! Webhooks](https://www.standardwebhooks.com) specifies.
 //!
-//! Answers, signatures and settings are read by plain Rust, which `cargo test` tries on any machine. Only [`plugin`] touches the
-//! host, and is compiled for WebAssembly alone.
+//! Only [`plugin`] calls the host, and it is compiled only for WebAssembly. `cargo test` runs the
+//! other modules on any machine.
 
-pub mod answer;
 pub mod envelope;
 #[cfg(target_family = "wasm")]
 pub mod plugin;
+pub mod response;
 pub mod settings;
 pub mod signature;

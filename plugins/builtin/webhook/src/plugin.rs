@@ -1,12 +1,13 @@
-//! The glue: settings in, one request out, the verdict handed to the host.
+//! The plugin's handler: reads the settings, signs and sends one request, and returns its outcome
+//! to the host.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use outboxd_lean as _;
 use outboxd_placeholders::Fields;
 
-use crate::answer::{Answer, Verdict, verdict};
 use crate::envelope::envelope;
+use crate::response::{Response, Verdict, verdict};
 use crate::settings::{Format, Settings};
 use crate::signature::{Signatures, signed_content};
 
@@ -19,8 +20,8 @@ use outboxd::plugin::messages::Retry;
 use outboxd::plugin::secrets::{SignError, ed25519, hmac_sha256};
 use wasi::config::store;
 
-/// How long the other messages of a key rest when the target asked for patience without a `Retry-After`. Milliseconds.
-const REST_MS: u64 = 5_000;
+/// How long a key is paused if the target throttles without sending `Retry-After`.
+const KEY_PAUSE_MS: u64 = 5_000;
 
 struct Webhook;
 
@@ -28,9 +29,9 @@ export!(Webhook);
 
 impl Guest for Webhook {
     fn handle(mut message: Message) -> Result<(), Failure> {
-        let entries = store::get_all().map_err(|error| later(format!("settings cannot be read: {error:?}")))?;
-        // Wrong settings are the operator's to correct, and no reason to lose a message.
-        let settings = Settings::parse(entries).map_err(later)?;
+        let entries = store::get_all().map_err(|error| retry(format!("settings cannot be read: {error:?}")))?;
+        // If the settings are invalid, the message is retried, since an operator can fix them.
+        let settings = Settings::parse(entries).map_err(retry)?;
         let now = SystemTime::now();
         let timestamp = now.duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs()).to_string();
 
@@ -49,24 +50,24 @@ impl Guest for Webhook {
             body: message.payload,
             timeout_ms: Some(settings.timeout_ms(context::deadline_ms())),
         };
-        let response = send(&request).map_err(|error| later(no_response(error)))?;
+        let response = send(&request).map_err(|error| retry(no_response(error)))?;
         if settings.accepted.contains(&response.status) {
             return Ok(());
         }
 
-        let answer = Answer { status: response.status, headers: &response.headers, body: &response.body };
-        let told = |reason: String| match signatures.hint(answer.status) {
+        let response = Response { status: response.status, headers: &response.headers, body: &response.body };
+        let with_hint = |reason: String| match signatures.hint(response.status) {
             Some(hint) => format!("{reason} ({hint})"),
             None => reason,
         };
-        match verdict(&answer, settings.on_4xx, now) {
+        match verdict(&response, settings.on_4xx, now) {
             Verdict::Delivered => Ok(()),
-            Verdict::Retry { reason, after_ms } => Err(Failure::Retry(Retry { reason: told(reason), after_ms })),
+            Verdict::Retry { reason, after_ms } => Err(Failure::Retry(Retry { reason: with_hint(reason), after_ms })),
             Verdict::Throttled { reason, after_ms } => {
-                context::pause_key(after_ms.unwrap_or(REST_MS));
+                context::pause_key(after_ms.unwrap_or(KEY_PAUSE_MS));
                 Err(Failure::Retry(Retry { reason, after_ms }))
             }
-            Verdict::Cancel(reason) => Err(Failure::Cancel(told(reason))),
+            Verdict::Cancel(reason) => Err(Failure::Cancel(with_hint(reason))),
         }
     }
 }
@@ -114,20 +115,22 @@ fn signatures(message: &Message, settings: &Settings, timestamp: &str) -> Result
     }
     let content = signed_content(&message.id, timestamp, &message.payload);
     for secret in &settings.secrets {
-        // The secret itself says of which kind it is: a private key is written `whsk_…`.
+        // The plugin can't read the secret, so it tries HMAC first. The host refuses that for an
+        // Ed25519 private key, which starts with `whsk_`.
         let signed = match hmac_sha256(secret, &content) {
             Err(SignError::WrongKind) => ed25519(secret, &content).map(|signature| signatures.add_ed25519(&signature)),
             mac => mac.map(|mac| {
+                // With this prefix on the secret's name, the host decodes the key from base64.
                 let decoded = hmac_sha256(&["whsec_", secret].concat(), &content).ok();
                 signatures.add_hmac(secret, &mac, decoded.as_deref());
             }),
         };
-        signed.map_err(|error| later(not_signed(secret, error)))?;
+        signed.map_err(|error| retry(not_signed(secret, error)))?;
     }
     Ok(signatures)
 }
 
-fn later(reason: String) -> Failure {
+fn retry(reason: String) -> Failure {
     Failure::Retry(Retry { reason, after_ms: None })
 }
 

@@ -1,14 +1,14 @@
-//! The manifest's `[settings]`, as the plugin means them.
+//! Parses and validates the manifest's `[settings]`.
 
 use outboxd_placeholders::Template;
 
-/// The fate of a message after a 4xx that does not ask for patience itself.
+/// What happens to a message after a 4xx response, other than 410 and those that ask to slow down.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum On4xx {
-    /// Try again: receivers answer 401, 403 and 404 while they are deployed, and people mend them while messages wait.
+    /// Retry it. Receivers return 401, 403 and 404 during a deploy, or until someone fixes them.
     #[default]
     Retry,
-    /// The message is dead: the target will not take it next time either.
+    /// Dead-letter it, because the target would reject it again.
     Cancel,
 }
 
@@ -21,7 +21,7 @@ pub enum Format {
     Standard,
 }
 
-/// The target, the keys and the time to answer.
+/// Where to send a message, and how to build and sign the request.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Settings {
     /// `url`: the target. Required.
@@ -34,20 +34,20 @@ pub struct Settings {
     pub event_type: Option<Template>,
     /// `accept`: the statuses that count as delivered, in addition to 2xx.
     pub accepted: Vec<u16>,
-    /// `secret`: the names, in the manifest's grants, of the keys to sign with, parted by spaces: one, or the new and the
-    /// old while keys are rotated. Without it the request is not signed.
+    /// `secret`: the names of the granted secrets to sign with, separated by spaces. There is
+    /// usually one, and two while a key is rotated. Without any, the request is not signed.
     pub secrets: Vec<String>,
     /// `on_4xx`: `retry` (default) or `cancel`.
     pub on_4xx: On4xx,
-    /// `timeout_ms`: for the whole exchange. Default: see [`Settings::timeout_ms`].
+    /// `timeout_ms`: for the request and its response. Default: see [`Settings::timeout_ms`].
     pub timeout_ms: Option<u64>,
-    /// `header.NAME`: one more header. `{{secret:NAME}}` in a value is filled in by the host.
+    /// `header.NAME`: an extra header. The host fills in `{{secret:NAME}}` in its value.
     pub headers: Vec<(String, Template)>,
 }
 
 impl Settings {
-    /// Reads the entries of `wasi:config/store`. A key that means nothing is an error: a misspelled `secret` must not
-    /// turn signing off in silence.
+    /// Parses the entries of `wasi:config/store`. An unknown key is an error, so that a misspelled
+    /// `secret` doesn't silently turn signing off.
     pub fn parse(entries: impl IntoIterator<Item = (String, String)>) -> Result<Settings, String> {
         let mut settings = Settings::default();
         for (key, value) in entries {
@@ -84,8 +84,9 @@ impl Settings {
         self.method.unwrap_or("POST")
     }
 
-    /// The target's time to answer, if the call ends in `deadline_ms`. By default that less a second, in which the plugin says that no
-    /// answer came; two thirds of a deadline below three seconds.
+    /// Returns the request's timeout, for a call that must end within `deadline_ms`. The default is
+    /// one second less, which leaves the plugin time to report the timeout. For a deadline below
+    /// three seconds, it is two thirds of the deadline.
     pub fn timeout_ms(&self, deadline_ms: u64) -> u64 {
         self.timeout_ms.unwrap_or(deadline_ms.saturating_sub(1_000).max(deadline_ms * 2 / 3))
     }
@@ -115,10 +116,10 @@ fn statuses(value: &str) -> Result<Vec<u16>, String> {
 
 fn secrets(value: &str) -> Result<Vec<String>, String> {
     let names: Vec<String> = value.split_whitespace().map(str::to_owned).collect();
-    match names.is_empty() {
-        true => Err("setting `secret` names no secret; leave it out to send unsigned".into()),
-        false => Ok(names),
+    if names.is_empty() {
+        return Err("setting `secret` names no secret; leave it out to send unsigned".into());
     }
+    Ok(names)
 }
 
 fn on_4xx(value: &str) -> Result<On4xx, String> {
@@ -192,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn a_target_has_the_deadline_but_for_a_second_unless_the_settings_say_less() {
+    fn the_timeout_defaults_to_a_second_less_than_the_deadline() {
         let url = ("url", "https://a.example/x");
         let by_default = parse(&[url]).unwrap();
 
@@ -204,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn mistakes_are_named() {
+    fn invalid_settings_are_reported() {
         let url = ("url", "https://a.example/x");
 
         assert!(parse(&[]).unwrap_err().contains("`url` is missing"));

@@ -1,26 +1,28 @@
-//! Signatures: the text that is signed, and their form.
+//! Standard Webhooks signatures: the content that is signed, and the `webhook-signature` header.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 
-/// The bytes that a signature covers: id, second of sending and body. A receiver can so notice a changed body, and
-/// refuse an old request that somebody sends again. Dots part the three, since an id, a UUID, has none.
+/// Returns the bytes that a signature covers: `id.timestamp.body`. They let a receiver detect a
+/// changed body, and reject a replay of an old request. The dots are unambiguous, because the ID is
+/// a UUID and contains none.
 pub fn signed_content(id: &str, timestamp: &str, body: &[u8]) -> Vec<u8> {
     [id.as_bytes(), timestamp.as_bytes(), body].join(&b'.')
 }
 
-/// The signatures of one request, of which a receiver takes whichever fits its key.
+/// The signatures of one request. A receiver accepts it if any of them matches its key.
 #[derive(Default)]
 pub struct Signatures {
     /// The value of `webhook-signature`.
     header: String,
-    /// The secrets that can be read in two ways.
+    /// The names of the secrets that are valid both as text and as base64.
     ambiguous: Vec<String>,
 }
 
 impl Signatures {
-    /// Adds a secret's HMAC-SHA-256, and the one that it makes decoded from base64. They differ for a key without `whsec_`: your own
-    /// receiver may read it as text, and the libraries of Standard Webhooks read it as base64.
+    /// Adds a secret's HMAC-SHA-256, `mac`. `decoded` is the HMAC with the key decoded from base64,
+    /// and is added too if it differs. That happens for a key without `whsec_`: your own receiver
+    /// may read it as text, but the Standard Webhooks libraries read it as base64.
     pub fn add_hmac(&mut self, secret: &str, mac: &[u8], decoded: Option<&[u8]>) {
         self.add("v1,", mac);
         if let Some(decoded) = decoded.filter(|decoded| *decoded != mac) {
@@ -43,7 +45,8 @@ impl Signatures {
         (!self.header.is_empty()).then(|| self.header.clone())
     }
 
-    /// Advice for a refusal of the signatures by a receiver that reads only one.
+    /// Returns advice if `status` may mean that the receiver checked only one of an ambiguous
+    /// secret's two signatures.
     pub fn hint(&self, status: u16) -> Option<String> {
         let secret = self.ambiguous.first().filter(|_| matches!(status, 400 | 401 | 403))?;
         Some(format!(
@@ -61,7 +64,7 @@ mod tests {
 
     /// The example that Standard Webhooks' own libraries are tested with.
     #[test]
-    fn the_signature_is_the_one_of_the_standard_example() {
+    fn the_signature_matches_the_standards_example() {
         let key = STANDARD.decode("MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw").unwrap();
         let content = signed_content("msg_p5jXN8AQM9LWM0D4loKWxJek", "1614265330", br#"{"test": 2432232314}"#);
 
@@ -73,7 +76,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_that_can_be_read_in_two_ways_has_two_signatures_and_a_refusal_says_so() {
+    fn an_ambiguous_key_gets_two_signatures_and_a_hint() {
         let mut signatures = Signatures::default();
         signatures.add_hmac("PREFIXED", b"a", Some(b"a"));
         signatures.add_hmac("TEXT", b"b", None);

@@ -1,5 +1,8 @@
-// `process.env`: the plugin's settings, and the placeholders of its secrets. The host is asked at the first use. Also finds
-// the traces of missing values in requests.
+// Implements `process.env`, which has the plugin's settings and placeholders for its secrets. They are loaded at first use.
+//
+// It also detects two common mistakes:
+// - An *early read* is a read at the top level during a build, when there are no settings yet.
+// - An *artifact* is text such as "undefined" or "[object Object]" in a request, which suggests a missing or unconverted value.
 import type { Message } from 'outboxd';
 import type { PackedHeaders, Pairs } from '../host.ts';
 import { host, state, warn } from '../host.ts';
@@ -10,14 +13,14 @@ import { readable } from './failures.ts';
 type Variables = Record<string | symbol, string | undefined>;
 
 const TOO_EARLY = 'was read at the top level, which runs during the build: read it inside handle, or use secret(name)';
-/** Stands for a copy of all variables. */
+/** The name that is recorded when code lists or copies all variables. */
 const ALL = '';
 
-const BLANKS = ['undefined', '[object Object]', '[object Promise]'];
-/** In a body, the others may be meant. */
-const HEAD_BLANKS = [...BLANKS, '[object%20', 'Bearer null', '${', '$%7B'];
+const ARTIFACTS = ['undefined', '[object Object]', '[object Promise]'];
+/** URLs and headers are searched for more, since a body may contain these on purpose. */
+const HEAD_ARTIFACTS = [...ARTIFACTS, '[object%20', 'Bearer null', '${', '$%7B'];
 
-/** What a build has read in vain, with the error in case a relay has it. */
+/** The early reads by name, each with the text to report if the variable turns out to exist. */
 const earlyReads = new Map<string, { text: string; isOwn: boolean }>();
 export let hasEarlyReads = false;
 
@@ -34,7 +37,7 @@ export function createEnvironment(): Variables {
       if (typeof name === 'string' && !(name in variables)) noteEarlyRead(name);
     } else if (!isLoaded) {
       isLoaded = true;
-      // What the top level has assigned stays.
+      // Keep the values that the top level has assigned.
       for (const pair of host.settings()) variables[pair[0]] ??= pair[1];
       for (const secret of secretNames()) variables[secret] ??= host.placeholder(secret);
     }
@@ -69,7 +72,10 @@ function noteEarlyRead(name: string): void {
   hasEarlyReads = true;
 }
 
-/** Reports a variable that the snapshot has taken for missing. A library may have been given its value in another way. */
+/**
+ * Reports variables that were missing during the build and exist now. For a library it only warns, since that may have been given
+ * the value in another way.
+ */
 export function checkEarlyReads(): void {
   earlyReads.forEach(({ text, isOwn }, name) => {
     if (name === ALL) warn(text);
@@ -83,35 +89,35 @@ export function earlyReadsHint(): string {
   return last ? `\n(${last.text})` : '';
 }
 
-/** Warns if a request contains what a missing value, an object or a template in the wrong quotes turns into. */
-export function checkForBlanks(url: string, headers: Pairs | PackedHeaders, body: Uint8Array | string): void {
-  const inBody = typeof body === 'string' ? blankIn(body, BLANKS) : undefined;
-  if (!inBody && !blankIn(`${url} ${headers}`, HEAD_BLANKS)) return;
+/** Warns if a request contains an artifact, unless the message itself contains the same text. */
+export function checkForArtifacts(url: string, headers: Pairs | PackedHeaders, body: Uint8Array | string): void {
+  const inBody = typeof body === 'string' ? artifactIn(body, ARTIFACTS) : undefined;
+  if (!inBody && !artifactIn(`${url} ${headers}`, HEAD_ARTIFACTS)) return;
   const pairs = typeof headers === 'string' ? host.unpackHeaders(headers) : headers;
   const head: Pairs = [['URL', url], ...pairs.map(([name, value]): [string, string] => [`header "${name}"`, value])];
-  const found = [...head.map(([part, text]) => [part, blankIn(text, HEAD_BLANKS)] as const), ['body', inBody] as const];
-  for (const [part, blank] of found) {
+  const found = [...head.map(([part, text]) => [part, artifactIn(text, HEAD_ARTIFACTS)] as const), ['body', inBody] as const];
+  for (const [part, artifact] of found) {
     // A library may report its platform as "undefined".
-    if (!blank || !(/URL|auth|key|token/i.test(part) || isCalledByOwnCode())) continue;
-    if (state.messages.some((message) => textOf(message).includes(blank))) continue;
-    warn(withPlace(`a request's ${part} contains "${blank}": ${adviceFor(blank)}`));
+    if (!artifact || !(/URL|auth|key|token/i.test(part) || isCalledByOwnCode())) continue;
+    if (state.messages.some((message) => textOf(message).includes(artifact))) continue;
+    warn(withPlace(`a request's ${part} contains "${artifact}": ${adviceFor(artifact)}`));
     return;
   }
 }
 
-/** The handler may have replaced the payload. */
+/** Returns a message's key, headers and payload as text. The handler may have replaced the payload with any value. */
 function textOf({ key = '', headers, payload }: Message): string {
   return `${key} ${headers} ${payload instanceof Uint8Array ? decode(payload) : readable(payload)}`;
 }
 
-function blankIn(text: string, blanks: string[]): string | undefined {
-  for (let at = 0; at < blanks.length; at += 1) if (text.includes(blanks[at] as string)) return blanks[at];
+function artifactIn(text: string, artifacts: string[]): string | undefined {
+  for (let at = 0; at < artifacts.length; at += 1) if (text.includes(artifacts[at] as string)) return artifacts[at];
   return undefined;
 }
 
-function adviceFor(blank: string): string {
-  if (blank.startsWith('$')) return 'write the template in backticks';
-  if (blank.startsWith('[')) return 'use one field of the object, and await it if it is a promise';
+function adviceFor(artifact: string): string {
+  if (artifact.startsWith('$')) return 'write the template in backticks';
+  if (artifact.startsWith('[')) return 'use one field of the object, and await it if it is a promise';
   const names = [...(state.missingVariables ?? [])].slice(-3).join(', ');
   if (names) return `process.env lacks ${names}; add it to [settings] or [grants.secrets]`;
   return 'check the name of the field, or get the value from setting(name) or secret(name)';

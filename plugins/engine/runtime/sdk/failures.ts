@@ -1,8 +1,8 @@
-// The two ways to fail, how to recognize them in what a handler threw or returned, and their delays.
+// The failures `retry` and `cancel`: creates them, recognizes them in what a handler threw or returned, and parses their delays.
 import { warn } from '../host.ts';
 import { withPlace } from '../places.ts';
 
-/** A failure as the contract takes it. */
+/** A failure in the form that the host takes, as in wit/v1/plugin.wit. */
 export type ContractFailure = { tag: 'cancel'; val: string } | { tag: 'retry'; val: { reason: string; afterMs?: number } };
 
 /** Tells the host that the message was not delivered. */
@@ -26,7 +26,7 @@ const DELAY_PART =
   /(\d+(?:\.\d+)?) ?(?:(ms|milliseconds?)|(s|secs?|seconds?)|(m|mins?|minutes?)|(h|hours?)|(d|days?))(?![a-z]) ?/g;
 /** The units of DELAY_PART, in its order. */
 const UNITS_MS = [1, 1000, 60_000, 3_600_000, 86_400_000];
-/** Half an hour, one or two hours, and a day. */
+/** Delays that were probably meant as seconds: half an hour, one or two hours, and a day. */
 const USUAL_SECONDS = [1800, 3600, 7200, 86_400];
 
 export function cancel(reason: unknown): Failure {
@@ -59,14 +59,14 @@ export function tagOf(error: unknown): unknown {
 export function failureOf(value: unknown, depth = 0): ContractFailure | undefined {
   if (value === undefined || depth > CAUSES_MAX) return undefined;
   const { tag, val, cause } = fieldsOf(value);
-  // The contract's own form counts too, without the class.
+  // A plain object in the form of `ContractFailure` counts too.
   if (tag === 'cancel') return cancelled(val);
   if (tag === 'retry') return retried(fieldsOf(val)['reason'], fieldsOf(val)['afterMs']);
   if (!(value instanceof Error)) return undefined;
   if (tagOf(value) !== undefined) return failureOf(tagOf(value) === 'refused' ? notSent(value) : noResponse(value));
-  const behind = failureOf(cause, depth + 1);
-  if (behind?.tag === 'retry') return retried(value, behind.val.afterMs);
-  return behind && cancelled(value);
+  const wrapped = failureOf(cause, depth + 1);
+  if (wrapped?.tag === 'retry') return retried(value, wrapped.val.afterMs);
+  return wrapped && cancelled(value);
 }
 
 function cancelled(reason: unknown): ContractFailure {
@@ -77,7 +77,10 @@ function retried(reason: unknown, afterMs: unknown): ContractFailure {
   return { tag: 'retry', val: { reason: textOf(reason), afterMs: delayOf(afterMs) } };
 }
 
-/** Converts a handler's delay, which is a number of milliseconds or a string such as `1h 30m`. Returns nothing for other values. */
+/**
+ * Converts a handler's delay, which is a number of milliseconds or a string such as `1h 30m`. Returns nothing for other values.
+ * `unit` is `named` if the option's name states the unit, as `delayMs` does. A small number then causes no warning.
+ */
 export function millisecondsOf(delay: unknown, unit: 'bare' | 'named' = 'bare'): number | undefined {
   if (typeof delay === 'string') {
     let ms = 0;

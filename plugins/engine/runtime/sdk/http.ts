@@ -13,12 +13,12 @@ import { exchange, expectCheck, headerOf, retryAfterMs } from './requests.ts';
 const OPTIONS = ['contentType', 'idempotencyKey', 'method', 'retries', 'timeoutMs'];
 const USUAL_HEADER = /^(authorization|content-type|idempotency-key)$/i;
 
-/** What the responses of `fetch`, node:http and axios have. */
-const ANSWER = Object.create(Object.prototype, {
+/** The prototype of a response. Members that users know from `fetch`, node:http and axios either work or explain the fix. */
+const RESPONSE = Object.create(Object.prototype, {
   ok: computed(({ status }) => status >= 200 && status < 300),
   statusCode: computed(({ status }) => status),
-  json: computed((answer) => () => {
-    const { text } = answer;
+  json: computed((response) => () => {
+    const { text } = response;
     try {
       return JSON.parse(text);
     } catch (error) {
@@ -28,15 +28,16 @@ const ANSWER = Object.create(Object.prototype, {
   body: computed(rejectBody),
   data: computed(rejectBody),
 });
-for (const name of Object.getOwnPropertyNames(ANSWER)) {
-  Object.defineProperty(ANSWER, name, {
+// A handler can still assign to these names.
+for (const name of Object.getOwnPropertyNames(RESPONSE)) {
+  Object.defineProperty(RESPONSE, name, {
     set(this: object, value: unknown): void {
       Object.defineProperty(this, name, { value, writable: true, enumerable: true, configurable: true });
     },
   });
 }
 
-function computed(read: (answer: Answer) => unknown): PropertyDescriptor {
+function computed(read: (response: Answer) => unknown): PropertyDescriptor {
   return {
     configurable: true,
     get(this: Answer): unknown {
@@ -105,23 +106,23 @@ function headersOf(headers: Headers | undefined): Pairs {
 }
 
 function send(method: string, url: string | URL, headers: Pairs, body: string | Uint8Array): HttpResponse {
-  let response: Exchanged;
+  let exchanged: Exchanged;
   try {
-    response = exchange(method, String(url), headers, body);
+    exchanged = exchange(method, String(url), headers, body);
   } catch (error) {
     throw noResponse(error);
   }
-  let status = response[0];
-  const pairs = host.unpackHeaders(response[1]);
-  const answer = { __proto__: ANSWER, status, headers: pairs, text: decode(response[2]), retryAfterMs: retryAfterMs(pairs) };
+  let status = exchanged[0];
+  const pairs = host.unpackHeaders(exchanged[1]);
+  const response = { __proto__: RESPONSE, status, headers: pairs, text: decode(exchanged[2]), retryAfterMs: retryAfterMs(pairs) };
   Object.setPrototypeOf(pairs, HEADERS);
   state.hasAnswer = true;
-  const whyUnreadable = response[3];
+  const whyUnreadable = exchanged[3];
   if (status >= 300) {
-    expectCheck(answer, status, String(url));
-    Object.defineProperty(answer, 'status', {
+    expectCheck(response, status, String(url));
+    Object.defineProperty(response, 'status', {
       get(): number {
-        state.unchecked?.delete(answer);
+        state.unchecked?.delete(response);
         return status;
       },
       set(value: number): void {
@@ -130,11 +131,11 @@ function send(method: string, url: string | URL, headers: Pairs, body: string | 
     });
   } else if (whyUnreadable !== undefined) {
     // Only for a success, since the start of an error's text still explains its status.
-    Object.defineProperty(answer, 'text', {
+    Object.defineProperty(response, 'text', {
       get(): never {
         throw retry(whyUnreadable);
       },
     });
   }
-  return answer as unknown as HttpResponse;
+  return response as unknown as HttpResponse;
 }

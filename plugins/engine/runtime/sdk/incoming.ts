@@ -1,4 +1,7 @@
-// The message that a handler receives. What other queues' messages offer either works on it, or throws and names the fix.
+// Prepares the message that a handler receives.
+//
+// Users try properties that they know from other queues, such as `message.body`. Prototypes on the message, its payload and its
+// headers make such a property work, or throw an error that says what to write instead.
 import type { Message } from 'outboxd';
 import type { Pairs } from '../host.ts';
 import { warn } from '../host.ts';
@@ -8,6 +11,7 @@ import { cancel } from './failures.ts';
 import { CONTENT_TYPE_HEADER, JSON_TYPE } from './messages.ts';
 import { headerOf } from './requests.ts';
 
+/** Properties that a message lacks, and what to use instead. Reading one throws. */
 const ADVICE: [RegExp, string][] = [
   [/^(body|Body|content|data|json|text|value)$/, 'use jsonOf(message)'],
   [/^(attempts|attemptsMade|retries|retryCount)$/, 'use message.attempt'],
@@ -23,8 +27,11 @@ const HINTS: [RegExp, string][] = [
   [/^(config|env|secrets|settings)$/, 'use setting(name) or secret(name)'],
 ];
 
-/** Returns a prototype that extends `base`, and asks `missing` for other properties. Its copies spare known ones the proxy. */
-function extended<T>(base: object, missing: (self: T, name: string) => unknown): object {
+/**
+ * Returns a prototype that extends `base`, and calls `missing` for any unknown property. It has copies of the known properties,
+ * so reading those bypasses the proxy.
+ */
+function withFallback<T>(base: object, missing: (self: T, name: string) => unknown): object {
   const fallback = new Proxy(Object.create(base), {
     get: (_, name, self) => (typeof name === 'symbol' || name in base ? Reflect.get(base, name, self) : missing(self, name)),
   });
@@ -32,6 +39,7 @@ function extended<T>(base: object, missing: (self: T, name: string) => unknown):
   return Object.create(fallback, { ...inherited, ...Object.getOwnPropertyDescriptors(base) });
 }
 
+/** Returns advice if `name` is a field of the JSON payload. */
 function adviceForField(payload: Uint8Array, name: string): string | undefined {
   try {
     const text = decode(payload);
@@ -43,7 +51,7 @@ function adviceForField(payload: Uint8Array, name: string): string | undefined {
   }
 }
 
-const MESSAGE = extended(Object.prototype, (message: Message, name) => {
+const MESSAGE = withFallback(Object.prototype, (message: Message, name) => {
   if (name === 'payload') return;
   const advice = adviceForField(message.payload, name) ?? ADVICE.find(([names]) => names.test(name))?.[1];
   if (advice && isCalledByOwnCode()) throw new TypeError(`a message has no "${name}": ${advice}`);
@@ -51,13 +59,13 @@ const MESSAGE = extended(Object.prototype, (message: Message, name) => {
   if (hint && isCalledByOwnCode()) warn(withPlace(`a message has no "${name}": ${hint}`));
 });
 
-const PAYLOAD = extended(Uint8Array.prototype, (payload: Uint8Array, name) => {
+const PAYLOAD = withFallback(Uint8Array.prototype, (payload: Uint8Array, name) => {
   const advice = adviceForField(payload, name);
   if (advice && isCalledByOwnCode()) throw new TypeError(`message.payload is bytes: ${advice}`);
 });
 
 Object.defineProperties(PAYLOAD, {
-  // As a Buffer's, so that JSON.parse accepts the payload.
+  // Decodes the bytes as a Buffer does, so that JSON.parse accepts the payload.
   toString: {
     value(this: Uint8Array, encoding = 'utf8'): string {
       if (/^utf-?8$/i.test(encoding)) return decode(this);
@@ -66,13 +74,13 @@ Object.defineProperties(PAYLOAD, {
   },
   toJSON: {
     value(this: Uint8Array): unknown {
-      return parsed(this);
+      return parsePayload(this);
     },
   },
 });
 
 /** Pairs that can also be read as `headers.name` and `headers.get(name)`. */
-export const HEADERS = extended(Array.prototype, (pairs: Pairs, name) => {
+export const HEADERS = withFallback(Array.prototype, (pairs: Pairs, name) => {
   if (name !== 'get' && name !== 'has') return headerOf(pairs, name.toLowerCase());
   // A library would take an array with `get` for the class Headers.
   if (!isCalledByOwnCode()) return undefined;
@@ -82,6 +90,7 @@ export const HEADERS = extended(Array.prototype, (pairs: Pairs, name) => {
 
 const { setPrototypeOf } = Object;
 
+/** Adds `contentType` and the prototypes above to a message from the host. */
 export function completeMessage(message: Message): void {
   const contentType = message.headers.length > 0 ? headerOf(message.headers, CONTENT_TYPE_HEADER) : undefined;
   message.contentType = contentType ?? JSON_TYPE;
@@ -94,10 +103,10 @@ export function jsonOf(message: Message): unknown {
   // A cancel would dead-letter every message for the handler's mistake.
   if (typeof message?.payload !== 'object')
     throw new TypeError('jsonOf takes the message: write jsonOf(message), or response.json()');
-  return parsed(message.payload);
+  return parsePayload(message.payload);
 }
 
-function parsed(payload: Uint8Array): unknown {
+function parsePayload(payload: Uint8Array): unknown {
   try {
     const text = decode(payload);
     const value: unknown = JSON.parse(text);
@@ -108,7 +117,10 @@ function parsed(payload: Uint8Array): unknown {
   }
 }
 
-/** Warns when an integer that a number can't hold is read. A handler may need only other fields, and forward the payload. */
+/**
+ * Adds a warning to each integer that parsing may have rounded. It is logged only when that field is read, since a handler may
+ * need only other fields and forward the payload.
+ */
 function watchRounded(value: unknown): void {
   const objects = [value];
   for (const object of objects) {

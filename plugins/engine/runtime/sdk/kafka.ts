@@ -1,4 +1,4 @@
-// The options of a Kafka record. The contract's record cannot grow, so they travel as reserved headers.
+// The options of a Kafka record. The released WIT record can't get new fields, so they are passed as reserved headers.
 import type { KafkaOptions } from 'outboxd';
 import type { Pairs } from '../host.ts';
 import { host } from '../host.ts';
@@ -6,7 +6,7 @@ import { retry } from './failures.ts';
 
 const isSchema = (value: unknown) => typeof value === 'string';
 
-/** The header of each option, the values that it takes, and their check. */
+/** For each option: its header, a description of the valid values, and a check for them. */
 const OPTIONS: Record<string, [string, string, (value: unknown) => boolean]> = {
   partition: ['partition', 'a whole number from 0', (value) => Number.isSafeInteger(value) && Number(value) >= 0],
   timestampMs: ['timestamp-ms', 'a whole number above 0', (value) => Number.isSafeInteger(value) && Number(value) > 0],
@@ -16,7 +16,7 @@ const OPTIONS: Record<string, [string, string, (value: unknown) => boolean]> = {
   valueSchema: ['value-schema', 'JSON text', isSchema],
 };
 
-/** `known` lists the other options, for the error about an unknown one. */
+/** Converts the options to headers. `known` lists the caller's other options, for the error about an unknown one. */
 export function kafkaHeaders(options: KafkaOptions, known: string): Pairs {
   const headers: Pairs = [];
   for (const [name, value] of Object.entries(options)) {
@@ -32,7 +32,7 @@ export function kafkaHeaders(options: KafkaOptions, known: string): Pairs {
   return headers;
 }
 
-/** The contract's key is a string. UTF-8 passes as it is, which suits every broker. */
+/** The host takes a key as a string. Valid UTF-8 is passed as it is, which suits every broker. Other bytes are passed in hex. */
 export function withBinaryKey(key: Uint8Array, options: KafkaOptions): KafkaOptions & { key: string } {
   try {
     return { ...options, key: host.decodeUtf8(key, true) };

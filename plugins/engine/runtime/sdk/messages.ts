@@ -1,4 +1,4 @@
-// Messages for brokers and for the outbox, and checkpoints.
+// The SDK's functions that send to brokers, publish follow-ups and save checkpoints, and the conversion of their arguments.
 import type { BrokerMessage, PublishOptions, SendOptions } from 'outboxd';
 import type { HostOutgoing, Pairs } from '../host.ts';
 import { host, requireMessage, warn } from '../host.ts';
@@ -100,14 +100,14 @@ export function saved<T>(name?: unknown): T | undefined {
   }
 }
 
-/** A misspelled `delayMs` or `key` must not be dropped silently. */
+/** Throws if `rest` has any option left, so that a misspelled `delayMs` or `key` is not dropped silently. */
 export function rejectUnknown(options: unknown, rest: object, known: string): void {
   if (typeof options !== 'object') throw new TypeError(`the options must be an object: { ${known} }`);
   const [name] = Object.keys(rest);
   if (name !== undefined) throw new TypeError(`unknown option "${name}"; known: ${known}`);
 }
 
-/** The native function's error would not name the value. */
+/** Checks the types here, because the native function's error would not say which value is wrong. */
 function requireStrings(values: Record<string, unknown>): void {
   for (const [name, value] of Object.entries(values)) {
     if (typeof value !== 'string') throw new TypeError(`the ${name} is ${value}: give a string`);
@@ -150,7 +150,7 @@ export function stringify(what: string, value: unknown): string | undefined {
   });
 }
 
-/** A long text is not worth the replacer, since most nulls are meant. */
+/** JSON turns NaN into null. A long text is not worth the slow check, since most nulls are intended. */
 function mayHideNaN(json: string): boolean {
   return json.length < 1024 && json.includes('null');
 }
@@ -173,7 +173,7 @@ function textOf(what: string, value: unknown, advice = ''): string | undefined {
   );
 }
 
-/** Leaves out headers without a value. */
+/** Converts headers to pairs, and leaves out those without a value. */
 export function pairsOf(headers: Record<string, string> | Pairs = {}): Pairs {
   if (typeof headers !== 'object' || headers === null || headers instanceof Uint8Array)
     throw new TypeError('the headers must be an object: check the order of the arguments');

@@ -27,6 +27,7 @@ export function declareModules(): void {
   declare('outboxd:engine', { digest: host.digest, requireHashable, requireKey });
 }
 
+/** Wraps a function that signs, to record that a request's body may now contain a signature. */
 function signing(native: Functions[string]): Functions[string] {
   return (...values) => {
     state.hasSecrets = true;
@@ -34,6 +35,7 @@ function signing(native: Functions[string]): Functions[string] {
   };
 }
 
+/** Wraps each function so that `guard` runs first, and can throw if the call is not allowed yet. */
 function guarded(functions: Functions, guard: (what: string) => unknown): Functions {
   const entries = Object.entries(functions).map(([name, native]) => [
     name,

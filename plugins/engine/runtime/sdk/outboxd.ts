@@ -11,7 +11,7 @@ import { publish, save, saved, sendAllToBroker as sendAll, sendToBroker } from '
 import { idempotencyKey } from './requests.ts';
 import { readSecret, secret, signJwt } from './secrets.ts';
 
-/** Followed by a setting's name, it is a key that wit/README.md reserves. */
+/** The prefix of the reserved keys that return a setting's type. See wit/README.md. */
 const SETTING_TYPE = 'outboxd:setting-type:';
 
 /** Keeps a failure that the handler has to pass on, so that outcomes.ts can tell whether it did. */
@@ -32,7 +32,7 @@ function retry(reason: unknown, delay?: Delay): Failure {
   return tracked(failures.retry(`${failures.textOf(reason)} (${advice})`));
 }
 
-/** An HTTP status is a reason. */
+/** Returns whether a delay seems to have been passed as the reason. A number that could be an HTTP status doesn't count. */
 function resemblesDelay(reason: unknown): boolean {
   if (typeof reason === 'number') return reason < 100 || reason > 599;
   if (typeof reason === 'string') return reason.length < 20 && failures.millisecondsOf(reason) !== undefined;
@@ -88,7 +88,7 @@ function outboxName(): string | undefined {
   return host.outbox();
 }
 
-/** A handler may replace `console.info` with a function that calls `log`. */
+/** The original function. A handler may replace `console.info` with one that calls `log`, which would recurse. */
 const { info } = console;
 
 function log(text: unknown, ...values: unknown[]): void {

@@ -1,12 +1,12 @@
-// HTTP requests through the host, and their idempotency keys.
+// What `fetch` and the SDK's requests share: sending through the host, recording failures for outcomes.ts, and idempotency keys.
 import type { Message } from 'outboxd';
 import type { Exchanged, PackedHeaders, Pairs } from '../host.ts';
 import { host, requireMessage, state } from '../host.ts';
 import { concat, encode, uuidOf } from '../web/bytes.ts';
-import { checkForBlanks } from './environment.ts';
+import { checkForArtifacts } from './environment.ts';
 
-/** Statuses below 500 that never mean that a request is done. Others may, as a 409 for a duplicate does. */
-const NEVER_DONE = [301, 307, 308, 401, 403, 408, 429];
+/** The statuses below 500 that always mean failure. Others may mean that the work is done, as a 409 for a duplicate does. */
+const FAILURE_STATUSES = [301, 307, 308, 401, 403, 408, 429];
 
 export interface Outgoing {
   method: string;
@@ -20,42 +20,42 @@ export interface Outgoing {
 /** Sends one request with the default headers, and waits for it. A header that the handler sets replaces the default. */
 export function exchange(method: string, url: string, headers: Pairs, body: Uint8Array | string): Exchanged {
   requireMessage('sending a request');
-  checkForBlanks(url, headers, body);
+  checkForArtifacts(url, headers, body);
   const noteEnd = noteStart(method, url);
   const response = host.exchange(method, url, headers, typeof body === 'string' ? body.toWellFormed() : body);
   noteEnd(response[0]);
   return response;
 }
 
-/** The same without waiting. Returns the request's ID. */
+/** Like `exchange`, without waiting. Returns the request's ID. */
 export function start({ method, url, headers, body, key }: Outgoing, timeoutMs: number | undefined): number {
   requireMessage('sending a request');
-  checkForBlanks(url, headers, body);
+  checkForArtifacts(url, headers, body);
   return host.startRequest(method, url, headers, typeof body === 'string' ? body.toWellFormed() : body, timeoutMs, key);
 }
 
 /**
- * Notes a request, or without arguments a send or a follow-up, so that outcomes.ts can tell whether the handler has got past its
- * failures. Returns the function to call if it gets a response or a confirmation.
+ * Records the start of a request, or without arguments of a broker send or a follow-up. It counts as failed until the returned
+ * function is called with its status. From this, outcomes.ts tells whether the handler recovered from its failures.
  */
 export function noteStart(method = 'POST', url = ''): (status?: number) => void {
   const earlierFailures = state.failures?.length ?? 0;
-  state.setback = { url };
+  state.failedRequest = { url };
   return (status = 200) => {
-    state.setback = status >= 500 || (status >= 300 && NEVER_DONE.includes(status)) ? { url, status } : undefined;
-    if (state.setback) return;
+    state.failedRequest = status >= 500 || (status >= 300 && FAILURE_STATUSES.includes(status)) ? { url, status } : undefined;
+    if (state.failedRequest) return;
     state.hasWritten ||= method !== 'GET' && method !== 'HEAD';
     state.failuresHandled = Math.max(state.failuresHandled, earlierFailures);
   };
 }
 
-/** Notes an error response until its status is read. */
+/** Records an error response as unchecked, until the handler reads its status. */
 export function expectCheck(response: object, status: number, url: string): void {
   state.unchecked ??= new Map();
   state.unchecked.set(response, resultText(status, url));
 }
 
-/** Only the host is named, since the rest of a URL may be confidential. */
+/** Describes a request's result for a warning. It names only the host, since the rest of a URL may be confidential. */
 export function resultText(status: number | undefined, url: string): string {
   if (!url) return 'a failed send to a broker';
   const target = host.parseUrl(url, undefined)?.host;
@@ -84,7 +84,7 @@ export function traced(headers: Pairs): Pairs {
   return !parent || headerOf(headers, 'traceparent') !== undefined ? headers : [...headers, ['traceparent', parent]];
 }
 
-/** Returns the first header with a lowercase name. */
+/** Returns the value of the first header with this name, which must be in lower case. */
 export function headerOf(headers: Pairs, name: string): string | undefined {
   for (let at = 0; at < headers.length; at += 1) {
     const pair = headers[at] as [string, string];
@@ -102,6 +102,6 @@ export function retryAfterMs(headers: Pairs): number | undefined {
   if (!value) return undefined;
   if (/^\d+$/.test(value)) return value.length < 7 ? Number(value) * 1000 : undefined;
   const delay = Date.parse(value) - (Date.parse(headerOf(headers, 'date') ?? '') || Date.now());
-  // A shorter delay would be taken for seconds.
+  // `retry` would warn that a delay below 1000 looks like seconds.
   return delay > 0 ? Math.max(delay, 1000) : undefined;
 }

@@ -25,7 +25,7 @@ export function signJwt(claims: object, options: JwtOptions): string {
   return [...parts, base64(host.sign(`${secret}`, `${algorithm}`, encode(parts.join('.'))))].join('.');
 }
 
-/** A signature made with a placeholder would look valid, and the receiver would reject it. */
+/** Throws if a key is a secret's placeholder. A signature made with it would look valid, and the receiver would reject it. */
 export function requireKey(key: Uint8Array): void {
   if (host.findPlaceholder(decode(key)) === undefined) return;
   throw new TypeError(
@@ -33,7 +33,9 @@ export function requireKey(key: Uint8Array): void {
   );
 }
 
-/** Some APIs take a plain hash of the key and the request as the signature. */
+/**
+ * Throws if data to be hashed contains a secret's placeholder. Some APIs use a plain hash of key and request as the signature.
+ */
 export function requireHashable(data: Uint8Array): void {
   if (host.hasMarker(data))
     throw new TypeError("the hashed text contains a secret's placeholder, not the secret: use readSecret(name)");

@@ -2,7 +2,7 @@
 import { now, startTimer } from '../event_loop.ts';
 import { Event, EventTarget } from './events.ts';
 
-/** `fetch` passes a signal's timeout to the host, which then still returns a status that has arrived without its body. */
+/** When a signal times out. `fetch` passes this to the host, which can then still return a status whose body is late. */
 interface Deadline {
   dueMs: number;
   expire(): void;
@@ -10,6 +10,7 @@ interface Deadline {
 
 export const deadlines = new WeakMap<object, Deadline>();
 
+/** Aborts a signal. The class assigns it, so that it can reach private fields without being a public method. */
 let abort: (signal: AbortSignal, reason: unknown) => void;
 
 export class AbortSignal extends EventTarget {

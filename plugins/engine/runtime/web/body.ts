@@ -14,6 +14,7 @@ export type Content = Uint8Array | (() => Promise<Uint8Array>) | null;
 export const TEXT_TYPE = 'text/plain;charset=UTF-8';
 const FORM_TYPE = 'application/x-www-form-urlencoded';
 
+// The class assigns these three functions, so that they can reach its private fields without being public methods.
 /** Marks a body as used and returns its content. */
 export let take: (body: Body) => Content;
 /** Returns a body's content and leaves it unused. */

@@ -4,7 +4,7 @@ import type { Level } from '../host.ts';
 import { host } from '../host.ts';
 import { causesOf } from '../sdk/failures.ts';
 
-const to =
+const logAt =
   (level: Level) =>
   (...values: unknown[]): void =>
     host.log(level, '', formatted(values));
@@ -14,19 +14,19 @@ const counts = new Map<string, number>();
 
 function timeLog(label = 'default', ...values: unknown[]): void {
   const start = startedMs.get(label);
-  if (start === undefined) to('warn')(`No such label '${label}' for console.timeLog()`);
-  else to('info')('%s: %sms', label, now() - start, ...values);
+  if (start === undefined) logAt('warn')(`No such label '${label}' for console.timeLog()`);
+  else logAt('info')('%s: %sms', label, now() - start, ...values);
 }
 
 export const console = {
   clear: (): void => {},
   count(label = 'default'): void {
     counts.set(label, (counts.get(label) ?? 0) + 1);
-    to('info')('%s: %s', label, counts.get(label));
+    logAt('info')('%s: %s', label, counts.get(label));
   },
   countReset: (label = 'default'): void => void counts.delete(label),
-  dirxml: to('info'),
-  groupCollapsed: to('info'),
+  dirxml: logAt('info'),
+  groupCollapsed: logAt('info'),
   time: (label = 'default'): void => void startedMs.set(label, now()),
   timeEnd(label = 'default'): void {
     timeLog(label);
@@ -34,35 +34,35 @@ export const console = {
   },
   timeLog,
   timeStamp: (): void => {},
-  debug: to('debug'),
-  dir: to('info'),
-  error: to('error'),
-  group: to('info'),
+  debug: logAt('debug'),
+  dir: logAt('info'),
+  error: logAt('error'),
+  group: logAt('info'),
   groupEnd: (): void => {},
-  info: to('info'),
-  log: to('info'),
-  table: to('info'),
-  trace: to('debug'),
-  warn: to('warn'),
+  info: logAt('info'),
+  log: logAt('info'),
+  table: logAt('info'),
+  trace: logAt('debug'),
+  warn: logAt('warn'),
   assert(condition: unknown, ...values: unknown[]): void {
-    if (!condition) to('error')('Assertion failed', ...values);
+    if (!condition) logAt('error')('Assertion failed', ...values);
   },
 };
 
 /** Fills in a leading format string's `%s`, `%d` and the like, and appends the other values. */
 function formatted(values: unknown[]): string {
   const [first, ...rest] = values;
-  if (typeof first !== 'string' || rest.length === 0) return values.map(shown).join(' ');
+  if (typeof first !== 'string' || rest.length === 0) return values.map(formatValue).join(' ');
   const text = first.replace(/%[sdifjoOc%]/g, (mark) => {
     if (mark === '%%') return '%';
     if (rest.length === 0) return mark;
     const value = rest.shift();
-    return mark === '%c' ? '' : shown(value);
+    return mark === '%c' ? '' : formatValue(value);
   });
-  return [text, ...rest.map(shown)].join(' ');
+  return [text, ...rest.map(formatValue)].join(' ');
 }
 
-function shown(value: unknown): string {
+function formatValue(value: unknown): string {
   if (value instanceof Error) return `${value}${causesOf(value)}`;
   if (typeof value !== 'object' || value instanceof RegExp) return String(value);
   try {

@@ -42,8 +42,8 @@ export function partsOf(epochMs: number, fields: Fields): Part[] {
   nextSeparator = isLong ? ' at ' : weekday && parts.length === 1 && hour ? ' ' : ', ';
   const hours = local.getUTCHours();
   const cycle = hourCycle === 'h11' || hourCycle === 'h12' ? 12 : 24;
-  const shown = hours % cycle || (hourCycle === 'h12' || hourCycle === 'h24' ? cycle : 0);
-  if (hour) add('', 'hour', number(shown, cycle === 24 ? '2-digit' : hour));
+  const clockHour = hours % cycle || (hourCycle === 'h12' || hourCycle === 'h24' ? cycle : 0);
+  if (hour) add('', 'hour', number(clockHour, cycle === 24 ? '2-digit' : hour));
   if (minute) add(':', 'minute', number(local.getUTCMinutes(), hour || second ? '2-digit' : 'numeric'));
   if (second) add(':', 'second', number(local.getUTCSeconds(), minute ? '2-digit' : 'numeric'));
   if (fractionalSecondDigits)

@@ -46,7 +46,14 @@ const WITHOUT_BODY = [204, 205, 304];
 let signalOf: (request: Request) => AbortSignal | undefined;
 /** Returns the `redirect` that a request was given, without the standard's default. */
 let redirectOf: (request: Request) => string | undefined;
-let received: (status: number, headers: Headers | PackedHeaders, body: Content, url: string, isRedirected?: boolean) => Response;
+/** Creates a response from the host's values, without the constructor's checks. */
+let createResponse: (
+  status: number,
+  headers: Headers | PackedHeaders,
+  body: Content,
+  url: string,
+  isRedirected?: boolean,
+) => Response;
 
 export class Request extends Body {
   readonly #url: string;
@@ -74,14 +81,14 @@ export class Request extends Body {
     const init = options ?? {};
     const source = input instanceof Request ? input : undefined;
     // A Request that is passed as the options gives its body without needing a stream.
-    const donor = init instanceof Request ? init : source;
+    const bodySource = init instanceof Request ? init : source;
     const body = init instanceof Request ? undefined : init.body;
     this.#url = source ? source.#url : urlOf(input);
     this.#method = String(init.method ?? source?.method ?? 'GET').toUpperCase();
     this.#headers = new Headers(init.headers ?? source?.headers);
     this.#signal = init.signal === undefined ? source && signalOf(source) : (init.signal ?? undefined);
     this.#options = init instanceof Request ? init.#options : source ? { ...source.#options, ...init } : init;
-    const content = contentOf(body, this.#headers) ?? (donor ? take(donor) : null);
+    const content = contentOf(body, this.#headers) ?? (bodySource ? take(bodySource) : null);
     if (content !== null && (this.#method === 'GET' || this.#method === 'HEAD')) {
       throw new TypeError(`a ${this.#method} request cannot have a body`);
     }
@@ -126,7 +133,7 @@ export class Response extends Body {
   #headers: Headers | PackedHeaders = '';
 
   static {
-    received = (status, headers, body, url, isRedirected = false) => {
+    createResponse = (status, headers, body, url, isRedirected = false) => {
       const response = new Response();
       response.#status = status;
       response.#headers = headers;
@@ -162,7 +169,7 @@ export class Response extends Body {
   }
 
   static error(): Response {
-    return received(0, '', null, '');
+    return createResponse(0, '', null, '');
   }
 
   get status(): number {
@@ -198,7 +205,7 @@ export class Response extends Body {
   }
 
   clone(): Response {
-    const copy = received(this.status, fromHost([...this.headers]), share(this), this.#url, this.#isRedirected);
+    const copy = createResponse(this.status, fromHost([...this.headers]), share(this), this.#url, this.#isRedirected);
     copy.#statusText = this.#statusText;
     return copy;
   }
@@ -216,7 +223,7 @@ export async function fetch(input: unknown, init?: RequestInit): Promise<Respons
   // A library may ask for an encoding that the engine lacks.
   request.headers.delete('accept-encoding');
   const outgoing = { method: request.method, url: request.url, headers: pairsOf(request.headers), body };
-  // Unlike in the standard, following is not the default: a redirect to a login page would pass for a delivery.
+  // Unlike in the standard, redirects are not followed by default: a redirect to a login page would count as a delivery.
   if (redirectOf(request) === 'follow') {
     const [last, response] = await follow(outgoing, signalOf(request));
     return responseOf(last, response, last.url !== outgoing.url);
@@ -233,7 +240,7 @@ function responseOf({ method, url }: Outgoing, response: Exchanged, isRedirected
   const whyUnreadable = response[3];
   const hasBody = method !== 'HEAD' && !WITHOUT_BODY.includes(status);
   const body = whyUnreadable === undefined ? response[2] : () => Promise.reject(failed(whyUnreadable));
-  const result = received(status, response[1], hasBody ? body : null, url, isRedirected);
+  const result = createResponse(status, response[1], hasBody ? body : null, url, isRedirected);
   if (status >= 300) expectCheck(result, status, url);
   return result;
 }

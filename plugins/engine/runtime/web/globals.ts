@@ -77,8 +77,8 @@ export function defineGlobals(): void {
   correctDateParsing();
   Object.assign(Error, { stackTraceLimit: STACK_FRAMES_MAX });
 
-  // QuickJS's generator is part of the snapshot, so every message would get the same numbers. It remains for a build, where
-  // libraries draw names that need not be secret.
+  // QuickJS's random generator is part of the snapshot, so every message would get the same numbers. It is only used during a
+  // build, where libraries generate names that need not be secret.
   const duringBuild = Math.random;
   Math.random = () => (state.isSnapshot ? duringBuild() : host.random());
   defineStack();

@@ -1,4 +1,4 @@
-// Headers.
+// The class Headers of the Fetch standard.
 import type { Pairs } from '../host.ts';
 
 const NAME = /^[!#$%&'*+.^`|~\w-]+$/;

@@ -4,7 +4,7 @@ import type { Fields, Part } from './date_patterns.ts';
 import { partsOf } from './date_patterns.ts';
 import { zoneOf } from './time_zones.ts';
 
-/** The fields that an API adds when the options name none of their kind. */
+/** Which fields to add by default if the options name none. It depends on the method that was called. */
 type Defaults = 'date' | 'time' | 'both' | 'date-unless-time';
 type Options = Record<string, unknown>;
 
@@ -122,7 +122,10 @@ class DateTimeFormat {
   }
 }
 
-/** Only for code that mentions `DateTimeFormat`. Other libraries have fallbacks that they use only if all of `Intl` is missing. */
+/**
+ * Defines `Intl`, only for code that mentions `DateTimeFormat`. Other libraries have fallbacks that they use only if all of
+ * `Intl` is missing.
+ */
 export function defineIntl(): void {
   const callable = new Proxy(DateTimeFormat, { apply: (_, __, values) => new DateTimeFormat(...values) });
   const value = new Proxy(

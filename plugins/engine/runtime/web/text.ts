@@ -16,9 +16,9 @@ export class TextEncoder {
 
   encodeInto(text: string, destination: Uint8Array): { read: number; written: number } {
     const bytes = encode(String(text)).subarray(0, destination.length);
-    const whole = bytes.subarray(0, completeLength(bytes));
-    destination.set(whole);
-    return { read: host.decodeUtf8(whole, false).length, written: whole.length };
+    const complete = bytes.subarray(0, completeLength(bytes));
+    destination.set(complete);
+    return { read: host.decodeUtf8(complete, false).length, written: complete.length };
   }
 }
 

@@ -20,7 +20,7 @@ export function zoneOf(name: string): string {
   return zone;
 }
 
-/** Returns the seconds east of UTC, and their abbreviation. */
+/** Returns a zone's offset at a given time, in seconds east of UTC, and its abbreviation. */
 export function offsetOf(zone: string, epochMs: number): [number, string] {
   if (zone === 'UTC') return [0, zone];
   const fixed = FIXED.exec(zone);

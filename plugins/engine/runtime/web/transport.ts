@@ -10,10 +10,10 @@ import { deadlines } from './abort.ts';
 
 export const REDIRECTS = [301, 302, 303, 307, 308];
 const REDIRECTS_MAX = 20;
-const OF_THE_BODY = ['content-encoding', 'content-language', 'content-location', 'content-type'];
-/** Any other header may be a credential or a signature. */
-const FOR_ANY_ORIGIN = ['accept', 'accept-language', 'idempotency-key', 'range', 'user-agent', ...OF_THE_BODY];
-/** After a signal's timeout, the host's own gets this long to return a status that has arrived without its body. */
+const BODY_HEADERS = ['content-encoding', 'content-language', 'content-location', 'content-type'];
+/** The headers that follow a redirect to another origin. Any other may be a credential or a signature. */
+const CROSS_ORIGIN_HEADERS = ['accept', 'accept-language', 'idempotency-key', 'range', 'user-agent', ...BODY_HEADERS];
+/** After a signal times out, the host gets this much longer to return a status that has arrived without its body. */
 const GRACE_MS = 25;
 
 export interface Followed extends Outgoing {
@@ -21,7 +21,7 @@ export interface Followed extends Outgoing {
   body: Uint8Array;
 }
 
-/** If the handler doesn't catch an error of this function, its cause makes it a retry. */
+/** Sends one request. Its errors have a `retry` as their cause, so the message is retried if the handler doesn't catch them. */
 export function send(outgoing: Outgoing, signal: AbortSignal | undefined): Promise<Exchanged> {
   const deadline = signal && deadlines.get(signal);
   const timeoutMs = deadline && Math.ceil(deadline.dueMs - now());
@@ -53,7 +53,7 @@ export function send(outgoing: Outgoing, signal: AbortSignal | undefined): Promi
   });
 }
 
-/** The clock counts in milliseconds. */
+/** Allows for one millisecond of rounding. */
 function isDue(deadline: { dueMs: number } | undefined): boolean {
   return deadline !== undefined && deadline.dueMs - now() <= 1;
 }
@@ -63,7 +63,7 @@ function withCause(reason: unknown): unknown {
   return reason;
 }
 
-/** Returns the last request, and its response. The host checks each one against the grants. */
+/** Follows redirects, and returns the last request with its response. The host checks each request against the grants. */
 export async function follow(first: Followed, signal: AbortSignal | undefined): Promise<[Followed, Exchanged]> {
   requireMessage('sending a request');
   let request: Followed = { ...first, key: host.nextKey(first.method, first.url, first.body) };
@@ -83,11 +83,11 @@ function redirected(request: Followed, status: number, location: string): Follow
   if (!to) throw failed(`the redirect to ${JSON.stringify(location)} cannot be followed`);
   let { method, headers, body } = request;
   if ((status === 303 && method !== 'HEAD') || (status < 303 && method === 'POST')) {
-    [method, headers, body] = ['GET', headers.filter(([name]) => !OF_THE_BODY.includes(name)), new Uint8Array()];
+    [method, headers, body] = ['GET', headers.filter(([name]) => !BODY_HEADERS.includes(name)), new Uint8Array()];
   }
   if (to.origin !== from?.origin) {
     if (body.length > 0 && state.hasSecrets) throw failed(`a body that may contain a secret is not redirected to ${to.origin}`);
-    headers = headers.filter(([name, value]) => FOR_ANY_ORIGIN.includes(name) && host.findPlaceholder(value) === undefined);
+    headers = headers.filter(([name, value]) => CROSS_ORIGIN_HEADERS.includes(name) && host.findPlaceholder(value) === undefined);
   }
   return { method, url: to.href, headers, body, key: request.key };
 }

@@ -1,7 +1,9 @@
-//! An allocator for an instance that serves one message: it hands out one piece after the other and takes none back.
+//! A bump allocator for an instance that handles one message. It hands out consecutive blocks of a
+//! fixed buffer, and never reuses one.
 //!
-//! The usual allocator would set itself up in each fresh instance, which costs as much as the rest of a small plugin. It
-//! serves large messages and reused instances, once the arena is full.
+//! The system allocator would initialize itself in each fresh instance, which costs as much as the
+//! rest of a small plugin. It is only used once the arena is full, as with large messages and
+//! reused instances.
 
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::cell::UnsafeCell;
@@ -23,27 +25,29 @@ impl Arena {
         Arena { bytes: UnsafeCell::new([0; ARENA_BYTES]), used: AtomicUsize::new(0) }
     }
 
-    fn take(&self, layout: Layout) -> Option<*mut u8> {
-        let first = self.bytes.get().cast::<u8>();
-        let start = |used: usize| (first.addr() + used).next_multiple_of(layout.align()) - first.addr();
+    /// Reserves the next aligned block, or returns `None` if it doesn't fit.
+    fn bump(&self, layout: Layout) -> Option<*mut u8> {
+        let base = self.bytes.get().cast::<u8>();
+        let start = |used: usize| (base.addr() + used).next_multiple_of(layout.align()) - base.addr();
         let end = |used| start(used).checked_add(layout.size()).filter(|end| *end <= ARENA_BYTES);
-        self.used.fetch_update(Relaxed, Relaxed, end).ok().map(|used| first.wrapping_add(start(used)))
+        self.used.fetch_update(Relaxed, Relaxed, end).ok().map(|used| base.wrapping_add(start(used)))
     }
 
-    fn holds(&self, piece: *mut u8) -> bool {
-        piece.addr().wrapping_sub(self.bytes.get().addr()) < ARENA_BYTES
+    fn contains(&self, block: *mut u8) -> bool {
+        block.addr().wrapping_sub(self.bytes.get().addr()) < ARENA_BYTES
     }
 }
 
-// SAFETY: a piece is aligned, lies within the arena and is never given twice; or it comes from `System` and goes back there.
+// SAFETY: a block from the arena is aligned, lies within it and is never handed out twice. Any
+// other block comes from `System`, and is returned there.
 unsafe impl GlobalAlloc for Arena {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
-        self.take(layout).unwrap_or_else(|| unsafe { System.alloc(layout) })
+        self.bump(layout).unwrap_or_else(|| unsafe { System.alloc(layout) })
     }
 
-    unsafe fn dealloc(&self, piece: *mut u8, layout: Layout) {
-        if !self.holds(piece) {
-            unsafe { System.dealloc(piece, layout) }
+    unsafe fn dealloc(&self, block: *mut u8, layout: Layout) {
+        if !self.contains(block) {
+            unsafe { System.dealloc(block, layout) }
         }
     }
 }
@@ -53,18 +57,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn pieces_are_aligned_and_apart_also_beyond_the_arena() {
+    fn blocks_are_aligned_and_disjoint_even_after_the_arena_is_full() {
         let arena = Arena::new();
         let layouts = (1..=250).map(|n: u8| (n, Layout::from_size_align(usize::from(n), 1 << (n % 7)).unwrap()));
 
-        let pieces: Vec<_> = layouts.map(|(n, layout)| (n, layout, unsafe { arena.alloc(layout) })).collect();
-        pieces.iter().for_each(|(n, layout, piece)| unsafe { piece.write_bytes(*n, layout.size()) });
+        let blocks: Vec<_> = layouts.map(|(n, layout)| (n, layout, unsafe { arena.alloc(layout) })).collect();
+        blocks.iter().for_each(|(n, layout, block)| unsafe { block.write_bytes(*n, layout.size()) });
 
-        assert!(arena.holds(pieces[0].2) && !arena.holds(pieces[249].2));
-        for (n, layout, piece) in pieces {
-            assert!(piece.addr().is_multiple_of(layout.align()));
-            assert_eq!(unsafe { std::slice::from_raw_parts(piece, layout.size()) }, vec![n; layout.size()]);
-            unsafe { arena.dealloc(piece, layout) };
+        assert!(arena.contains(blocks[0].2) && !arena.contains(blocks[249].2));
+        for (n, layout, block) in blocks {
+            assert!(block.addr().is_multiple_of(layout.align()));
+            assert_eq!(unsafe { std::slice::from_raw_parts(block, layout.size()) }, vec![n; layout.size()]);
+            unsafe { arena.dealloc(block, layout) };
         }
     }
 }

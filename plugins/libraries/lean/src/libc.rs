@@ -1,7 +1,8 @@
 //! Replaces two functions of the C library that Rust's panics use.
 //!
-//! The library's own would bring 19 imports of WASI for streams, terminals and variables. The host links each import anew for
-//! each fresh instance, also one that is never called.
+//! The library's versions would add 19 WASI imports for streams, terminals and environment
+//! variables. The host links every import again for each fresh instance, even one that is never
+//! called.
 
 use std::ffi::{c_char, c_int};
 
@@ -26,7 +27,7 @@ unsafe extern "C" fn write(_file: c_int, bytes: *const u8, length: usize) -> isi
     length.cast_signed()
 }
 
-/// Finds nothing: the host gives a plugin no variables.
+/// Always returns null, since the host gives a plugin no environment variables.
 #[unsafe(no_mangle)]
 extern "C" fn getenv(_name: *const c_char) -> *const c_char {
     std::ptr::null()

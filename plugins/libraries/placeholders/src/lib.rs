@@ -1,12 +1,17 @@
-//! Texts with places for a message to fill: `https://hooks.example.com/{key}`.
+//! Settings with placeholders that are filled in from each message, as in
+//! `https://hooks.example.com/{key}`.
+//!
+//! The host later replaces `{{secret:NAME}}` in URLs and HTTP headers. Only the settings may ask
+//! for a secret, so [`Template::url`] and [`Template::header`] make sure that a message's values
+//! can't form such a placeholder.
 
 pub mod time;
 
 use std::borrow::Cow;
 
-/// A text of settings. A message's own values take the place of `{id}`, `{topic}`, `{key}`, `{outbox}` and `{header.NAME}`.
-/// Double braces, as in `{{secret:NAME}}`, are the host's to fill and stay as they are.
-/// `{lbrace}` and `{rbrace}` are literal braces, and so is one that opens a JSON object.
+/// A parsed setting. The message's values replace `{id}`, `{topic}`, `{key}`, `{outbox}` and
+/// `{header.NAME}`. Double braces, as in `{{secret:NAME}}`, are left for the host to fill in.
+/// `{lbrace}` and `{rbrace}` are literal braces, and so is a brace that opens a JSON object.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Template(Vec<Piece>);
 
@@ -14,7 +19,8 @@ pub struct Template(Vec<Piece>);
 enum Piece {
     Text(String),
     Field(Field),
-    /// A literal opening brace. With a second one, it would begin a placeholder of the host.
+    /// A literal opening brace. It is tracked separately, because two in a row would start one of
+    /// the host's placeholders.
     Brace,
 }
 
@@ -24,7 +30,7 @@ enum Field {
     Topic,
     Key,
     Outbox,
-    /// Its name in lower case.
+    /// The header's name, in lower case.
     Header(String),
 }
 
@@ -34,7 +40,8 @@ pub struct Fields<'a> {
     pub topic: &'a str,
     pub key: Option<&'a str>,
     pub headers: &'a [(String, String)],
-    /// Returns the name of its outbox. It is a function, since few templates need that call to the host.
+    /// Returns the name of the message's outbox. It is a function, so that only templates with
+    /// `{outbox}` pay for the call to the host.
     pub outbox: fn() -> Option<String>,
 }
 
@@ -48,10 +55,11 @@ impl<'a> Fields<'a> {
         let Some((_, value)) = self.headers.iter().find(|(name, _)| name == CONTENT_TYPE_HEADER) else {
             return Ok(None);
         };
-        match value.contains('/') && value.bytes().all(|byte| matches!(byte, b' '..=b'~') && byte != b'{') {
-            true => Ok(Some(value)),
-            false => Err("the message's header \"outboxd-content-type\" is not a content type".into()),
+        let is_safe = value.bytes().all(|byte| matches!(byte, b' '..=b'~') && byte != b'{');
+        if !is_safe || !value.contains('/') {
+            return Err("the message's header \"outboxd-content-type\" is not a content type".into());
         }
+        Ok(Some(value))
     }
 }
 
@@ -64,6 +72,7 @@ impl Template {
         while let Some(at) = rest.find('{') {
             let (before, braced) = rest.split_at(at);
             pieces.push(Piece::Text(before.into()));
+            // This brace opens a JSON object.
             if braced[1..].trim_start().starts_with(['"', '}']) {
                 pieces.push(Piece::Brace);
                 rest = &braced[1..];
@@ -87,7 +96,7 @@ impl Template {
         Ok(Template(pieces))
     }
 
-    /// Parses the value of the setting `name`, which an error names.
+    /// Like [`Template::parse`], with the setting's `name` in the error.
     pub fn setting(name: &str, text: &str) -> Result<Template, String> {
         Template::parse(text).map_err(|why| format!("setting `{name}`: {why}"))
     }
@@ -96,13 +105,15 @@ impl Template {
         self.0.is_empty()
     }
 
-    /// As plain text, with each value as it is. It is not for URLs and headers of HTTP, in which the host fills in secrets.
+    /// Fills in the values without escaping them. Don't use it for URLs or HTTP headers, in which
+    /// the host fills in secrets.
     pub fn text(&self, message: &Fields<'_>) -> Result<String, String> {
         self.fill(message, "{", |_, value| Ok(value.to_owned()))
     }
 
-    /// As a URL. A template that is one place and nothing else takes the value for a whole URL (the host's guard looks at
-    /// it like at any other); elsewhere a value becomes one segment or parameter, its special characters encoded.
+    /// Fills in the values for a URL. If the template is a single placeholder, its value is the
+    /// whole URL, and the host's SSRF protection checks it like any other. Otherwise each value is
+    /// percent-encoded, so it stays one path segment or parameter.
     pub fn url(&self, message: &Fields<'_>) -> Result<String, String> {
         match &self.0[..] {
             [Piece::Field(field)] => match field.of(message)? {
@@ -111,43 +122,46 @@ impl Template {
                 value => Ok(value.into_owned()),
             },
             _ => self.fill(message, "%7B", |field, value| match value {
-                // They would climb out of the path they were put into.
+                // These would change the path around them.
                 "." | ".." => Err(format!("the message's {} is {value:?}, which fits in no URL", field.name())),
                 _ => Ok(percent_encoded(value, is_unreserved)),
             }),
         }
     }
 
-    /// As a header's value.
+    /// Fills in the values for an HTTP header.
     pub fn header(&self, message: &Fields<'_>) -> Result<String, String> {
         let header = self.fill(message, "{", |field, value| {
-            // Only settings may ask for a secret, never a message: not by one value, and not by the brace at the end of one
-            // and what stands behind it. The settings' own text never ends within a pair of braces.
-            let opens = value.contains("{{") || value.ends_with('{');
-            match opens || value.chars().any(char::is_control) {
-                true => Err(format!("the message's {} has characters that fit in no header", field.name())),
-                false => Ok(value.to_owned()),
+            // A message must not be able to ask for a secret. A value could do so with `{{`, or
+            // with a final `{` that joins the text after it. The template's own text never ends
+            // inside a pair of braces.
+            let opens_placeholder = value.contains("{{") || value.ends_with('{');
+            if opens_placeholder || value.chars().any(char::is_control) {
+                return Err(format!("the message's {} has characters that fit in no header", field.name()));
             }
+            Ok(value.to_owned())
         })?;
-        let written = self.0.iter().filter(|piece| matches!(piece, Piece::Text(text) if text.starts_with("{{")));
-        if self.0.contains(&Piece::Brace) && header.matches("{{").count() > written.count() {
+        // A literal brace could also form `{{` with what follows it.
+        let host_placeholders = self.0.iter().filter(|piece| matches!(piece, Piece::Text(text) if text.starts_with("{{")));
+        if self.0.contains(&Piece::Brace) && header.matches("{{").count() > host_placeholders.count() {
             return Err("a literal brace cannot be followed by another in a header".into());
         }
         Ok(header)
     }
 
+    /// Joins the pieces. `brace` is written for a literal brace, and `escape` converts each value.
     fn fill(
         &self,
         message: &Fields<'_>,
         brace: &str,
-        written: impl Fn(&Field, &str) -> Result<String, String>,
+        escape: impl Fn(&Field, &str) -> Result<String, String>,
     ) -> Result<String, String> {
         self.0
             .iter()
             .map(|piece| match piece {
                 Piece::Text(text) => Ok(text.clone()),
                 Piece::Brace => Ok(brace.into()),
-                Piece::Field(field) => written(field, &field.of(message)?),
+                Piece::Field(field) => escape(field, &field.of(message)?),
             })
             .collect()
     }
@@ -179,7 +193,7 @@ impl Field {
         }
     }
 
-    /// The message's value: it must have one.
+    /// Returns this field's value in the message. Fails if it is missing or empty.
     fn of<'a>(&self, message: &Fields<'a>) -> Result<Cow<'a, str>, String> {
         let value = match self {
             Field::Outbox => {
@@ -209,9 +223,10 @@ pub fn percent_encoded(value: &str, is_plain: impl Fn(u8) -> bool) -> String {
     let digit = |half: u8| char::from(b"0123456789ABCDEF"[usize::from(half)]);
     let mut encoded = String::with_capacity(value.len());
     for byte in value.bytes() {
-        match is_plain(byte) {
-            true => encoded.push(char::from(byte)),
-            false => encoded.extend(['%', digit(byte >> 4), digit(byte & 15)]),
+        if is_plain(byte) {
+            encoded.push(char::from(byte));
+        } else {
+            encoded.extend(['%', digit(byte >> 4), digit(byte & 15)]);
         }
     }
     encoded
@@ -237,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn a_url_takes_what_the_message_has() {
+    fn a_url_is_filled_in_from_the_message() {
         let headers = [("Tenant".to_string(), "acme".to_string())];
         let template = Template::parse("https://{header.tenant}.example.com/{topic}/{key}?id={id}").unwrap();
 
@@ -247,7 +262,7 @@ mod tests {
     }
 
     #[test]
-    fn a_value_cannot_leave_its_place_in_a_url() {
+    fn a_value_cannot_change_the_structure_of_a_url() {
         assert_eq!(
             url("https://a.example/{key}/x", "../b?c#d e").as_deref(),
             Ok("https://a.example/..%2Fb%3Fc%23d%20e/x")
@@ -260,14 +275,14 @@ mod tests {
     }
 
     #[test]
-    fn a_place_alone_is_a_whole_url() {
+    fn a_single_placeholder_is_the_whole_url() {
         assert_eq!(url("{key}", "https://a.example/x?y").as_deref(), Ok("https://a.example/x?y"));
         assert_eq!(url("{{secret:HOOK}}", "k").as_deref(), Ok("{{secret:HOOK}}"));
         assert!(url("{key}", "{{secret:HOOK}}").unwrap_err().contains("not a valid URL"));
     }
 
     #[test]
-    fn what_a_message_lacks_is_named() {
+    fn a_missing_value_is_reported() {
         let template = Template::parse("https://a.example/{header.Tenant}").unwrap();
 
         let error = template.url(&message("k", &[])).unwrap_err();
@@ -277,7 +292,7 @@ mod tests {
     }
 
     #[test]
-    fn a_message_brings_neither_secrets_nor_line_breaks_into_a_header() {
+    fn a_message_cannot_inject_secrets_or_line_breaks_into_a_header() {
         let template = Template::parse("key {key}, {{secret:TOKEN}}").unwrap();
 
         assert_eq!(template.header(&message("k", &[])).as_deref(), Ok("key k, {{secret:TOKEN}}"));
@@ -287,7 +302,7 @@ mod tests {
     }
 
     #[test]
-    fn two_values_make_no_secret_either() {
+    fn two_adjacent_values_cannot_form_a_secret_placeholder() {
         let headers = [("a".to_string(), "{secret:TOKEN}}".to_string())];
         let template = Template::parse("{key}{header.a}").unwrap();
 
@@ -296,7 +311,7 @@ mod tests {
     }
 
     #[test]
-    fn wrong_places_are_named() {
+    fn invalid_placeholders_are_reported() {
         assert!(Template::parse("{kay}").unwrap_err().starts_with("{kay} is not a known placeholder"));
         assert!(Template::parse("{header.}").is_err());
         assert!(Template::parse("https://a.example/{key").unwrap_err().contains("not closed"));
@@ -304,7 +319,7 @@ mod tests {
     }
 
     #[test]
-    fn a_content_type_brings_neither_secrets_nor_line_breaks_into_a_header() {
+    fn a_content_type_cannot_inject_secrets_or_line_breaks_into_a_header() {
         let of = |value: &str| {
             let headers = [(CONTENT_TYPE_HEADER.to_string(), value.to_string())];
             message("k", &headers).content_type().map(|found| found.map(str::to_owned))
@@ -328,7 +343,7 @@ mod tests {
     }
 
     #[test]
-    fn a_literal_brace_and_a_value_make_no_secret() {
+    fn a_literal_brace_and_a_value_cannot_form_a_secret_placeholder() {
         for (template, key) in [("{lbrace}{key}", "{secret:TOKEN}}"), ("{lbrace}{lbrace}{key}", "secret:TOKEN}}")] {
             assert!(Template::parse(template).unwrap().header(&message(key, &[])).is_err(), "{template}");
         }

@@ -1,4 +1,4 @@
-//! Times as RFC 3339 writes them.
+//! Formats timestamps as RFC 3339.
 
 /// The calendar repeats after 400 years.
 const DAYS_OF_400_YEARS: u64 = 146_097;
@@ -11,6 +11,7 @@ pub fn rfc3339(ms: u64) -> String {
     format!("{year}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}.{:03}Z", ms % 1000)
 }
 
+/// Returns the year, month and day.
 fn date(days_since_epoch: u64) -> (u64, usize, u64) {
     let mut year = 1970 + days_since_epoch / DAYS_OF_400_YEARS * 400;
     let mut days = days_since_epoch % DAYS_OF_400_YEARS;

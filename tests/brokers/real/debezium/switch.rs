@@ -149,7 +149,7 @@ fn content(record: &Stored) -> Value {
 
 #[test]
 #[ignore = "tests/long debezium runs it"]
-fn a_switch_the_way_back_and_a_second_switch_lose_nothing_and_send_nothing_stale() {
+fn a_switch_a_rollback_and_a_second_switch_lose_nothing_and_send_nothing_stale() {
     let switch = Switch::start();
     let (migration, produced) = (&switch.migration, AtomicUsize::new(0));
     let count = || produced.load(Ordering::Relaxed);

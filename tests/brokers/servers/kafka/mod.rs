@@ -8,7 +8,7 @@ use std::sync::{Arc, OnceLock};
 
 use outboxd_test_support::daemon::{Daemon, certificate};
 use outboxd_test_support::port::reserve_port;
-use outboxd_test_support::proxy::{Fashion, Proxy};
+use outboxd_test_support::proxy::{Behavior, Proxy};
 use outboxd_test_support::stage::PATIENCE;
 use outboxd_test_support::tools::{program, tool};
 use outboxd_test_support::{repository, wait_for};
@@ -22,11 +22,11 @@ pub const PARTITIONS: i32 = 7;
 const JAVA: &str = "-XX:TieredStopAtLevel=1 -XX:+UseSerialGC -XX:-UsePerfData -Xmn128m -Xmx1g -Djava.io.tmpdir={folder} \
     -Dorg.slf4j.simpleLogger.defaultLogLevel=warn -cp jars/*";
 const CLUSTER_ID: &str = "b3V0Ym94ZC1jbHVzdGVyMQ";
-/// This many tests can have a proxy before one broker at the same time.
+/// How many tests can have a proxy in front of one broker at the same time.
 const PROXIES: usize = 4;
 
 pub struct Kafka {
-    /// Its port has neither TLS nor a login.
+    /// Its port has neither TLS nor authentication.
     pub server: Daemon,
     pub ports: Ports,
     /// Leads to a listener like `ports.secured`.
@@ -41,7 +41,7 @@ pub struct Ports {
     pub login: u16,
     /// Requires mutual TLS and SASL.
     pub secured: u16,
-    /// These have the certificates of the same names.
+    /// These two ports present the certificates `expired.pem` and `elsewhere.pem`.
     pub expired: u16,
     pub elsewhere: u16,
     /// Advertises a working listener on 127.0.0.2.
@@ -63,7 +63,7 @@ impl Listener {
 
     fn behind_proxy(name: &str, protocol: &'static str) -> (Listener, Proxy) {
         let port = reserve_port();
-        let proxy = Proxy::before_port(port);
+        let proxy = Proxy::for_port(port);
         (Listener { advertised: format!("127.0.0.1:{}", proxy.port()), ..Listener::new(name, protocol, port) }, proxy)
     }
 
@@ -167,7 +167,7 @@ impl Kafka {
         });
         let proxy = free.expect("another test releases its proxy");
         proxy.cut();
-        proxy.behave(Fashion::Forward);
+        proxy.behave(Behavior::Forward);
         proxy
     }
 

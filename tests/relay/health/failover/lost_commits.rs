@@ -96,7 +96,7 @@ fn lose_commits(pair: Pair) {
 
     (pair.end_primary)();
     (pair.promote_replica)();
-    pair.name.lead_to(pair.replica_socket);
+    pair.name.redirect_to(pair.replica_socket);
     shop.publish_from(20);
 
     shop.wait_for_primaries(2);
@@ -120,7 +120,7 @@ fn a_mariadb_replica_repeats_messages_copies_and_ticks_with_their_ids() {
 fn a_major_upgrade_by_logical_replication_keeps_order_and_ids() {
     let old = TestPostgres::start_with(&["wal_level=logical"]);
     let new = TestPostgres::start_latest();
-    let name = Proxy::before_postgres(old.socket_folder());
+    let name = Proxy::for_postgres(old.socket_folder());
     let shop = Shop::open(name.postgres_url("postgres"));
     let dump = shop.stage.path().join("schema.dump");
     let run = |program: &str, arguments: &[&str]| {
@@ -142,7 +142,7 @@ fn a_major_upgrade_by_logical_replication_keeps_order_and_ids() {
 
     relay.terminate();
     old.kill();
-    name.lead_to(new.socket());
+    name.redirect_to(new.socket());
     shop.stage.outboxd(&["migrate"]).ok();
     shop.publish_from(20);
     let _relay = shop.stage.relay();

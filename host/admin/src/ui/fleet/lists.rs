@@ -1,4 +1,4 @@
-//! The messages, failures, keys and audit logs of several outboxes.
+//! The pages that list messages, failures, keys and the audit log across several outboxes.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -12,7 +12,7 @@ use maud::{Markup, html};
 use outboxd_base::times::span;
 use outboxd_store::KeyState;
 
-use crate::fleet::Selection;
+use crate::fleet::SelectedOutboxes;
 use crate::operations::across::{Across, Named};
 use crate::operations::activity::Activity;
 use crate::operations::events::Event;
@@ -20,34 +20,33 @@ use crate::operations::filter::Terms;
 use crate::operations::find;
 use crate::operations::format::{cause_title, counted, number, sentence};
 use crate::query::{Fields, KeysQuery, parse_id};
-use crate::ui::chart::curve;
+use crate::ui::chart::sparkline;
 use crate::ui::context::url;
-use crate::ui::frame::{Page, ProblemPage, Shown};
-use crate::ui::layout::{link, link_with, moment, periods, text};
+use crate::ui::frame::{Page, ErrorPage, PageResult};
+use crate::ui::layout::{link, link_with, timestamp, period_switch, text};
 use crate::{Admin, topics, ui};
 
-type Selected = Extension<Selection>;
-type Given<T> = Result<Query<T>, QueryRejection>;
+type QueryResult<T> = Result<Query<T>, QueryRejection>;
 
 /// Most failures, keys or changes on a page.
 const ROWS_MAX: usize = 100;
 /// Most outboxes that a sentence names.
 const NAMES_MAX: usize = 10;
 
-/// Says which outboxes the page lacks.
-fn missing(across: &Across<Admin>) -> Markup {
+/// Lists the outboxes that are missing from the page, each with its error.
+fn unavailable_notice(across: &Across<Admin>) -> Markup {
     html! {
         @if !across.unavailable.is_empty() {
             div.caveat {
                 p { "Outboxes that are missing from this page: " (number(across.unavailable.len() as u64)) "." }
-                @for one in across.unavailable.iter().take(NAMES_MAX) { p.hint { (text(&one.outbox, 200)) ": " (text(&one.error, 300)) } }
+                @for unavailable in across.unavailable.iter().take(NAMES_MAX) { p.hint { (text(&unavailable.outbox, 200)) ": " (text(&unavailable.error, 300)) } }
             }
         }
     }
 }
 
-/// Links to the page at `path` of the outboxes with the highest counts.
-fn by_outbox(mut counts: Vec<(&String, u64)>, path: &str, terms: &Terms) -> Markup {
+/// Shows the outboxes with the highest counts, each as a link to its own page at `path`.
+fn outbox_links(mut counts: Vec<(&String, u64)>, path: &str, terms: &Terms) -> Markup {
     counts.sort_by_key(|(_, count)| Reverse(*count));
     html! {
         @for (name, count) in counts.iter().take(NAMES_MAX) {
@@ -57,35 +56,35 @@ fn by_outbox(mut counts: Vec<(&String, u64)>, path: &str, terms: &Terms) -> Mark
     }
 }
 
-pub async fn messages(Extension(selection): Selected, fields: Given<Fields>) -> Shown {
+pub async fn messages(Extension(selection): Extension<SelectedOutboxes>, fields: QueryResult<Fields>) -> PageResult {
     let (Query(fields), mut across) = (fields?, selection.across());
-    let search = ui::messages::Searched::of(&fields, &selection.routing())?;
+    let search = ui::messages::MessageSearch::parse(&fields, &selection.routing())?;
     let (terms, filter, after) = (&search.terms, &search.filter, search.after);
-    let limit = ui::messages::PAGE;
+    let limit = ui::messages::PAGE_SIZE;
     let found = across
         .search(limit, |admin: Admin| async move {
             find::page_of(find::Rows::Events, &*admin.store, filter, after, limit, Duration::ZERO).await
         })
         .await?;
-    let events = Event::across(&mut across, found.messages, &selection.types()).await?;
-    let older = Event::across(&mut across, found.older, &selection.types()).await?;
-    let known: BTreeSet<String> =
+    let events = Event::across(&mut across, found.messages, &selection.event_types()).await?;
+    let older = Event::across(&mut across, found.older, &selection.event_types()).await?;
+    let known_topics: BTreeSet<String> =
         selection.opened().flat_map(|(_, admin)| topics::by_name(admin)).map(|topic| topic.stats.topic).collect();
-    let page = |after: Option<&str>| link_with("/messages", terms, &[("after", after)]);
+    let page_link = |after: Option<&str>| link_with("/messages", terms, &[("after", after)]);
     let body = html! {
         h1 { (search.title) }
-        (ui::messages::filter(terms, known.iter()))
+        (ui::messages::filter_form(terms, known_topics.iter()))
         div.head { (ui::messages::heading(found.count, events.iter().map(|event| &event.item), after, found.next)) }
         @if !found.counts.is_empty() {
             p.hint {
                 "To change messages, choose their outbox: "
-                (by_outbox(found.counts.iter().map(|(name, count)| (name, count.count)).collect(), "/messages", terms))
+                (outbox_links(found.counts.iter().map(|(name, count)| (name, count.count)).collect(), "/messages", terms))
             }
         }
-        (search.discarded())
-        (missing(&across))
+        (search.discarded_link())
+        (unavailable_notice(&across))
         @if let Some(searched) = found.searched {
-            p.caveat { (sentence(&find::how_far(searched, after, found.next))) " in each outbox. Filter by state or time, or continue with the older messages below." }
+            p.caveat { (sentence(&find::describe_search_extent(searched, after, found.next))) " in each outbox. Filter by state or time, or continue with the older messages below." }
         }
         @if events.is_empty() && older.is_empty() { p.panel.empty { "No messages match." } } @else {
             div.panel {
@@ -97,39 +96,40 @@ pub async fn messages(Extension(selection): Selected, fields: Given<Fields>) -> 
             }
         }
         nav.actions aria-label="Pages of the list" {
-            @if after.is_some() { a.button href=(url(page(None))) { "First page" } }
-            @if let Some(next) = found.next { a.button rel="next" href=(url(page(Some(&next.to_string())))) { "Older messages" } }
+            @if after.is_some() { a.button href=(url(page_link(None))) { "First page" } }
+            @if let Some(next) = found.next { a.button rel="next" href=(url(page_link(Some(&next.to_string())))) { "Older messages" } }
         }
     };
     Ok(Page::new(search.title, body))
 }
 
+/// Redirects to the message's page in the outbox that contains it.
 pub async fn message(
-    Extension(selection): Selected,
+    Extension(selection): Extension<SelectedOutboxes>,
     id: Result<Path<String>, PathRejection>,
-) -> Result<Redirect, ProblemPage> {
+) -> Result<Redirect, ErrorPage> {
     let id = parse_id(&id?.0)?;
     let outbox = selection.outbox_of(id).await?;
     Ok(Redirect::to(&link(&format!("/messages/{id}"), &[("outbox", Some(&outbox.name))])))
 }
 
-pub async fn failures(Extension(selection): Selected, fields: Given<Fields>) -> Shown {
+pub async fn failures(Extension(selection): Extension<SelectedOutboxes>, fields: QueryResult<Fields>) -> PageResult {
     let (Query(fields), mut across) = (fields?, selection.across());
-    fields.only(&[&["topic", "plugin", "cause", "period", "at"]])?;
+    fields.reject_unknown(&[&["topic", "plugin", "cause", "period", "at"]])?;
     let (period, filter, at) =
-        (fields.period()?, &fields.filter(&selection.routing())?, ui::failures::moment_of(&fields)?);
+        (fields.period()?, &fields.filter(&selection.routing())?, ui::failures::selected_time(&fields)?);
     let mut found = across
         .causes(|admin: Admin| async move { topics::causes(&admin, period, filter).await.map(|(causes, _)| causes) })
         .await?;
-    ui::failures::keep_at(&mut found.groups, &Activity::empty(period), at);
+    ui::failures::retain_failed_at(&mut found.groups, &Activity::empty(period), at);
     let terms = fields.terms();
     let body = html! {
-        div.head { h1 { "Failures" } (periods(period, |period| link_with("/failures", &terms, &[("period", Some(period))]))) }
+        div.head { h1 { "Failures" } (period_switch(period, |period| link_with("/failures", &terms, &[("period", Some(period))]))) }
         p.hint {
             "Choose an outbox to redrive or discard its messages. "
             @if at.is_some() || !terms.is_empty() { a href=(url("/failures")) { "Show all failures" } }
         }
-        (missing(&across))
+        (unavailable_notice(&across))
         @if found.more { p.caveat { "Only the newest undelivered messages were grouped, so these counts are too low." } }
         @if found.groups.is_empty() { p.panel.empty { "Nothing has failed." } } @else {
             ul.rows.panel { @for group in found.groups.iter().take(ROWS_MAX) {
@@ -138,10 +138,10 @@ pub async fn failures(Extension(selection): Selected, fields: Given<Fields>) -> 
                     div {
                         h2 { a.title href=(url(link_with("/messages", &terms, &[]))) { (text(&cause_title(&group.cause), 500)) } }
                         p.hint { (group.how_often().unwrap_or("No attempts in this period".into())) }
-                        p { (by_outbox(group.outboxes.iter().map(|(name, count)| (name, *count)).collect(), "/failures", &terms)) }
+                        p { (outbox_links(group.outboxes.iter().map(|(name, count)| (name, *count)).collect(), "/failures", &terms)) }
                     }
                     div.side {
-                        (curve(&group.curve, "bad"))
+                        (sparkline(&group.curve, "bad"))
                         @if group.dead > 0 { span.tag.bad { (counted(group.dead, "dead letter")) } " " }
                         @if group.waiting > 0 { span.tag.warn { (number(group.waiting)) " waiting" } }
                     }
@@ -153,22 +153,22 @@ pub async fn failures(Extension(selection): Selected, fields: Given<Fields>) -> 
     Ok(Page::new("Failures", body))
 }
 
-pub async fn keys(Extension(selection): Selected, fields: Given<Fields>, query: Given<KeysQuery>) -> Shown {
-    fields?.only(&[&["topic", "state"]])?;
+pub async fn keys(Extension(selection): Extension<SelectedOutboxes>, fields: QueryResult<Fields>, query: QueryResult<KeysQuery>) -> PageResult {
+    fields?.reject_unknown(&[&["topic", "state"]])?;
     let (Query(query), mut across) = (query?, selection.across());
     let filter = query.filter()?;
     let keys = across.keys(&filter, ROWS_MAX as u32 + 1).await?;
     let body = html! {
         h1 { "Keys" }
         p.hint { "Keys with waiting messages, longest wait first. Choose an outbox to resume or unblock its keys." }
-        (ui::keys::filter(&query))
-        (missing(&across))
+        (ui::keys::filter_form(&query))
+        (unavailable_notice(&across))
         @if keys.is_empty() { p.panel.empty { "No keys match." } } @else {
             ul.rows.panel { @for Named { outbox, item: key } in keys.iter().take(ROWS_MAX) { li { div {
                 a.tag href=(url(link("/keys", &[("outbox", Some(outbox)), ("topic", Some(&key.topic)), ("state", Some(&key.state))]))) { (text(outbox, 200)) }
                 " " b { (text(&key.key, 200)) } " " span.tag.bad[key.state == KeyState::Blocked.as_str()] { (key.state) } " "
                 span.hint {
-                    (text(&key.topic, 200)) ", since " (moment(key.since_ms))
+                    (text(&key.topic, 200)) ", since " (timestamp(key.since_ms))
                     @if let Some(due_in_ms) = key.due_in_ms { ", due in " (span(due_in_ms)) }
                 }
                 @if let Some(error) = &key.error { div.error { (text(error, 300)) } }
@@ -179,12 +179,12 @@ pub async fn keys(Extension(selection): Selected, fields: Given<Fields>, query: 
     Ok(Page::new("Keys", body))
 }
 
-pub async fn changes(Extension(selection): Selected) -> Shown {
+pub async fn changes(Extension(selection): Extension<SelectedOutboxes>) -> PageResult {
     let mut across = selection.across();
     let changes = across.changes(ROWS_MAX as u32 + 1).await?;
     let body = html! {
         h1 { "Audit log" }
-        (missing(&across))
+        (unavailable_notice(&across))
         @if changes.is_empty() { p.panel.empty { "No changes yet." } } @else {
             ol.rows.panel { @for change in changes.iter().take(ROWS_MAX) { (ui::audit_log::row(&change.item, Some(&change.outbox))) } }
         }

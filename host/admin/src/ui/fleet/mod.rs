@@ -11,10 +11,10 @@ use axum::routing::get;
 use axum::{Extension, Router};
 use maud::html;
 
-use super::frame::{self, Page, ProblemPage};
+use super::frame::{self, Page, ErrorPage};
 use super::layout::hidden;
 use crate::RelayInfo;
-use crate::fleet::{FleetAdmin, Selection};
+use crate::fleet::{FleetAdmin, SelectedOutboxes};
 use crate::query::Fields;
 
 /// Most names that the field for an outbox suggests.
@@ -28,23 +28,25 @@ pub fn router(relay: RelayInfo) -> Router<FleetAdmin> {
         .route("/messages/{id}", get(lists::message))
         .route("/keys", get(lists::keys))
         .route("/changes", get(lists::changes))
-        .fallback(choose)
-        .layer(from_fn_with_state(relay, frame::around))
+        .fallback(choose_outbox)
+        .layer(from_fn_with_state(relay, frame::render_in_frame))
         .merge(super::assets())
 }
 
-/// Shows the status and the text in a request's extensions.
-pub fn problem_router(relay: RelayInfo) -> Router {
+/// Returns a router that shows an error page, with the status and text from the request's
+/// extensions.
+pub fn error_router(relay: RelayInfo) -> Router {
     let show =
         |Extension((status, why)): Extension<(StatusCode, String)>| async move { (status, Page::of_error(&why)) };
-    Router::new().fallback(show).layer(from_fn_with_state(relay, frame::around))
+    Router::new().fallback(show).layer(from_fn_with_state(relay, frame::render_in_frame))
 }
 
-/// Asks for the outbox of a page that needs one.
-async fn choose(
-    Extension(selection): Extension<Selection>,
+/// Shows a form that asks for an outbox. It is the fallback for pages that only exist for a single
+/// outbox.
+async fn choose_outbox(
+    Extension(selection): Extension<SelectedOutboxes>,
     fields: Result<Query<Fields>, QueryRejection>,
-) -> Result<(StatusCode, Page), ProblemPage> {
+) -> Result<(StatusCode, Page), ErrorPage> {
     let Query(fields) = fields?;
     let body = html! {
         h1 { "Choose an outbox" }

@@ -1,4 +1,5 @@
-//! The overview of several outboxes. It asks no database, so it is as fast with a frozen one as without.
+//! The overview of several outboxes. It only uses what the relay has in memory, so a database that
+//! hangs doesn't slow it down.
 
 use std::cmp::Reverse;
 
@@ -8,45 +9,45 @@ use axum::extract::{Query, State};
 use maud::{Markup, html};
 use outboxd_base::times::span;
 
-use crate::error::Problem;
-use crate::fleet::{FleetAdmin, OutboxStatus, Selection};
+use crate::error::RequestError;
+use crate::fleet::{FleetAdmin, OutboxStatus, SelectedOutboxes};
 use crate::operations::activity::Activity;
 use crate::operations::format::number;
 use crate::operations::traffic::Traffic;
 use crate::problems::{LATE_MS, RelayProblem};
 use crate::query::Fields;
 use crate::ui::context::{outbox_field, relative, url};
-use crate::ui::frame::{Page, Shown};
-use crate::ui::layout::{link, periods, text};
+use crate::ui::frame::{Page, PageResult};
+use crate::ui::layout::{link, period_switch, text};
 use crate::ui::{brokers, chart, plugins, status};
 
 /// Most outboxes on one page.
-const PAGE: usize = 50;
+const PAGE_SIZE: usize = 50;
 
 pub async fn show(
     State(fleet): State<FleetAdmin>,
-    Extension(selection): Extension<Selection>,
+    Extension(selection): Extension<SelectedOutboxes>,
     fields: Result<Query<Fields>, QueryRejection>,
-) -> Shown {
+) -> PageResult {
     let Query(fields) = fields?;
-    let (period, name) = (fields.period()?, fields.one("name"));
-    let page = fields.one("page").map_or(Ok(1), str::parse::<usize>);
-    let page = page.map_err(|_| Problem::BadRequest("page must be a number".into()))?.max(1);
+    let (period, name) = (fields.period()?, fields.get("name"));
+    let page = fields.get("page").map_or(Ok(1), str::parse::<usize>);
+    let page = page.map_err(|_| RequestError::BadRequest("page must be a number".into()))?.max(1);
     let mut activity = Activity::empty(period);
     for (_, admin) in selection.opened() {
         activity.add(Traffic::new(&admin.recent.tallying.of_this_relay(period), period, &[], false).without_routing());
     }
-    let (loaded, brokers) = ((fleet.plugins)(), fleet.brokers.list());
+    let (loaded_plugins, brokers) = ((fleet.plugins)(), fleet.brokers.list());
     let any_outbox = selection.outboxes.iter().find(|outbox| outbox.admin.is_ok()).map(|outbox| &*outbox.name);
     let mut outboxes: Vec<OutboxStatus> = selection.outboxes.iter().map(|outbox| outbox.status()).collect();
-    let problems = summary(fleet.problems(&selection));
+    let problems = merge_by_kind(fleet.problems(&selection));
     let hint = html! { "Outboxes: " (number(outboxes.len() as u64)) "." };
     outboxes.retain(|outbox| outbox.name.to_lowercase().contains(&name.unwrap_or_default().to_lowercase()));
-    outboxes.sort_by_key(|one| {
-        Reverse((one.error.is_some(), one.stuck_topics > 0, one.dead > 0, is_late(one), one.problems))
+    outboxes.sort_by_key(|outbox| {
+        Reverse((outbox.error.is_some(), outbox.stuck_topics > 0, outbox.dead > 0, is_late(outbox), outbox.problems))
     });
-    let shown = outboxes.chunks(PAGE).nth(page - 1).unwrap_or_default();
-    let to = |period: &str, page: usize| {
+    let on_page = outboxes.chunks(PAGE_SIZE).nth(page - 1).unwrap_or_default();
+    let overview_link = |period: &str, page: usize| {
         link("/", &[("period", Some(period)), ("name", name), ("page", Some(&page.to_string()))])
     };
     let body = html! {
@@ -55,7 +56,7 @@ pub async fn show(
             div.head {
                 h2 #activity { "Activity" }
                 span.hint { "Attempts of this relay. An outbox's page shows those of all relays." }
-                (periods(period, |period| to(period, page)))
+                (period_switch(period, |period| overview_link(period, page)))
             }
             div.panel.pad { (chart::chart(&activity, period)) }
         }
@@ -63,17 +64,17 @@ pub async fn show(
             div.head { h2 #outboxes { "Outboxes" } span.hint { "Those that need attention come first." } }
             form.filter.panel action=(relative("/")) { (outbox_field()) label { "Name contains " input name="name" value=[name]; } button { "Show" } }
             div #live-outboxes .panel data-live {
-                @if shown.is_empty() { p.empty { "No outboxes match." } } @else { (table(shown)) }
+                @if on_page.is_empty() { p.empty { "No outboxes match." } } @else { (table(on_page)) }
             }
             nav.actions aria-label="Pages of the list" {
-                @if page > 1 { a.button rel="prev" href=(url(to(period.as_str(), page - 1))) { "Previous" } }
-                @if outboxes.len().div_ceil(PAGE) > page { a.button rel="next" href=(url(to(period.as_str(), page + 1))) { "Next" } }
+                @if page > 1 { a.button rel="prev" href=(url(overview_link(period.as_str(), page - 1))) { "Previous" } }
+                @if outboxes.len().div_ceil(PAGE_SIZE) > page { a.button rel="next" href=(url(overview_link(period.as_str(), page + 1))) { "Next" } }
             }
         }
         (brokers::section(&brokers))
         section aria-labelledby="plugins" {
             div.head { h2 #plugins { "Plugins on this relay" } }
-            div #live-plugins .panel data-live { (plugins::list(&loaded, any_outbox)) }
+            div #live-plugins .panel data-live { (plugins::list(&loaded_plugins, any_outbox)) }
         }
     };
     Ok(Page::new("Overview", body))
@@ -83,22 +84,23 @@ fn is_late(outbox: &OutboxStatus) -> bool {
     outbox.oldest_due_ms >= Some(LATE_MS)
 }
 
-/// Keeps one line for each kind of problem that outboxes have, however many have it.
-fn summary(mut problems: Vec<RelayProblem>) -> Vec<RelayProblem> {
+/// Merges the outboxes' problems of the same kind into one line, so that the list stays short with
+/// many outboxes.
+fn merge_by_kind(mut problems: Vec<RelayProblem>) -> Vec<RelayProblem> {
     problems.sort_by_key(|problem| (problem.topic.is_some(), problem.outbox.is_some(), problem.kind));
-    let alike = problems.chunk_by(|a, b| a.kind == b.kind && a.outbox.is_some() && b.outbox.is_some());
-    let line = |alike: &[RelayProblem]| {
-        let mut first = alike[0].clone();
+    let same_kind = problems.chunk_by(|a, b| a.kind == b.kind && a.outbox.is_some() && b.outbox.is_some());
+    let merge = |same_kind: &[RelayProblem]| {
+        let mut first = same_kind[0].clone();
         let Some(outbox) = &first.outbox else { return first };
         first.message = format!("Outbox {outbox}: {}", first.message);
         first.page = Some(link("/", &[("outbox", Some(outbox))]));
-        if alike.len() > 1 {
-            first.message += &format!(" There are {} problems like this.", number(alike.len() as u64));
+        if same_kind.len() > 1 {
+            first.message += &format!(" There are {} problems like this.", number(same_kind.len() as u64));
             first.page = Some("/#outboxes".into());
         }
         first
     };
-    alike.map(line).collect()
+    same_kind.map(merge).collect()
 }
 
 fn table(outboxes: &[OutboxStatus]) -> Markup {
@@ -111,17 +113,17 @@ fn table(outboxes: &[OutboxStatus]) -> Markup {
 }
 
 fn row(outbox: &OutboxStatus) -> Markup {
-    let page = |path: &str, state: Option<&str>| link(path, &[("outbox", Some(&outbox.name)), ("state", state)]);
+    let page_link = |path: &str, state: Option<&str>| link(path, &[("outbox", Some(&outbox.name)), ("state", state)]);
     let cells = [
-        ("Waiting", outbox.waiting, page("/messages", Some("pending,processing,held"))),
-        ("Dead", outbox.dead, page("/messages", Some("dead"))),
-        ("Stuck topics", outbox.stuck_topics, page("/", None)),
-        ("Longest wait", outbox.oldest_due_ms.unwrap_or(0), page("/messages", Some("pending"))),
+        ("Waiting", outbox.waiting, page_link("/messages", Some("pending,processing,held"))),
+        ("Dead", outbox.dead, page_link("/messages", Some("dead"))),
+        ("Stuck topics", outbox.stuck_topics, page_link("/", None)),
+        ("Longest wait", outbox.oldest_due_ms.unwrap_or(0), page_link("/messages", Some("pending"))),
     ];
     html! {
         tr {
             th scope="row" {
-                a.title href=(url(page("/", None))) { (text(&outbox.name, 200)) }
+                a.title href=(url(page_link("/", None))) { (text(&outbox.name, 200)) }
                 p.hint.clip { "table " (text(&outbox.table, 200)) " in " (text(&outbox.database, 300)) }
                 @if let Some(error) = &outbox.error { p.problem { "Unavailable: " (text(error, 500)) } }
             }

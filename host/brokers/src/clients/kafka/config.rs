@@ -13,7 +13,7 @@ use crate::route::Route;
 /// Room for key, headers and framing beside the largest body. Bytes.
 const ENVELOPE_BYTES: u64 = 128 << 10;
 
-/// All that a new client needs.
+/// Everything that is needed to create a client.
 #[derive(Clone)]
 pub(super) struct Config {
     pub(super) properties: ClientConfig,
@@ -35,7 +35,7 @@ impl Config {
 
 fn properties(route: &Route) -> Result<ClientConfig, SendError> {
     let (options, tls, login) = (&route.options, route.tls()?, route.options.current_login());
-    // Ends before the relay's own limit, so that the error has its reason.
+    // Time out before the relay does, so that the error can name the reason.
     let message_timeout = options.timeout * 3 / 4;
     let socket_timeout_ms = route.response_limit().as_millis().to_string();
     let security = if tls.is_some() { "ssl" } else { "plaintext" };

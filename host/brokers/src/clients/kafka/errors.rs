@@ -1,5 +1,5 @@
 //! Turns librdkafka's errors into text for an operator. Its own wording names internal states, and settings that
-//! outboxd does not have. Pure.
+//! outboxd does not have.
 
 use rdkafka::error::RDKafkaErrorCode as Code;
 
@@ -8,54 +8,59 @@ use crate::rejections::LOGIN_REFUSED;
 
 pub(super) const NO_RESPONSE: &str = "the server does not respond";
 
-const MAY_WANT_LOGIN: &str =
+const MAY_REQUIRE_LOGIN: &str =
     "the server closed the connection; if it requires SASL, set user and password, or credential";
 
 /// The description of a code, without the name of its constant.
-pub(super) fn describe(code: Code) -> String {
+pub(super) fn describe_code(code: Code) -> String {
     let text = code.to_string();
     let text = text.split_once(" (").map_or(&*text, |(_, rest)| rest.strip_suffix(')').unwrap_or(rest));
     let text = text.trim_start_matches("Local: ").trim_start_matches("Broker: ");
     text.chars().take(1).flat_map(char::to_lowercase).chain(text.chars().skip(1)).collect()
 }
 
-/// The error of a connection, from a line such as `ssl://a:9092/1: REASON (after 3ms in state CONNECT)`.
+/// Parses a connection error such as `ssl://a:9092/1: REASON (after 3ms in state CONNECT)`.
+/// `is_login` says that librdkafka reported it as an authentication error.
 pub(super) fn connection_error(line: &str, is_login: bool) -> SendError {
-    let wants_login = is_closed_at_once(line);
+    let may_require_login = is_closed_immediately(line);
     let (line, state) = line.rsplit_once(" (after ").unwrap_or((line, ""));
-    let named = line.split_once(": ").and_then(|(name, reason)| Some((name.rsplit_once('/')?.0, reason)));
-    let reason = named.map_or(line, |(_, reason)| reason);
+    let server_and_reason = line.split_once(": ").and_then(|(name, reason)| Some((name.rsplit_once('/')?.0, reason)));
+    let reason = server_and_reason.map_or(line, |(_, reason)| reason);
     // librdkafka also reports a connection that breaks during the SASL handshake as an authentication error.
-    let is_cut = ["Local: Broker transport failure", "Local: Timed out"].iter().any(|words| reason.contains(words));
-    let error = match is_login && !is_cut {
-        true => SendError::Denied(format!("{LOGIN_REFUSED}: {reason}")),
-        false if wants_login => SendError::Unavailable(MAY_WANT_LOGIN.into()),
-        false => SendError::Unavailable(explain(reason, state)),
+    let is_transport_failure = ["Local: Broker transport failure", "Local: Timed out"].iter().any(|words| reason.contains(words));
+    let error = if is_login && !is_transport_failure {
+        SendError::Denied(format!("{LOGIN_REFUSED}: {reason}"))
+    } else if may_require_login {
+        SendError::Unavailable(MAY_REQUIRE_LOGIN.into())
+    } else {
+        SendError::Unavailable(reword(reason, state))
     };
-    match named {
+    match server_and_reason {
         Some((server, _)) => error.at(server.rsplit("://").next().unwrap_or(server)),
         None => error,
     }
 }
 
-/// The error in one of librdkafka's log lines. It reports a silent or closed connection nowhere else.
+/// Returns the connection error in one of librdkafka's log lines, if it has one. An unresponsive or
+/// closed connection is reported only in the log.
 pub(super) fn logged_error(facility: &str, line: &str) -> Option<SendError> {
     let line = line.split_once("]: ").map_or(line, |(_thread, line)| line);
-    let is_telling = is_silence(facility, line)
+    let is_relevant = is_no_response(facility, line)
         || (facility == "FAIL" && ["state APIVERSION_QUERY", "require SASL"].iter().any(|hint| line.contains(hint)))
-        || (facility == "FAIL" && is_closed_at_once(line));
-    is_telling.then(|| connection_error(line, false))
+        || (facility == "FAIL" && is_closed_immediately(line));
+    is_relevant.then(|| connection_error(line, false))
 }
 
-/// Whether a server has closed a connection without a login at its first request, as one that requires SASL does.
-fn is_closed_at_once(line: &str) -> bool {
+/// Whether a line says that a connection without SASL was closed within two seconds. A server that
+/// requires SASL does that at the first request.
+fn is_closed_immediately(line: &str) -> bool {
     let after = line.rsplit_once(" (after ").and_then(|(_, state)| state.split_once("ms in state UP"));
     let is_early = after.is_some_and(|(ms, _)| ms.parse().is_ok_and(|ms: u32| ms < 2000));
     is_early && line.contains("Disconnected") && !line.starts_with("sasl_")
 }
 
 /// Whether a log line says that a request or a handshake got no response.
-pub(super) fn is_silence(facility: &str, line: &str) -> bool {
+pub(super) fn is_no_response(facility: &str, line: &str) -> bool {
     match facility {
         "REQTMOUT" => line.contains("in flight"),
         "FAIL" => line.contains("setup timed out"),
@@ -63,7 +68,7 @@ pub(super) fn is_silence(facility: &str, line: &str) -> bool {
     }
 }
 
-fn explain(reason: &str, state: &str) -> String {
+fn reword(reason: &str, state: &str) -> String {
     let has = |words: &str| reason.to_lowercase().contains(words);
     let last_part = || reason.rsplit(": ").next().unwrap_or(reason).to_lowercase();
     if has("timed out") {
@@ -77,7 +82,7 @@ fn explain(reason: &str, state: &str) -> String {
     } else if (has("disconnected") && state.contains("SSL_HANDSHAKE")) || has("wrong version number") {
         "the TLS handshake failed; check that this port uses TLS".into()
     } else if has("require sasl") {
-        MAY_WANT_LOGIN.into()
+        MAY_REQUIRE_LOGIN.into()
     } else if has("disconnected") {
         "the server closed the connection".into()
     } else if has("failed to resolve") {
@@ -109,7 +114,7 @@ mod tests {
 
     #[test]
     fn a_code_is_described_without_its_constant() {
-        assert_eq!(describe(Code::MessageSizeTooLarge), "message size too large");
+        assert_eq!(describe_code(Code::MessageSizeTooLarge), "message size too large");
     }
 
     #[test]

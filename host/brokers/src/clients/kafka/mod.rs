@@ -1,11 +1,16 @@
-//! Kafka, by librdkafka: an idempotent producer with `acks=all`. It makes batches, follows leaders and keeps its
-//! connections by itself.
+//! The Kafka client, built on librdkafka. It is an idempotent producer with `acks=all`. librdkafka
+//! batches records, follows partition leaders and maintains its connections by itself.
 //!
-//! The producer outlives timeouts and outages. A write that timed out may still reach Kafka, after newer records of its
-//! key. Kafka rejects it then, but only if those came from the same producer ID.
+//! The producer is kept through timeouts and outages. A write that timed out may still reach Kafka,
+//! after newer records of its key. Kafka then rejects it, but only if those records came from the
+//! same producer ID.
 //!
-//! librdkafka brings C and a second TLS library, but the pure Rust clients are young or produce duplicates. Only a
-//! short-lived client may create topics, or metadata refreshes would recreate deleted ones.
+//! A send first waits for room among the unacknowledged bytes (`window.rs`). It then passes its
+//! partition's circuit breaker (`partitions.rs`), and goes to librdkafka (`producer.rs`). If its
+//! topic is missing, `topics.rs` asks the cluster to create it.
+//!
+//! librdkafka adds C code and a second TLS library to the binary, but the pure Rust clients are
+//! immature or produce duplicates.
 
 mod config;
 mod errors;
@@ -36,17 +41,21 @@ use crate::message::{Outgoing, SendError};
 use crate::options::Server;
 use crate::route::Route;
 
-/// librdkafka tries a name's addresses one after another. Up to this many get the whole time limit.
+/// librdkafka tries a name's addresses one after another. So connecting gets the time limit once
+/// for each address, up to this many times.
 const ADDRESSES_MAX: usize = 3;
 
 pub(super) struct Kafka {
     route: Route,
     config: Config,
+    /// The producer that is normally used.
     batching: Producer,
-    /// Sends each message in a batch of its own. Made when it is first needed.
-    single: OnceCell<Producer>,
+    /// A second producer that sends each record in a batch of its own, to find out which record of
+    /// a batch Kafka refuses. It is created on first use.
+    unbatched: OnceCell<Producer>,
     topic_requests: TopicRequests,
-    /// The last topic that took a message. Checks ask for it alone: the list of all topics is long in a large cluster.
+    /// The last topic that accepted a message. Checks request only its metadata, because the list
+    /// of all topics is long in a large cluster.
     known_topic: Mutex<Option<String>>,
     /// The first failure since the last acknowledgement.
     failing_since: Mutex<Option<Instant>>,
@@ -57,13 +66,13 @@ pub(super) struct Kafka {
 }
 
 pub(super) async fn connect(route: &Route) -> Result<Kafka, SendError> {
-    let addresses = admit(route, &route.options.servers).await?;
+    let addresses = check_addresses(route, &route.options.servers).await?;
     let config = Config::of(route).await?;
     let kafka = Kafka {
         route: route.clone(),
         batching: Producer::new(&config)?,
         config,
-        single: OnceCell::new(),
+        unbatched: OnceCell::new(),
         topic_requests: TopicRequests::default(),
         known_topic: Mutex::default(),
         failing_since: Mutex::default(),
@@ -71,64 +80,69 @@ pub(super) async fn connect(route: &Route) -> Result<Kafka, SendError> {
         probe: Semaphore::new(1),
         window: Window::new(),
     };
-    kafka.reach(addresses).await?;
+    kafka.wait_until_reachable(addresses).await?;
     Ok(kafka)
 }
 
-/// Checks servers with the guard, and returns the largest number of addresses that one of them has. Names without an
-/// address are no error as long as another has one: a cluster works while one of its machines is gone.
-async fn admit(route: &Route, servers: &[Server]) -> Result<usize, SendError> {
+/// Resolves the servers and checks their addresses against SSRF protection. Returns the largest
+/// number of addresses that one server has. A name that can't be resolved is no error as long as
+/// another can, because a cluster works while one of its machines is gone.
+async fn check_addresses(route: &Route, servers: &[Server]) -> Result<usize, SendError> {
     let found = join_all(servers.iter().map(|server| route.limited(route.addresses(server)))).await;
-    let most = found.iter().flatten().map(Vec::len).max().unwrap_or(0);
+    let address_count_max = found.iter().flatten().map(Vec::len).max().unwrap_or(0);
     let mut errors = found.into_iter().zip(servers).filter_map(|(found, server)| Some(found.err()?.at(server)));
-    errors.find(|error| most == 0 || matches!(error, SendError::Denied(_))).map_or(Ok(most), Err)
+    errors.find(|error| address_count_max == 0 || matches!(error, SendError::Denied(_))).map_or(Ok(address_count_max), Err)
 }
 
 impl Kafka {
-    /// Waits for a first response. librdkafka calls a server down after one of its `addresses`, so that verdict counts
-    /// only if there is no other.
-    async fn reach(&self, addresses: usize) -> Result<(), SendError> {
+    /// Waits for the cluster's first response. `addresses` is the largest number of addresses that
+    /// a server has. librdkafka reports a server as down once one of its addresses has failed, so
+    /// that report counts only if each server has a single address.
+    async fn wait_until_reachable(&self, addresses: usize) -> Result<(), SendError> {
         let limit = self.route.response_limit() * addresses.clamp(1, ADDRESSES_MAX) as u32;
         let token = self.config.tokens.as_ref().map(|tokens| tokens.value());
         tokio::select! {
             biased;
-            error = self.batching.rejection(addresses == 1) => {
-                self.route.note_login_error(&error, token.as_ref());
+            error = self.batching.wait_for_rejection(addresses == 1) => {
+                self.route.report_rejected_token(&error, token.as_ref());
                 Err(error)
             }
             checked = self.check_servers(limit) => checked,
         }
     }
 
+    /// Fetches the cluster's metadata, updates the circuit breakers with it, and checks the
+    /// addresses of the brokers that it lists.
     async fn check_servers(&self, limit: Duration) -> Result<(), SendError> {
-        let topic = self.partitions.lock().topic_to_read().or_else(|| self.known_topic.lock().clone());
+        let topic = self.partitions.lock().stalest_topic().or_else(|| self.known_topic.lock().clone());
         let servers: Vec<Server> = {
-            let metadata = self.batching.metadata(topic.clone(), limit).await.inspect_err(|_| self.note_failure())?;
+            let metadata = self.batching.metadata(topic.clone(), limit).await.inspect_err(|_| self.record_failure())?;
             if let Some(topic) = topic {
                 let replicas = metadata.topics().iter().find(|found| found.name() == topic).map(replicas);
-                self.partitions.lock().note_metadata(&topic, replicas.unwrap_or_default(), Instant::now());
+                self.partitions.lock().record_metadata(&topic, replicas.unwrap_or_default(), Instant::now());
                 if self.partitions.lock().has_timeouts(&topic) {
                     let in_use = self.batching.leaders(&topic);
-                    self.partitions.lock().note_leaders_in_use(&topic, &in_use, Instant::now());
+                    self.partitions.lock().record_leaders_in_use(&topic, &in_use, Instant::now());
                 }
             }
             let servers = metadata.brokers().iter();
             servers.map(|server| Server { host: server.host().into(), port: server.port() as u16 }).collect()
         };
-        admit(&self.route, &servers).await.map(drop).map_err(|error| error.at("the cluster's advertised.listeners"))
+        check_addresses(&self.route, &servers).await.map(drop).map_err(|error| error.at("the cluster's advertised.listeners"))
     }
 
-    /// Without a token, librdkafka reports only that its requests time out.
+    /// Fails if the OAuth token has expired. In that case, librdkafka reports only that its
+    /// requests time out.
     fn check_token(&self) -> Result<(), SendError> {
         self.config.tokens.as_ref().map_or(Ok(()), |tokens| tokens.current().map(drop))
     }
 
-    fn note_failure(&self) {
+    fn record_failure(&self) {
         self.failing_since.lock().get_or_insert_with(Instant::now);
     }
 
-    async fn send_by(&self, producer: &Producer, record: &Record<'_>) -> Result<(), SendError> {
-        let (topic, within, started) = (&record.message.destination, self.route.options.timeout / 4, Instant::now());
+    async fn send_with(&self, producer: &Producer, record: &Record<'_>) -> Result<(), SendError> {
+        let (topic, limit, started) = (&record.message.destination, self.route.options.timeout / 4, Instant::now());
         let at_topic = |error: SendError| error.at(format_args!("topic {topic:?}"));
         let plan = self.partitions.lock().plan(topic, record.partition, record.key.as_deref(), fastrand::usize(..));
         let (partition, _probe) = match plan {
@@ -139,17 +153,17 @@ impl Kafka {
         };
         let mut sent = producer.send(record, record.partition.or(partition)).await;
         if matches!(sent, Err(Failure::MissingTopic))
-            && self.topic_requests.create(topic, producer, &self.config, within).await
+            && self.topic_requests.create(topic, producer, &self.config, limit).await
         {
             sent = producer.send(record, record.partition).await;
         }
         match sent {
             Ok(partition) => {
-                self.partitions.lock().note_acknowledgement(topic, partition);
+                self.partitions.lock().record_acknowledgement(topic, partition);
                 Ok(())
             }
             Err(Failure::TimedOut(partition, error)) => {
-                self.partitions.lock().note_timeout(topic, partition, started, Instant::now());
+                self.partitions.lock().record_timeout(topic, partition, started, Instant::now());
                 Err(at_topic(error))
             }
             Err(Failure::MissingTopic) => Err(SendError::Denied(match record.partition {
@@ -179,23 +193,24 @@ impl Connection for Kafka {
     async fn send(&self, message: &Outgoing) -> Result<(), SendError> {
         let record = Record::of(message)?;
         let bytes = message.body().len();
-        let entry = self.window.enter(bytes, self.route.options.timeout / 2, || self.batching.throttle()).await;
-        if entry.is_none() {
+        let window_permit = self.window.acquire(bytes, self.route.options.timeout / 2, || self.batching.throttle()).await;
+        if window_permit.is_none() {
             let why = "Kafka has not acknowledged the earlier records yet; check this client's quota";
             return Err(SendError::Unavailable(why.into()).throttled_if(true));
         }
-        let mut sent = self.send_by(&self.batching, &record).await;
-        // Kafka refuses a whole batch for one record, or for its total size. A message is judged only alone.
+        let mut sent = self.send_with(&self.batching, &record).await;
+        // Kafka refuses a whole batch because of one record, or because of its total size. So a
+        // refusal is final only if the record was sent alone.
         if matches!(sent, Err(SendError::Refused(_))) {
-            let single = || async { Producer::new(&self.config.with("batch.num.messages", "1")) };
-            sent = self.send_by(self.single.get_or_try_init(single).await?, &record).await;
+            let unbatched = || async { Producer::new(&self.config.with("batch.num.messages", "1")) };
+            sent = self.send_with(self.unbatched.get_or_try_init(unbatched).await?, &record).await;
         }
         if matches!(sent, Err(SendError::Unknown(_))) {
-            self.note_failure();
+            self.record_failure();
         }
         sent?;
-        drop(entry);
-        self.window.note_acknowledged(bytes);
+        drop(window_permit);
+        self.window.record_acknowledged(bytes);
         *self.failing_since.lock() = None;
         let mut known = self.known_topic.lock();
         if known.as_ref() != Some(&message.destination) {
@@ -205,17 +220,17 @@ impl Connection for Kafka {
     }
 
     async fn check(&self) -> Result<(), SendError> {
-        // The request would wait behind the throttled ones, which are a sign of life too.
+        // A check would wait behind the throttled requests, which already show that Kafka responds.
         if self.batching.throttle().is_some_and(Throttle::is_recent) {
             return Ok(());
         }
-        // Ends before the caller's limit, so that the error has its reason.
+        // Time out before the caller does, so that the error can name the reason.
         let checked = self.check_servers(self.route.response_limit() * 9 / 10).await;
         checked.or_else(|error| self.check_token().and(Err(error)))
     }
 
     fn is_lost(&self) -> bool {
-        self.batching.is_spent() || self.single.get().is_some_and(Producer::is_spent)
+        self.batching.is_unusable() || self.unbatched.get().is_some_and(Producer::is_unusable)
     }
 
     fn fell_silent_after(&self, instant: Instant) -> bool {
@@ -226,11 +241,11 @@ impl Connection for Kafka {
         true
     }
 
-    /// A producer that keeps failing is replaced in case the client is at fault, once its first write cannot arrive
-    /// anymore. So is one that fails for a single partition.
+    /// A producer that keeps failing, for all partitions or for a single one, is replaced in case
+    /// the client is at fault. That waits until its first failed write can no longer arrive.
     fn needs_renewal(&self) -> bool {
         let has_failed_for_long = self.failing_since.lock().is_some_and(|since| since.elapsed() > LATE_WRITE_MAX);
-        has_failed_for_long || self.partitions.lock().may_be_failing_by_the_client(Instant::now())
+        has_failed_for_long || self.partitions.lock().may_need_new_client(Instant::now())
     }
 
     fn can_resume(&self) -> bool {
@@ -239,7 +254,7 @@ impl Connection for Kafka {
 
     async fn resume(&self) -> Result<(), SendError> {
         self.check_token()?;
-        self.reach(admit(&self.route, &self.route.options.servers).await?).await?;
+        self.wait_until_reachable(check_addresses(&self.route, &self.route.options.servers).await?).await?;
         // The timeouts of an outage say nothing about single partitions.
         *self.partitions.lock() = Partitions::default();
         Ok(())

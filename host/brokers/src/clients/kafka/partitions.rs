@@ -1,8 +1,10 @@
-//! A circuit breaker for each partition. Pure.
+//! A circuit breaker for each partition.
 //!
-//! A send to a partition that takes no writes occupies one of the plugin's slots until its timeout. Soon such sends
-//! occupy all slots, and the healthy partitions starve. Sends to a failing partition therefore fail at once, except
-//! for a probe.
+//! A send to a partition that accepts no writes occupies one of the plugin's slots until its
+//! timeout. Soon such sends occupy all slots, and the healthy partitions starve. Sends to a failing
+//! partition therefore fail at once, except for one at a time, the *probe*.
+//!
+//! A partition is failing if it has no leader, or if its sends have timed out in two rounds.
 
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
@@ -11,13 +13,14 @@ use tokio::time::Instant;
 
 use crate::connection::LATE_WRITE_MAX;
 
-/// A client follows a new leader within this time.
-const FOLLOWS_WITHIN: Duration = Duration::from_secs(3);
+/// A working client switches to a new leader within this time.
+const LEADER_CHANGE_MAX: Duration = Duration::from_secs(3);
 
 /// A timeout is forgotten after this long, since messages without a key avoid its partition and never probe it.
-const TIMEOUT_COUNTS_FOR: Duration = Duration::from_secs(60);
+const TIMEOUT_LIFETIME: Duration = Duration::from_secs(60);
 
-/// The topics that have a partition in trouble.
+/// The topics that have a partition with timeouts or without a leader. Healthy topics are not
+/// tracked.
 #[derive(Default)]
 pub(super) struct Partitions(HashMap<String, Topic>);
 
@@ -26,7 +29,7 @@ struct Topic {
     /// By partition number. Empty until the metadata has been read.
     replicas: Vec<Replicas>,
     read_at: Option<Instant>,
-    /// By partition number, since its last acknowledgement.
+    /// The timeouts of each partition since its last acknowledgement, by partition number.
     timeouts: HashMap<i32, Timeouts>,
 }
 
@@ -43,7 +46,7 @@ struct Timeouts {
     is_repeated: bool,
     /// Since when the client has been sending to a broker that isn't the leader.
     misdirected_since: Option<Instant>,
-    /// It still did after [`FOLLOWS_WITHIN`].
+    /// Whether the client was still sending to the wrong broker after [`LEADER_CHANGE_MAX`].
     stays_misdirected: bool,
 }
 
@@ -51,15 +54,18 @@ struct Timeouts {
 pub(super) enum Plan {
     /// Send to this partition, or to the one that the client chooses.
     Send(Option<i32>),
-    /// The message's partition is failing for this reason.
+    /// The message's partition is failing for this reason, so the message may only be sent as a
+    /// probe.
     Probe(String),
 }
 
 impl Partitions {
-    /// `random` chooses among the healthy partitions for a message without a key or a `chosen` partition.
+    /// Decides how to send a message. `chosen` is the partition that the message names, if any. For
+    /// a message without that and without a key, `random` picks one of the healthy partitions.
     pub(super) fn plan(&self, topic: &str, chosen: Option<i32>, key: Option<&[u8]>, random: usize) -> Plan {
         let Some(topic) = self.0.get(topic).filter(|topic| !topic.replicas.is_empty()) else { return Plan::Send(None) };
         let count = topic.replicas.len() as i32;
+        // The partition that the client's partitioner will choose.
         let hashed = key.map(|key| (murmur2(key) & 0x7fff_ffff) as i32 % count);
         let Some(number) = chosen.or(hashed) else {
             let is_healthy = |number: &i32| topic.leader(*number).is_some() && !topic.timeouts.contains_key(number);
@@ -78,7 +84,7 @@ impl Partitions {
         }
     }
 
-    pub(super) fn note_timeout(&mut self, topic: &str, number: i32, started: Instant, now: Instant) {
+    pub(super) fn record_timeout(&mut self, topic: &str, number: i32, started: Instant, now: Instant) {
         let timeouts = &mut self.0.entry(topic.into()).or_default().timeouts;
         let first =
             Timeouts { first: now, last: now, is_repeated: false, misdirected_since: None, stays_misdirected: false };
@@ -87,29 +93,31 @@ impl Partitions {
         timeouts.last = now;
     }
 
-    /// When a failing partition recovers, the others of its leader probably have too.
-    pub(super) fn note_acknowledgement(&mut self, topic: &str, number: i32) {
+    /// Clears a partition's timeouts. If it was failing, the other partitions of its leader have
+    /// probably recovered too, so theirs are cleared as well.
+    pub(super) fn record_acknowledgement(&mut self, topic: &str, number: i32) {
         let Some(topic) = self.0.get_mut(topic) else { return };
         let was_failing = topic.timeouts.remove(&number).is_some_and(|timeouts| timeouts.is_repeated);
         let Some(leader) = topic.leader(number).filter(|_| was_failing) else { return };
         for Topic { replicas, timeouts, .. } in self.0.values_mut() {
-            timeouts.retain(|number, _| replicas.get(*number as usize).is_none_or(|of| of.leader != Some(leader)));
+            timeouts.retain(|number, _| replicas.get(*number as usize).is_none_or(|partition| partition.leader != Some(leader)));
         }
     }
 
     /// The topic whose metadata is the oldest.
-    pub(super) fn topic_to_read(&self) -> Option<String> {
+    pub(super) fn stalest_topic(&self) -> Option<String> {
         self.0.iter().min_by_key(|(_, topic)| topic.read_at).map(|(name, _)| name.clone())
     }
 
-    /// A partition whose leader or replicas have changed gets a new chance.
-    pub(super) fn note_metadata(&mut self, name: &str, replicas: Vec<Replicas>, now: Instant) {
+    /// Stores a topic's metadata. Timeouts are forgotten if they are old, or if their partition's
+    /// leader or replicas have changed. A topic without any problem is no longer tracked.
+    pub(super) fn record_metadata(&mut self, name: &str, replicas: Vec<Replicas>, now: Instant) {
         let mut topic = self.0.remove(name).unwrap_or_default();
         topic.timeouts.retain(|number, timeouts| {
             let (before, current) = (topic.replicas.get(*number as usize), replicas.get(*number as usize));
-            current.is_some() && (before.is_none() || before == current) && now - timeouts.last < TIMEOUT_COUNTS_FOR
+            current.is_some() && (before.is_none() || before == current) && now - timeouts.last < TIMEOUT_LIFETIME
         });
-        if !topic.timeouts.is_empty() || replicas.iter().any(|of| of.leader.is_none()) {
+        if !topic.timeouts.is_empty() || replicas.iter().any(|partition| partition.leader.is_none()) {
             self.0.insert(name.into(), Topic { replicas, read_at: Some(now), ..topic });
         }
     }
@@ -118,21 +126,23 @@ impl Partitions {
         self.0.get(topic).is_some_and(|topic| !topic.timeouts.is_empty())
     }
 
-    /// Compares the client's leaders with the latest metadata. If a topic is deleted and created again, its leader epochs start
-    /// over, and librdkafka ignores the new leaders for good.
-    pub(super) fn note_leaders_in_use(&mut self, topic: &str, in_use: &BTreeMap<i32, i32>, now: Instant) {
+    /// Compares the leaders that the client uses with those in the latest metadata. If a topic is
+    /// deleted and created again, its leader epochs start over, and librdkafka ignores the new
+    /// leaders permanently.
+    pub(super) fn record_leaders_in_use(&mut self, topic: &str, in_use: &BTreeMap<i32, i32>, now: Instant) {
         let Some(Topic { replicas, timeouts, .. }) = self.0.get_mut(topic) else { return };
         for (number, timeouts) in timeouts {
-            let leader = replicas.get(*number as usize).and_then(|of| of.leader);
+            let leader = replicas.get(*number as usize).and_then(|partition| partition.leader);
             let is_misdirected = leader.zip(in_use.get(number)).is_some_and(|(leader, used)| leader != *used);
             timeouts.misdirected_since = is_misdirected.then(|| timeouts.misdirected_since.unwrap_or(now));
-            timeouts.stays_misdirected = timeouts.misdirected_since.is_some_and(|since| now - since >= FOLLOWS_WITHIN);
+            timeouts.stays_misdirected = timeouts.misdirected_since.is_some_and(|since| now - since >= LEADER_CHANGE_MAX);
         }
     }
 
-    /// Whether a new client may reach a partition that this one doesn't. A misdirected write can't be stored late, because only
-    /// the leader stores any.
-    pub(super) fn may_be_failing_by_the_client(&self, now: Instant) -> bool {
+    /// Whether a new client might reach a partition that this one can't. A client that sends to the
+    /// wrong broker can be replaced at once: only the leader stores writes, so none of those can be
+    /// stored late.
+    pub(super) fn may_need_new_client(&self, now: Instant) -> bool {
         self.0.values().any(|topic| {
             topic.timeouts.iter().any(|(number, timeouts)| {
                 let has_failed_for_long = timeouts.is_repeated && now - timeouts.first > LATE_WRITE_MAX;
@@ -181,9 +191,9 @@ mod tests {
         let mut partitions = Partitions::default();
         for topic in ["a", "b"] {
             for round in (0..rounds).flat_map(|round| [round; 2]) {
-                partitions.note_timeout(topic, 0, start + SECOND * round, start + SECOND * (round + 1));
+                partitions.record_timeout(topic, 0, start + SECOND * round, start + SECOND * (round + 1));
             }
-            partitions.note_metadata(topic, led_by(&[Some(1)]), start + SECOND * rounds);
+            partitions.record_metadata(topic, led_by(&[Some(1)]), start + SECOND * rounds);
         }
         partitions
     }
@@ -202,7 +212,7 @@ mod tests {
     fn a_successful_probe_frees_all_partitions_of_its_leader() {
         let mut partitions = after_timeouts(2, Instant::now());
 
-        partitions.note_acknowledgement("a", 0);
+        partitions.record_acknowledgement("a", 0);
 
         assert!(!is_failing(&partitions, "a") && !is_failing(&partitions, "b"));
     }
@@ -212,10 +222,10 @@ mod tests {
         let start = Instant::now();
         let mut partitions = after_timeouts(2, start);
 
-        partitions.note_metadata("a", led_by(&[Some(2)]), start + SECOND * 3);
-        partitions.note_metadata("b", led_by(&[Some(1)]), start + TIMEOUT_COUNTS_FOR * 2);
+        partitions.record_metadata("a", led_by(&[Some(2)]), start + SECOND * 3);
+        partitions.record_metadata("b", led_by(&[Some(1)]), start + TIMEOUT_LIFETIME * 2);
 
-        assert_eq!(partitions.topic_to_read(), None);
+        assert_eq!(partitions.stalest_topic(), None);
     }
 
     #[test]
@@ -223,21 +233,21 @@ mod tests {
         let start = Instant::now();
         let after = |leaders: [i32; 2]| {
             let mut partitions = after_timeouts(2, start);
-            for (leader, at) in leaders.into_iter().zip([start, start + FOLLOWS_WITHIN]) {
-                partitions.note_leaders_in_use("a", &[(0, leader)].into(), at);
+            for (leader, at) in leaders.into_iter().zip([start, start + LEADER_CHANGE_MAX]) {
+                partitions.record_leaders_in_use("a", &[(0, leader)].into(), at);
             }
             partitions
         };
 
-        let is_at_fault = |leaders| after(leaders).may_be_failing_by_the_client(start + FOLLOWS_WITHIN);
+        let is_at_fault = |leaders| after(leaders).may_need_new_client(start + LEADER_CHANGE_MAX);
         assert_eq!([[2, 2], [2, 1], [1, 2], [1, 1]].map(is_at_fault), [true, false, false, false]);
-        assert!(after([1, 1]).may_be_failing_by_the_client(start + 2 * LATE_WRITE_MAX));
+        assert!(after([1, 1]).may_need_new_client(start + 2 * LATE_WRITE_MAX));
     }
 
     #[test]
     fn a_message_without_a_key_avoids_partitions_without_a_leader() {
         let mut partitions = Partitions::default();
-        partitions.note_metadata("a", led_by(&[None, Some(1), None, Some(2)]), Instant::now());
+        partitions.record_metadata("a", led_by(&[None, Some(1), None, Some(2)]), Instant::now());
 
         let plans = [0, 1, 2].map(|random| partitions.plan("a", None, None, random));
 

@@ -1,4 +1,7 @@
-//! One client of librdkafka, and the meaning of its results.
+//! Wraps one librdkafka client, and converts its results to our errors.
+//!
+//! librdkafka reports connection errors and throttling through callbacks, apart from any message.
+//! They are collected in `ClientStatus`, so that a send that times out can name the cause.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,7 +19,7 @@ use tokio::sync::{oneshot, watch};
 use tokio::time::{Instant, timeout_at};
 
 use super::config::Config;
-use super::errors::{NO_RESPONSE, connection_error, describe, is_silence, logged_error};
+use super::errors::{NO_RESPONSE, connection_error, describe_code, is_no_response, logged_error};
 use super::statistics::{leaders, throttle_time};
 use super::tokens::Tokens;
 use super::window::Throttle;
@@ -24,17 +27,19 @@ use crate::kafka_record::Record;
 use crate::message::SendError;
 use crate::options::Protocol;
 
-/// librdkafka repeats an error every 30 s while it lasts.
-const TROUBLE_LASTS: Duration = Duration::from_secs(40);
-/// A request can fail before another thread has passed on the log line that says why.
+/// A connection error counts as current for this long. librdkafka repeats an error every 30 s while
+/// it lasts.
+const ERROR_LIFETIME: Duration = Duration::from_secs(40);
+/// How long a failed request waits for the log line that explains it. That comes from another
+/// thread, and may be late.
 const CAUSE_FOLLOWS_WITHIN: Duration = Duration::from_secs(1);
-/// A wait for the first connection ends this soon after its caller has given up.
+/// How often the wait for the first connection checks whether its caller has given up.
 const CONNECTION_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 pub(super) struct Producer {
-    /// None only while this is dropped.
-    client: Option<FutureProducer<Listener>>,
-    trouble: watch::Sender<Trouble>,
+    /// `None` only while the producer is being dropped.
+    client: Option<FutureProducer<Callbacks>>,
+    status: watch::Sender<ClientStatus>,
     /// The cluster has forgotten or fenced this producer's ID. librdkafka does not always ask for a new one, and every
     /// later message would fail.
     is_fenced: AtomicBool,
@@ -50,10 +55,11 @@ pub(super) enum Failure {
     Other(SendError),
 }
 
-/// The errors that librdkafka reports apart from any message.
+/// What librdkafka has reported through its callbacks.
 #[derive(Default)]
-struct Trouble {
-    last: Option<(Instant, SendError)>,
+struct ClientStatus {
+    last_error: Option<(Instant, SendError)>,
+    /// Whether librdkafka has reported that all brokers are down.
     all_down: bool,
     /// The last time that a request or a handshake got no response.
     silent_at: Option<Instant>,
@@ -62,17 +68,17 @@ struct Trouble {
     statistics: Arc<[u8]>,
 }
 
-impl Trouble {
-    fn recent(&self) -> Option<SendError> {
-        self.last.as_ref().filter(|(at, _)| at.elapsed() < TROUBLE_LASTS).map(|(_, error)| error.clone())
+impl ClientStatus {
+    fn recent_error(&self) -> Option<SendError> {
+        self.last_error.as_ref().filter(|(at, _)| at.elapsed() < ERROR_LIFETIME).map(|(_, error)| error.clone())
     }
 }
 
 impl Producer {
     pub(super) fn new(config: &Config) -> Result<Producer, SendError> {
-        let trouble = watch::Sender::default();
-        let listener = Listener { trouble: trouble.clone(), tokens: config.tokens.clone() };
-        let client = config.properties.create_with_context(listener).map_err(|error| match error {
+        let status = watch::Sender::default();
+        let callbacks = Callbacks { status: status.clone(), tokens: config.tokens.clone() };
+        let client = config.properties.create_with_context(callbacks).map_err(|error| match error {
             // The whole error would quote the value, which may be a password.
             KafkaError::ClientConfig(_, _, key, _) => {
                 SendError::Denied(format!("the client refuses its setting {key}"))
@@ -80,10 +86,10 @@ impl Producer {
             error => SendError::Unavailable(error.to_string()),
         })?;
         let awaits_login = AtomicBool::new(config.properties.get("sasl.mechanism").is_some());
-        Ok(Producer { client: Some(client), trouble, is_fenced: AtomicBool::new(false), awaits_login })
+        Ok(Producer { client: Some(client), status, is_fenced: AtomicBool::new(false), awaits_login })
     }
 
-    fn client(&self) -> &FutureProducer<Listener> {
+    fn client(&self) -> &FutureProducer<Callbacks> {
         self.client.as_ref().expect("taken only when this is dropped")
     }
 
@@ -110,40 +116,42 @@ impl Producer {
                 Err(Failure::Other(SendError::Unknown("Kafka acknowledged a later record, but not this one".into())))
             }
             Ok(delivery) => Ok(delivery.partition),
-            // Otherwise the relay's clock is to blame, and not the message.
+            // The message is to blame only if it set its own timestamp. Otherwise the relay's clock
+            // is wrong.
             Err((KafkaError::MessageProduction(Code::InvalidTimestamp), _)) if has_timestamp => Err(Failure::Other(
                 SendError::Refused("the timestamp is outside the range that the topic allows".into()),
             )),
-            Err((error, record)) => Err(self.judge(&error, record.partition())),
+            Err((error, record)) => Err(self.classify_error(&error, record.partition())),
         }
     }
 
-    pub(super) fn is_spent(&self) -> bool {
+    /// Whether the client has failed permanently, and must be replaced.
+    pub(super) fn is_unusable(&self) -> bool {
         self.is_fenced.load(Ordering::Relaxed) || self.client().client().fatal_error().is_some()
     }
 
     pub(super) fn fell_silent_after(&self, instant: Instant) -> bool {
-        self.trouble.borrow().silent_at.is_some_and(|at| at > instant)
+        self.status.borrow().silent_at.is_some_and(|at| at > instant)
     }
 
     pub(super) fn throttle(&self) -> Option<Throttle> {
-        self.trouble.borrow().throttle
+        self.status.borrow().throttle
     }
 
     /// Returns the broker to which the client sends each partition of a topic.
     pub(super) fn leaders(&self, topic: &str) -> BTreeMap<i32, i32> {
-        let statistics = self.trouble.borrow().statistics.clone();
+        let statistics = self.status.borrow().statistics.clone();
         leaders(&statistics, topic)
     }
 
-    fn judge(&self, error: &KafkaError, partition: i32) -> Failure {
+    fn classify_error(&self, error: &KafkaError, partition: i32) -> Failure {
         let Some(code) = error.rdkafka_error_code() else {
             return Failure::Other(SendError::Unknown(error.to_string()));
         };
         if matches!(code, Code::ProducerFenced | Code::InvalidProducerEpoch | Code::UnknownProducerId) {
             self.is_fenced.store(true, Ordering::Relaxed);
         }
-        let why = describe(code);
+        let why = describe_code(code);
         Failure::Other(match code {
             Code::UnknownTopic | Code::UnknownTopicOrPartition | Code::UnknownPartition => {
                 return Failure::MissingTopic;
@@ -164,7 +172,7 @@ impl Producer {
             Code::MessageTimedOut | Code::OperationTimedOut | Code::TimedOutQueue => {
                 // librdkafka retries after the responses that would name these causes, and reports only the timeout.
                 let advice = "check that the partition has a leader, and as many replicas as min.insync.replicas";
-                let cause = self.trouble.borrow().recent();
+                let cause = self.status.borrow().recent_error();
                 let cause = cause.map_or_else(|| advice.into(), |last| format!("last connection error: {last}"));
                 return Failure::TimedOut(
                     partition,
@@ -175,8 +183,8 @@ impl Producer {
         })
     }
 
-    /// Asks the cluster about one topic, or all. The call blocks, and shutdown must not wait for it, so it
-    /// has a thread outside the runtime.
+    /// Fetches the metadata of one topic, or of all. librdkafka's call blocks, and shutdown must
+    /// not wait for it, so it runs on a thread outside the runtime.
     pub(super) async fn metadata(&self, topic: Option<String>, limit: Duration) -> Result<Metadata, SendError> {
         let (producer, (respond, response)) = (self.client().clone(), oneshot::channel());
         let awaits_login = self.awaits_login.swap(false, Ordering::Relaxed);
@@ -195,33 +203,33 @@ impl Producer {
         if let Ok(Ok(metadata)) = response.await {
             return Ok(metadata);
         }
-        let mut trouble = self.trouble.subscribe();
-        let is_explained = trouble.wait_for(|trouble| trouble.recent().is_some());
+        let mut status = self.status.subscribe();
+        let is_explained = status.wait_for(|status| status.recent_error().is_some());
         timeout_at(deadline.min(Instant::now() + CAUSE_FOLLOWS_WITHIN), is_explained).await.ok();
-        Err(self.cause())
+        Err(self.last_cause())
     }
 
     /// Waits until the credentials are rejected or, with `or_all_down`, until each server has failed once. librdkafka
     /// itself keeps trying.
-    pub(super) async fn rejection(&self, or_all_down: bool) -> SendError {
-        self.trouble.send_modify(|trouble| trouble.all_down = false);
-        let is_final = |trouble: &Trouble| {
-            (or_all_down && trouble.all_down) || matches!(trouble.recent(), Some(SendError::Denied(_)))
+    pub(super) async fn wait_for_rejection(&self, or_all_down: bool) -> SendError {
+        self.status.send_modify(|status| status.all_down = false);
+        let is_final = |status: &ClientStatus| {
+            (or_all_down && status.all_down) || matches!(status.recent_error(), Some(SendError::Denied(_)))
         };
-        self.trouble.subscribe().wait_for(is_final).await.ok();
-        self.cause()
+        self.status.subscribe().wait_for(is_final).await.ok();
+        self.last_cause()
     }
 
     /// The last error of a connection, which says more than the timeout that follows it.
-    fn cause(&self) -> SendError {
-        self.trouble.borrow().recent().unwrap_or_else(|| SendError::Unavailable(NO_RESPONSE.into()))
+    fn last_cause(&self) -> SendError {
+        self.status.borrow().recent_error().unwrap_or_else(|| SendError::Unavailable(NO_RESPONSE.into()))
     }
 }
 
 /// Blocks until a new client has connected. A request for metadata would wait too, but cannot be cancelled, and the
 /// client would repeat a rejected login until that request times out.
-fn wait_for_connection(producer: &FutureProducer<Listener>, is_over: impl Fn() -> bool) {
-    while !is_over() {
+fn wait_for_connection(producer: &FutureProducer<Callbacks>, should_stop: impl Fn() -> bool) {
+    while !should_stop() {
         let started = std::time::Instant::now();
         // This sends nothing. It returns early once the client has metadata, even if the cluster has no ID.
         let id = producer.client().fetch_cluster_id(CONNECTION_POLL_INTERVAL);
@@ -232,19 +240,21 @@ fn wait_for_connection(producer: &FutureProducer<Listener>, is_over: impl Fn() -
 }
 
 impl Drop for Producer {
-    /// librdkafka waits for its threads, which may hang in a name look-up.
+    /// Drops the client on another thread, because librdkafka waits for its own threads, which may
+    /// hang in a DNS lookup.
     fn drop(&mut self) {
         let client = self.client.take();
         std::thread::Builder::new().spawn(move || drop(client)).ok();
     }
 }
 
-struct Listener {
-    trouble: watch::Sender<Trouble>,
+/// Receives librdkafka's logs, statistics and errors, and its requests for a token.
+struct Callbacks {
+    status: watch::Sender<ClientStatus>,
     tokens: Option<Arc<Tokens>>,
 }
 
-impl ClientContext for Listener {
+impl ClientContext for Callbacks {
     const ENABLE_REFRESH_OAUTH_TOKEN: bool = true;
 
     fn generate_oauth_token(&self, _config: Option<&str>) -> Result<OAuthToken, Box<dyn std::error::Error>> {
@@ -254,31 +264,31 @@ impl ClientContext for Listener {
     fn log(&self, _level: RDKafkaLogLevel, facility: &str, line: &str) {
         tracing::debug!("librdkafka: {facility} {line}");
         let Some(error) = logged_error(facility, line) else { return };
-        self.trouble.send_modify(|trouble| {
-            trouble.last = Some((Instant::now(), error));
-            if is_silence(facility, line) {
-                trouble.silent_at = Some(Instant::now());
+        self.status.send_modify(|status| {
+            status.last_error = Some((Instant::now(), error));
+            if is_no_response(facility, line) {
+                status.silent_at = Some(Instant::now());
             }
         });
     }
 
     fn stats_raw(&self, json: &[u8]) {
         let throttle = throttle_time(json).map(|time| Throttle { at: Instant::now(), time });
-        self.trouble.send_modify(|trouble| {
-            trouble.throttle = throttle.or(trouble.throttle);
-            trouble.statistics = json.into();
+        self.status.send_modify(|status| {
+            status.throttle = throttle.or(status.throttle);
+            status.statistics = json.into();
         });
     }
 
     fn error(&self, error: KafkaError, reason: &str) {
         let error = match error.rdkafka_error_code() {
-            Some(Code::AllBrokersDown) => return self.trouble.send_modify(|trouble| trouble.all_down = true),
+            Some(Code::AllBrokersDown) => return self.status.send_modify(|status| status.all_down = true),
             // A denial would end the producer, which must outlive an outage of the token endpoint.
             Some(Code::Authentication) if reason.contains("Failed to acquire SASL OAUTHBEARER token") => {
                 SendError::Unavailable(reason.split_once("token: ").map_or(reason, |(_, why)| why).into())
             }
             code => connection_error(reason, code == Some(Code::Authentication)),
         };
-        self.trouble.send_modify(|trouble| trouble.last = Some((Instant::now(), error)));
+        self.status.send_modify(|status| status.last_error = Some((Instant::now(), error)));
     }
 }

@@ -1,4 +1,5 @@
-//! Reads what only librdkafka's statistics tell. Pure.
+//! Reads two facts that librdkafka reports only in its JSON statistics: Kafka's throttle time, and
+//! the partition leaders that the client uses.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -39,7 +40,7 @@ pub(super) fn leaders(statistics: &[u8], topic: &str) -> BTreeMap<i32, i32> {
         leader: i32,
     }
     let topic = serde_json::from_slice(statistics).ok().and_then(|mut all: Statistics| all.topics.remove(topic));
-    topic.into_iter().flat_map(|topic| topic.partitions).map(|(number, of)| (number, of.leader)).collect()
+    topic.into_iter().flat_map(|topic| topic.partitions).map(|(number, partition)| (number, partition.leader)).collect()
 }
 
 #[cfg(test)]

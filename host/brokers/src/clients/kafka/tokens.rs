@@ -42,7 +42,7 @@ impl Tokens {
         self.current.lock().value.clone()
     }
 
-    /// Fails once the token has expired without a successor.
+    /// Returns the token for librdkafka. Fails if it has expired and could not be refreshed.
     pub(super) fn current(&self) -> Result<OAuthToken, SendError> {
         let current = self.current.lock();
         if current.time_left().is_zero() {

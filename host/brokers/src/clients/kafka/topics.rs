@@ -1,7 +1,8 @@
-//! Asks a cluster with `auto.create.topics.enable` for the topic of a message.
+//! Creates the missing topic of a message, on a cluster with `auto.create.topics.enable`. Such a
+//! cluster creates a topic when a client that allows this requests the topic's metadata.
 //!
-//! A client that may create topics does so whenever it refreshes its metadata, for each topic that it has ever used, and
-//! would bring back deleted ones. Only a short-lived client has that permission.
+//! The main producer doesn't allow it. It refreshes the metadata of every topic that it has ever
+//! used, and so would bring back deleted topics. A short-lived client sends the request instead.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -28,23 +29,23 @@ struct Request {
 }
 
 impl TopicRequests {
-    /// Asks for `topic`, and returns whether `producer` sees it `within` this time.
-    pub(super) async fn create(&self, topic: &str, producer: &Producer, config: &Config, within: Duration) -> bool {
+    /// Asks the cluster to create `topic`, and returns whether `producer` sees it within `limit`.
+    pub(super) async fn create(&self, topic: &str, producer: &Producer, config: &Config, limit: Duration) -> bool {
         let request = {
             let mut requests = self.0.lock();
             requests.retain(|_, request| request.started.elapsed() < SHARED_FOR);
             let new = || Arc::new(Request { started: Instant::now(), exists: OnceCell::new() });
             requests.entry(topic.into()).or_insert_with(new).clone()
         };
-        let create = || async { matches!(timeout(within, create(topic, producer, config, within)).await, Ok(Ok(()))) };
+        let create = || async { matches!(timeout(limit, create(topic, producer, config, limit)).await, Ok(Ok(()))) };
         *request.exists.get_or_init(create).await
     }
 }
 
-async fn create(topic: &str, producer: &Producer, config: &Config, within: Duration) -> Result<(), SendError> {
+async fn create(topic: &str, producer: &Producer, config: &Config, limit: Duration) -> Result<(), SendError> {
     let config = config.with("allow.auto.create.topics", "true").with("enable.idempotence", "false");
-    Producer::new(&config)?.metadata(Some(topic.into()), within).await?;
-    let metadata = || producer.metadata(Some(topic.into()), within);
+    Producer::new(&config)?.metadata(Some(topic.into()), limit).await?;
+    let metadata = || producer.metadata(Some(topic.into()), limit);
     while metadata().await?.topics().iter().all(|topic| topic.partitions().is_empty()) {
         sleep(POLL_INTERVAL).await;
     }

@@ -1,8 +1,13 @@
-//! Bounds the bytes that await Kafka's acknowledgement.
+//! Limits the bytes that await Kafka's acknowledgement. That limit is the *window*, and a record
+//! that doesn't fit waits here.
 //!
-//! Kafka enforces a quota by not reading a connection for a while, and stores what it reads later. A record that timed out
-//! meanwhile would be stored twice. So only what Kafka lately took in a quarter of a second is in flight, and the rest waits here.
-//! Each request waits for the throttle time of the one before it, so while that is long, only one record is in flight.
+//! Kafka enforces a quota by not reading from a connection for a while, which it reports as the
+//! *throttle time*. It still stores what it reads later. So a record that timed out meanwhile would
+//! be stored twice, once more by its retry.
+//!
+//! To prevent that, the window holds only as many bytes as Kafka has recently accepted in a quarter
+//! of a second. Each request also waits for the throttle time of the one before it. So while that
+//! time is long, only one record is in flight.
 
 use std::time::Duration;
 
@@ -13,15 +18,19 @@ use tokio::time::{Instant, timeout};
 const BYTES_MIN: usize = 64 << 10;
 const BYTES_MAX: usize = 1 << 30;
 /// Kafka measures a quota over about this time.
-const MEASURED_OVER: Duration = Duration::from_secs(10);
-const IN_FLIGHT_FOR: Duration = Duration::from_millis(250);
-/// A throttle time is known this soon. A window that stays full for longer without one has records for a partition that has
-/// failed, so it grows for the others.
-const REPORTED_WITHIN: Duration = Duration::from_secs(1);
-/// Kafka counts as throttling for this long after it said so. It may not respond again before its measurement has moved on.
-const THROTTLE_LASTS: Duration = Duration::from_secs(12);
+const QUOTA_PERIOD: Duration = Duration::from_secs(10);
+/// The window holds the recent throughput of this much time.
+const WINDOW_DURATION: Duration = Duration::from_millis(250);
+/// The client learns of throttling within this time. If the window stays full for longer without
+/// throttling, its records are stuck on a failed partition. It then grows to make room for other
+/// records.
+const THROTTLE_REPORT_DELAY: Duration = Duration::from_secs(1);
+/// Kafka counts as throttling for this long after it last said so. It may not respond again until
+/// its quota period has passed.
+const THROTTLE_LIFETIME: Duration = Duration::from_secs(12);
+/// From this throttle time on, only one record is in flight.
 const LONG_THROTTLE_TIME: Duration = Duration::from_millis(50);
-const LOOK_EVERY: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// A throttle time that Kafka has reported.
 #[derive(Clone, Copy)]
@@ -32,26 +41,29 @@ pub(super) struct Throttle {
 
 impl Throttle {
     pub(super) fn is_recent(self) -> bool {
-        self.at.elapsed() < THROTTLE_LASTS
+        self.at.elapsed() < THROTTLE_LIFETIME
     }
 
     fn delays_requests(self) -> bool {
-        self.time >= LONG_THROTTLE_TIME && self.at.elapsed() < 2 * (self.time + REPORTED_WITHIN)
+        self.time >= LONG_THROTTLE_TIME && self.at.elapsed() < 2 * (self.time + THROTTLE_REPORT_DELAY)
     }
 }
 
 pub(super) struct Window {
-    /// Keeps the records in their order, and has the time when the last one entered.
+    /// Records wait for this lock, which keeps them in order. It holds the time when the last
+    /// record was admitted.
     queue: tokio::sync::Mutex<Instant>,
+    /// One permit for each free byte of the window.
     free: Semaphore,
     state: Mutex<State>,
 }
 
 struct State {
     size: usize,
-    /// What it has grown by for records that are stuck, until it is empty again.
+    /// The bytes that were added to the window because records are stuck. They are removed once it
+    /// is empty again.
     extra: usize,
-    /// The bytes that were acknowledged lately, which fade from this time on.
+    /// The recently acknowledged bytes, as of `counted_at`. The sum decays exponentially.
     acknowledged: f64,
     counted_at: Instant,
 }
@@ -62,24 +74,25 @@ impl Window {
         Window { queue: Instant::now().into(), free: Semaphore::new(BYTES_MIN), state: Mutex::new(state) }
     }
 
-    /// Waits until a record fits, for at most `patience`. It must not be sent otherwise. A large record needs the whole window.
-    pub(super) async fn enter(
+    /// Waits until a record fits, for at most `wait_max`. If this returns `None`, the record must
+    /// not be sent. A record that is larger than the window takes all of it.
+    pub(super) async fn acquire(
         &self,
         bytes: usize,
-        patience: Duration,
+        wait_max: Duration,
         throttle: impl Fn() -> Option<Throttle>,
     ) -> Option<SemaphorePermit<'_>> {
         let started = Instant::now();
         let mut entered_at = self.queue.lock().await;
-        while started.elapsed() < patience {
+        while started.elapsed() < wait_max {
             let throttle = throttle().filter(|throttle| throttle.is_recent());
-            let size = self.note_acknowledged(0);
+            let size = self.record_acknowledged(0);
             let needed = if throttle.is_some_and(Throttle::delays_requests) { size } else { bytes.min(size) };
-            if let Ok(Ok(permit)) = timeout(LOOK_EVERY, self.free.acquire_many(needed as u32)).await {
+            if let Ok(Ok(permit)) = timeout(POLL_INTERVAL, self.free.acquire_many(needed as u32)).await {
                 *entered_at = Instant::now();
                 return Some(permit);
             }
-            if throttle.is_none() && entered_at.elapsed() >= REPORTED_WITHIN {
+            if throttle.is_none() && entered_at.elapsed() >= THROTTLE_REPORT_DELAY {
                 self.state.lock().extra += bytes.max(BYTES_MIN);
                 *entered_at = Instant::now();
             }
@@ -87,19 +100,21 @@ impl Window {
         None
     }
 
-    /// Returns the new size.
-    pub(super) fn note_acknowledged(&self, bytes: usize) -> usize {
+    /// Adds `bytes` to the recent throughput, resizes the window, and returns its new size. Pass
+    /// zero to resize only.
+    pub(super) fn record_acknowledged(&self, bytes: usize) -> usize {
         let mut state = self.state.lock();
         let now = Instant::now();
-        let remaining_share = (-(now - state.counted_at).div_duration_f64(MEASURED_OVER)).exp();
+        let remaining_share = (-(now - state.counted_at).div_duration_f64(QUOTA_PERIOD)).exp();
         state.acknowledged = state.acknowledged * remaining_share + bytes as f64;
         state.counted_at = now;
         if self.free.available_permits() == state.size {
             state.extra = 0;
         }
-        let recent = (state.acknowledged * IN_FLIGHT_FOR.div_duration_f64(MEASURED_OVER)) as usize;
+        let recent = (state.acknowledged * WINDOW_DURATION.div_duration_f64(QUOTA_PERIOD)) as usize;
         let wanted = BYTES_MAX.min(recent.max(BYTES_MIN) + state.extra);
         self.free.add_permits(wanted.saturating_sub(state.size));
+        // Only free permits can be removed, so the window may stay larger than wanted for now.
         state.size = state.size.max(wanted) - self.free.forget_permits(state.size.saturating_sub(wanted));
         state.size
     }
@@ -111,22 +126,22 @@ mod tests {
 
     use super::*;
 
-    const PATIENCE: Duration = Duration::from_secs(2);
+    const WAIT_MAX: Duration = Duration::from_secs(2);
 
     /// Returns the records that fit at once.
     fn fill(window: &Window, bytes: usize, throttle: Option<Throttle>) -> Vec<SemaphorePermit<'_>> {
-        std::iter::from_fn(|| window.enter(bytes, PATIENCE, || throttle).now_or_never()?).take(100).collect()
+        std::iter::from_fn(|| window.acquire(bytes, WAIT_MAX, || throttle).now_or_never()?).take(100).collect()
     }
 
     #[tokio::test(start_paused = true)]
     async fn while_kafka_throttles_one_record_is_in_flight_and_the_next_is_not_sent() {
         let window = Window::new();
-        let throttle = Some(Throttle { at: Instant::now(), time: 5 * PATIENCE });
+        let throttle = Some(Throttle { at: Instant::now(), time: 5 * WAIT_MAX });
 
         let in_flight = fill(&window, 100, throttle);
 
         assert_eq!(in_flight.len(), 1);
-        assert!(window.enter(100, PATIENCE, || throttle).await.is_none());
+        assert!(window.acquire(100, WAIT_MAX, || throttle).await.is_none());
     }
 
     #[tokio::test(start_paused = true)]
@@ -134,7 +149,7 @@ mod tests {
         let window = Window::new();
         let _stuck = fill(&window, 10_000, None);
 
-        assert!(window.enter(10_000, PATIENCE, || None).await.is_some());
+        assert!(window.acquire(10_000, WAIT_MAX, || None).await.is_some());
         assert_eq!(fill(&window, 10_000, None).len(), 7);
     }
 
@@ -146,11 +161,11 @@ mod tests {
 
         for _ in 0..600 {
             tokio::time::sleep(Duration::from_millis(100)).await;
-            window.note_acknowledged(101_000);
+            window.record_acknowledged(101_000);
         }
         assert_eq!(fitting(10_000), 25);
 
-        tokio::time::sleep(10 * MEASURED_OVER).await;
+        tokio::time::sleep(10 * QUOTA_PERIOD).await;
         assert_eq!(fitting(10_000), 6);
     }
 }

@@ -1,4 +1,5 @@
-//! NATS JetStream, by async-nats. A message is a request, and a stream's acknowledgement is its reply.
+//! The NATS JetStream client, built on async-nats. Each message is sent as a request, whose reply
+//! is the stream's acknowledgement.
 
 mod replies;
 
@@ -23,24 +24,29 @@ use crate::options::{Login, Protocol, Server};
 use crate::rejections::LOGIN_REFUSED;
 use crate::route::Route;
 
-/// A send that falls further behind misses events, and ends by its timeout.
+/// The capacity of the channel that passes the connection's events to the sends. A send that falls
+/// further behind misses events, and ends by its timeout.
 const EVENTS_MAX: usize = 256;
-/// The client ends a connection after two pings without a response, at the third interval.
+/// The shortest ping interval. The client closes a connection at the third interval, after two
+/// pings without a response.
 const PING_INTERVAL_MIN: Duration = Duration::from_secs(3);
-/// Lists the streams of a subject.
+/// The API subject that lists the streams of a subject.
 const STREAM_NAMES: &str = "$JS.API.STREAM.NAMES";
-/// One try in about 100 succeeds for the worst message.
+/// How often `headers` rebuilds its map to get a usable order. For the worst message, about one try
+/// in 100 succeeds.
 const SHUFFLES_MAX: usize = 10_000;
 
 pub(super) struct Nats {
     client: Client,
     events: broadcast::Sender<Event>,
-    /// The server denies the subscription for replies only once, though no later reply arrives either.
+    /// Set if the server has denied the subscription for replies. The server says so only once, but
+    /// no later send gets a reply either.
     inbox_denial: Arc<OnceLock<SendError>>,
+    /// False once the server has denied a request to [`STREAM_NAMES`].
     may_list_streams: AtomicBool,
-    /// The server accepts larger messages than it announced to this connection.
-    is_outdated: AtomicBool,
-    limit_asked_at: Mutex<Instant>,
+    /// Whether the server now accepts larger messages than it announced to this connection.
+    has_outdated_limit: AtomicBool,
+    limit_checked_at: Mutex<Instant>,
     route: Route,
 }
 
@@ -48,7 +54,8 @@ pub(super) async fn connect(route: &Route) -> Result<Nats, SendError> {
     route.first(|server, address| open(route, server, address)).await
 }
 
-/// The client gets one checked address, and learns no other from the server.
+/// Connects to one address, which SSRF protection has checked. The client ignores other addresses
+/// that the server announces.
 async fn open(route: &Route, server: Server, address: SocketAddr) -> Result<Nats, SendError> {
     let (events, inbox_denial) = (broadcast::Sender::new(EVENTS_MAX), Arc::new(OnceLock::new()));
     let (listener, denied) = (events.clone(), inbox_denial.clone());
@@ -56,14 +63,14 @@ async fn open(route: &Route, server: Server, address: SocketAddr) -> Result<Nats
     let mut options = login(&route.options.current_login())?
         .name("outboxd")
         .custom_inbox_prefix(&inbox)
-        // The caller's limit ends first.
+        // Longer than the caller's limit, so that the caller's applies.
         .connection_timeout(route.response_limit() * 2)
         .ignore_discovered_servers()
         .max_reconnects(1)
         .ping_interval(PING_INTERVAL_MIN.max(route.options.timeout * 3 / 8))
         .request_timeout(None)
         .event_callback(move |event| {
-            if let Some(denial) = denial(&event, "subscription to", &inbox) {
+            if let Some(denial) = permission_denial(&event, "subscription to", &inbox) {
                 denied.set(denial).ok();
             }
             listener.send(event).ok();
@@ -79,7 +86,7 @@ async fn open(route: &Route, server: Server, address: SocketAddr) -> Result<Nats
         ConnectErrorKind::Authentication | ConnectErrorKind::AuthorizationViolation => {
             SendError::Denied(format!("{LOGIN_REFUSED}: {}", error.kind()))
         }
-        // The client's own text names its functions.
+        // Replace the client's message, which names its own functions.
         ConnectErrorKind::Tls if error.to_string().contains("does not offer") => {
             SendError::Unavailable("the server does not offer TLS".into())
         }
@@ -90,8 +97,8 @@ async fn open(route: &Route, server: Server, address: SocketAddr) -> Result<Nats
         events,
         inbox_denial,
         may_list_streams: true.into(),
-        is_outdated: false.into(),
-        limit_asked_at: Instant::now().into(),
+        has_outdated_limit: false.into(),
+        limit_checked_at: Instant::now().into(),
         route: route.clone(),
     })
 }
@@ -121,7 +128,7 @@ impl Nats {
         let reply = tokio::select! {
             biased;
             reply = self.client.send_request(subject.to_owned(), request) => reply,
-            error = bad_news(events, subject, &self.route.options.nats.inbox_prefix) => return Err(error),
+            error = wait_for_failure(events, subject, &self.route.options.nats.inbox_prefix) => return Err(error),
         };
         let error = match reply {
             Ok(reply) => return Ok(Some(reply.payload)),
@@ -139,28 +146,30 @@ impl Nats {
         }
     }
 
-    /// The client enforces the `max_payload` of the server's greeting. After a reload, only a new connection learns of a change.
+    /// Opens a second connection to find out whether the server has raised `max_payload`. The
+    /// client enforces the value in the server's greeting, so only a new connection learns of a
+    /// change.
     async fn has_higher_limit(&self) -> bool {
         let since = Instant::now();
-        let mut asked_at = self.limit_asked_at.lock().await;
-        // Messages that have waited together share one connection.
-        if *asked_at < since {
-            *asked_at = Instant::now();
+        let mut checked_at = self.limit_checked_at.lock().await;
+        // Skip the check if another one started while this message waited for the lock.
+        if *checked_at < since {
+            *checked_at = Instant::now();
             let is_higher = |new: Nats| new.client.max_payload() > self.client.max_payload();
-            self.is_outdated.fetch_or(connect(&self.route).await.is_ok_and(is_higher), Ordering::Relaxed);
+            self.has_outdated_limit.fetch_or(connect(&self.route).await.is_ok_and(is_higher), Ordering::Relaxed);
         }
-        self.is_outdated.load(Ordering::Relaxed)
+        self.has_outdated_limit.load(Ordering::Relaxed)
     }
 
     /// Finds out why nobody listens to a subject: no stream has it, or its stream is electing a leader.
-    async fn explain_silence(&self, subject: &str) -> SendError {
+    async fn explain_no_responders(&self, subject: &str) -> SendError {
         if self.may_list_streams.load(Ordering::Relaxed) {
             let request = Request::new().payload(json!({ "subject": subject }).to_string().into());
             match tokio::time::timeout(self.route.options.timeout / 4, self.request(STREAM_NAMES, request)).await {
-                Ok(Ok(Some(names))) => return replies::explain_silence(subject, &names),
+                Ok(Ok(Some(names))) => return replies::explain_no_responders(subject, &names),
                 Ok(Ok(None)) => return replies::no_stream(subject),
                 Ok(Err(SendError::Denied(_))) => self.may_list_streams.store(false, Ordering::Relaxed),
-                Ok(Err(_)) | Err(_) => return replies::explain_silence(subject, b""),
+                Ok(Err(_)) | Err(_) => return replies::explain_no_responders(subject, b""),
             }
         }
         SendError::Denied(format!("{}, or wait if its stream is electing a leader", replies::no_stream(subject)))
@@ -173,8 +182,8 @@ impl Connection for Nats {
         let subject = &message.destination;
         let request = Request::new().headers(headers(message)?).payload(message.body.clone().unwrap_or_default());
         match self.request(subject, request).await? {
-            Some(reply) => replies::judge(subject, &reply),
-            None => Err(self.explain_silence(subject).await),
+            Some(reply) => replies::classify_ack(subject, &reply),
+            None => Err(self.explain_no_responders(subject).await),
         }
     }
 
@@ -188,14 +197,15 @@ impl Connection for Nats {
 
     /// Only a new connection subscribes again, and so notices a permission that was added.
     fn needs_renewal(&self) -> bool {
-        self.inbox_denial.get().is_some() || self.is_outdated.load(Ordering::Relaxed)
+        self.inbox_denial.get().is_some() || self.has_outdated_limit.load(Ordering::Relaxed)
     }
 }
 
-/// Makes the headers, with the ID before any other mention of its name.
+/// Builds the headers so that `Nats-Msg-Id` comes before any other header that mentions this name.
 ///
-/// NATS 2.9 and 2.10 look only at the first mention, even inside another header's name or value, and otherwise store
-/// duplicates. The client writes headers in the order of a hash map, which differs for each new map.
+/// NATS 2.9 and 2.10 look only at the first mention, even inside another header's name or value,
+/// and otherwise store duplicates. The client writes headers in the order of a hash map, which is
+/// random for each new map. So this builds new maps until one has the right order.
 fn headers(message: &Outgoing) -> Result<HeaderMap, SendError> {
     for _ in 0..SHUFFLES_MAX {
         let headers = header_map(message)?;
@@ -219,17 +229,17 @@ fn header_map(message: &Outgoing) -> Result<HeaderMap, SendError> {
     Ok(headers)
 }
 
-/// Waits for an event after which no reply can come. The server reports a missing permission to the connection, and leaves
-/// the request unanswered.
-async fn bad_news(mut events: broadcast::Receiver<Event>, subject: &str, inbox: &str) -> SendError {
+/// Waits for an event after which no reply can come. For a missing permission, the server sends an
+/// error to the connection, and never replies to the request.
+async fn wait_for_failure(mut events: broadcast::Receiver<Event>, subject: &str, inbox: &str) -> SendError {
     loop {
         match events.recv().await {
             Ok(Event::Disconnected | Event::Closed) | Err(RecvError::Closed) => {
                 return SendError::Unknown("the connection ended before the acknowledgement".into());
             }
             Ok(event) => {
-                let own = format!("publish to {subject:?}");
-                if let Some(denial) = denial(&event, &own, inbox).or_else(|| denial(&event, "subscription to", inbox)) {
+                let publish_action = format!("publish to {subject:?}");
+                if let Some(denial) = permission_denial(&event, &publish_action, inbox).or_else(|| permission_denial(&event, "subscription to", inbox)) {
                     return denial;
                 }
             }
@@ -238,11 +248,11 @@ async fn bad_news(mut events: broadcast::Receiver<Event>, subject: &str, inbox: 
     }
 }
 
-/// The error for an event that denies `action`, such as `subscription to`.
-fn denial(event: &Event, action: &str, inbox: &str) -> Option<SendError> {
+/// Returns an error if the event denies `action`, such as `subscription to`.
+fn permission_denial(event: &Event, action: &str, inbox: &str) -> Option<SendError> {
     let Event::ServerError(error) = event else { return None };
-    let said = error.to_string().to_lowercase();
+    let text = error.to_string().to_lowercase();
     let advice = format!("allow the relay's user to publish there, and to subscribe to {inbox}.> (see inbox_prefix)");
-    (said.contains("permissions violation") && said.contains(&action.to_lowercase()))
+    (text.contains("permissions violation") && text.contains(&action.to_lowercase()))
         .then(|| SendError::Denied(format!("{error}; {advice}")))
 }

@@ -1,18 +1,18 @@
-//! The meaning of JetStream's replies. Pure.
+//! Interprets JetStream's replies.
 
 use serde::Deserialize;
 use serde_json::Value;
 
 use crate::message::SendError;
 
-/// JetStream's codes for a message, and for headers, above the stream's limit.
+/// JetStream's error codes for a message that exceeds the stream's limit, and for headers that do.
 const TOO_LARGE: [u32; 2] = [10054, 10097];
 /// JetStream's code for a duplicate of a message that is still being replicated.
 const IN_PROCESS: u32 = 10158;
-/// JetStream's codes for a server, and for an account, in which it is not enabled.
+/// The error codes which say that JetStream is not enabled on the server, or for the account.
 const NOT_ENABLED: [u64; 2] = [10076, 10039];
 
-/// A duplicate is acknowledged with the sequence number of the first copy.
+/// The reply to a publish. A duplicate is acknowledged with the sequence number of the first copy.
 #[derive(Deserialize)]
 struct Ack {
     #[serde(default)]
@@ -31,8 +31,8 @@ struct Rejection {
     description: String,
 }
 
-/// Succeeds only if the reply names a stream and the message's place in it.
-pub(super) fn judge(subject: &str, reply: &[u8]) -> Result<(), SendError> {
+/// Succeeds only if the reply names a stream and the message's sequence number in it.
+pub(super) fn classify_ack(subject: &str, reply: &[u8]) -> Result<(), SendError> {
     match serde_json::from_slice(reply) {
         Ok(Ack { error: Some(Rejection { code: status, err_code, description }), .. }) => Err(match err_code {
             code if TOO_LARGE.contains(&code) => SendError::Refused(description),
@@ -49,8 +49,9 @@ pub(super) fn judge(subject: &str, reply: &[u8]) -> Result<(), SendError> {
     }
 }
 
-/// The error for a subject that nobody listens to, given the list of its streams. `names` is empty if none came.
-pub(super) fn explain_silence(subject: &str, names: &[u8]) -> SendError {
+/// Returns the error for a subject that nobody listens to. `names` is the server's JSON list of the
+/// subject's streams, and is empty if the server didn't send one.
+pub(super) fn explain_no_responders(subject: &str, names: &[u8]) -> SendError {
     let names: Value = serde_json::from_slice(names).unwrap_or_default();
     let is_disabled = names["error"]["err_code"].as_u64().is_some_and(|code| NOT_ENABLED.contains(&code));
     match names["streams"][0].as_str() {
@@ -77,7 +78,7 @@ mod tests {
             (r#"{"total":0,"streams":null}"#, "denied"),
             (r#"{"total":0,"streams":null,"error":{"err_code":10039}}"#, "denied"),
         ] {
-            assert_eq!(explain_silence("orders", names.as_bytes()).kind(), expected, "{names}");
+            assert_eq!(explain_no_responders("orders", names.as_bytes()).kind(), expected, "{names}");
         }
     }
 
@@ -96,7 +97,7 @@ mod tests {
             ("+OK", Some("unknown")),
             ("", Some("unknown")),
         ] {
-            assert_eq!(judge("orders", reply.as_bytes()).err().map(|error| error.kind()), expected, "{reply}");
+            assert_eq!(classify_ack("orders", reply.as_bytes()).err().map(|error| error.kind()), expected, "{reply}");
         }
     }
 }

@@ -1,4 +1,5 @@
-//! The entry point of `crate::fuzzing` that leads into this folder.
+//! The SMTP entry point for fuzz tests, which `crate::fuzzing` exports. It is here because it needs
+//! this module's private items.
 
 use super::reply::Step;
 use super::wire::read_reply;

@@ -14,24 +14,28 @@ use tokio::time::{Instant, timeout};
 use tokio_rustls::TlsConnector;
 
 use super::reply::{Reply, Step};
-use super::wire::{Wire, describe};
+use super::wire::{Wire, describe_io_error};
 use crate::message::SendError;
 use crate::options::Server;
 use crate::rejections::LOGIN_REFUSED;
 use crate::route::Route;
 
-/// Connections log in at the same time for this long after a successful login.
-const TRUSTED_FOR: Duration = Duration::from_secs(10);
+/// After a successful login, other connections may log in concurrently for this long.
+const CONCURRENT_LOGINS_FOR: Duration = Duration::from_secs(10);
+/// The reply with which a server asks for the next line of a login.
+const AUTH_CHALLENGE: u16 = 334;
 
-/// The time of a pool's last successful login, or its rejection. Without it, each connection would try a password that
-/// has been revoked.
+/// Makes a pool's connections log in one at a time, unless a login has just succeeded. Otherwise
+/// each of them would try a password that has been revoked. It holds the time of the last
+/// successful login, or the rejection.
 #[derive(Default)]
-pub(super) struct LastLogin(Mutex<Option<Result<Instant, SendError>>>);
+pub(super) struct LoginGate(Mutex<Option<Result<Instant, SendError>>>);
 
-impl LastLogin {
-    async fn admit(&self, login: impl Future<Output = Result<(), SendError>>) -> Result<(), SendError> {
+impl LoginGate {
+    /// Runs `login`, or fails immediately if an earlier login was rejected.
+    async fn run(&self, login: impl Future<Output = Result<(), SendError>>) -> Result<(), SendError> {
         let mut last = self.0.lock().await;
-        if last.clone().transpose()?.is_some_and(|at| at.elapsed() < TRUSTED_FOR) {
+        if last.clone().transpose()?.is_some_and(|at| at.elapsed() < CONCURRENT_LOGINS_FOR) {
             drop(last);
             return login.await;
         }
@@ -44,7 +48,7 @@ impl LastLogin {
 }
 
 /// A connection that is ready for an email.
-pub(super) struct Ready {
+pub(super) struct SmtpConnection {
     pub(super) wire: Wire,
     pub(super) supports_utf8: bool,
     pub(super) supports_pipelining: bool,
@@ -53,14 +57,14 @@ pub(super) struct Ready {
     pub(super) was_deferred: bool,
 }
 
-pub(super) async fn open(route: &Route, last_login: &LastLogin) -> Result<Ready, SendError> {
+pub(super) async fn open(route: &Route, login_gate: &LoginGate) -> Result<SmtpConnection, SendError> {
     let token = route.token().await?.map(|token| token.value);
     let (mut wire, extensions) = route.first(|server, address| greet(route, server, address)).await?;
     // Only one server gets the credentials, so a wrong password counts once toward a lockout.
-    let logged_in = route.limited(last_login.admit(log_in(route, &mut wire, &extensions, token.as_ref()))).await;
-    logged_in.inspect_err(|error| route.note_login_error(error, token.as_ref()))?;
+    let logged_in = route.limited(login_gate.run(log_in(route, &mut wire, &extensions, token.as_ref()))).await;
+    logged_in.inspect_err(|error| route.report_rejected_token(error, token.as_ref()))?;
     let supports = |keyword| extensions.extension(keyword).is_some();
-    Ok(Ready {
+    Ok(SmtpConnection {
         wire,
         supports_utf8: supports("SMTPUTF8"),
         supports_pipelining: supports("PIPELINING"),
@@ -72,27 +76,27 @@ pub(super) async fn open(route: &Route, last_login: &LastLogin) -> Result<Ready,
 /// Returns the connection, encrypted unless TLS is turned off, and the server's reply to EHLO.
 async fn greet(route: &Route, server: Server, address: SocketAddr) -> Result<(Wire, Reply), SendError> {
     let (options, tls) = (&route.options.smtp, route.tls()?.map(|tls| TlsConnector::from(Arc::new(tls.config))));
-    let tcp = TcpStream::connect(address).await.map_err(broken)?;
+    let tcp = TcpStream::connect(address).await.map_err(connection_error)?;
     tcp.set_nodelay(true).ok();
-    let own = tcp.local_addr().map_err(broken)?.ip();
-    let ehlo = format!("EHLO {}", options.ehlo_name.clone().unwrap_or_else(|| address_literal(own)));
+    let own_ip = tcp.local_addr().map_err(connection_error)?.ip();
+    let ehlo = format!("EHLO {}", options.ehlo_name.clone().unwrap_or_else(|| address_literal(own_ip)));
     let mut wire = Wire::new(tcp);
     if let Some(tls) = tls.as_ref().filter(|_| options.tls_first) {
-        wire = wire.encrypted(tls, &server.host).await.map_err(broken)?;
+        wire = wire.encrypted(tls, &server.host).await.map_err(connection_error)?;
     }
-    // Ends before the caller's limit, so that the error has its reason.
+    // Time out before the caller does, so that the error can name the reason.
     let greeting = timeout(route.response_limit() * 9 / 10, wire.reply()).await;
-    let silent = "the server sends no greeting; if this port expects TLS at once, as 465 does, use smtps://";
-    accepted(greeting.map_err(|_| SendError::Unavailable(silent.into()))?, "the connection")?;
-    let extensions = accepted(wire.command(&ehlo).await, "EHLO")?;
+    let no_greeting = "the server sends no greeting; if this port expects TLS at once, as 465 does, use smtps://";
+    require_success(greeting.map_err(|_| SendError::Unavailable(no_greeting.into()))?, "the connection")?;
+    let extensions = require_success(wire.command(&ehlo).await, "EHLO")?;
     let Some(tls) = tls.filter(|_| !options.tls_first) else { return Ok((wire, extensions)) };
     if extensions.extension("STARTTLS").is_none() {
         let why = "the server does not offer STARTTLS; enable it there, or set tls = false to send unencrypted";
         return Err(SendError::Denied(why.into()));
     }
-    accepted(wire.command("STARTTLS").await, "STARTTLS")?;
-    let mut wire = wire.encrypted(&tls, &server.host).await.map_err(broken)?;
-    let extensions = accepted(wire.command(&ehlo).await, "EHLO")?;
+    require_success(wire.command("STARTTLS").await, "STARTTLS")?;
+    let mut wire = wire.encrypted(&tls, &server.host).await.map_err(connection_error)?;
+    let extensions = require_success(wire.command(&ehlo).await, "EHLO")?;
     Ok((wire, extensions))
 }
 
@@ -111,9 +115,9 @@ async fn log_in(
     let responses = match wanted.iter().find(|mechanism| offered.iter().any(|name| name == *mechanism)) {
         // The server describes a rejected token in a challenge, which takes an empty response.
         Some(&"XOAUTH2") => {
-            [auth("XOAUTH2", format!("user={user}\x01auth=Bearer {secret}\x01\x01")), vec![String::new()]].concat()
+            [auth_lines("XOAUTH2", format!("user={user}\x01auth=Bearer {secret}\x01\x01")), vec![String::new()]].concat()
         }
-        Some(&"PLAIN") => auth("PLAIN", format!("\0{user}\0{secret}")),
+        Some(&"PLAIN") => auth_lines("PLAIN", format!("\0{user}\0{secret}")),
         Some(_) => vec!["AUTH LOGIN".into(), STANDARD.encode(user), STANDARD.encode(secret)],
         None => {
             let advice = "enable it there, check that TLS is on, or remove user";
@@ -121,9 +125,10 @@ async fn log_in(
         }
     };
     for response in &responses {
-        let mut reply = wire.command(response).await.map_err(broken)?;
-        if reply.code != 334 {
-            // Some servers quote a command that they reject.
+        let mut reply = wire.command(response).await.map_err(connection_error)?;
+        if reply.code != AUTH_CHALLENGE {
+            // Some servers quote a command that they reject, which would put the credentials into
+            // the error.
             let mut sent = responses
                 .iter()
                 .filter_map(|line| line.rsplit(' ').next())
@@ -132,14 +137,15 @@ async fn log_in(
             if sent.any(|text| reply.lines.iter().any(|line| line.contains(text.get(..32).unwrap_or(text)))) {
                 reply.lines = vec!["(the reply quotes the credentials)".into()];
             }
-            return accepted(Ok(reply), "the login").map(drop);
+            return require_success(Ok(reply), "the login").map(drop);
         }
     }
     Err(SendError::Denied(format!("{LOGIN_REFUSED}: the server did not finish it; check the server's log")))
 }
 
-/// Returns the lines that start a login. A response that is too long for the command gets its own (RFC 4954, section 4).
-fn auth(mechanism: &str, response: String) -> Vec<String> {
+/// Returns the lines that start a login. A response that is too long for the command is sent on a
+/// line of its own (RFC 4954, section 4).
+fn auth_lines(mechanism: &str, response: String) -> Vec<String> {
     const COMMAND_BYTES_MAX: usize = 510;
     let lines = vec![format!("AUTH {mechanism}"), STANDARD.encode(response)];
     let command = lines.join(" ");
@@ -153,14 +159,14 @@ fn address_literal(ip: IpAddr) -> String {
     }
 }
 
-fn accepted(reply: io::Result<Reply>, what: &str) -> Result<Reply, SendError> {
-    let reply = reply.map_err(broken)?;
+fn require_success(reply: io::Result<Reply>, what: &str) -> Result<Reply, SendError> {
+    let reply = reply.map_err(connection_error)?;
     if reply.is_success() { Ok(reply) } else { Err(reply.error(Step::Session, what)) }
 }
 
-/// A failure before any content was sent.
-pub(super) fn broken(error: io::Error) -> SendError {
-    SendError::Unavailable(describe(&error))
+/// Converts an I/O error from before any content was sent, which is safe to retry.
+pub(super) fn connection_error(error: io::Error) -> SendError {
+    SendError::Unavailable(describe_io_error(&error))
 }
 
 #[cfg(test)]
@@ -171,20 +177,20 @@ mod tests {
 
     #[test]
     fn a_long_response_gets_a_line_of_its_own() {
-        assert_eq!(auth("PLAIN", "abc".into()), ["AUTH PLAIN YWJj"]);
-        assert_eq!(auth("PLAIN", "abc".repeat(125)), ["AUTH PLAIN".to_owned(), "YWJj".repeat(125)]);
+        assert_eq!(auth_lines("PLAIN", "abc".into()), ["AUTH PLAIN YWJj"]);
+        assert_eq!(auth_lines("PLAIN", "abc".repeat(125)), ["AUTH PLAIN".to_owned(), "YWJj".repeat(125)]);
     }
 
     #[tokio::test(start_paused = true)]
     async fn connections_that_open_together_try_a_rejected_password_once() {
-        let (last, logins) = (LastLogin::default(), AtomicU32::new(0));
+        let (last, logins) = (LoginGate::default(), AtomicU32::new(0));
         let login = || async {
             logins.fetch_add(1, Ordering::Relaxed);
             tokio::time::sleep(Duration::from_secs(1)).await;
-            accepted(Ok(Reply { code: 535, lines: vec![] }), "the login").map(drop)
+            require_success(Ok(Reply { code: 535, lines: vec![] }), "the login").map(drop)
         };
 
-        let (first, second) = tokio::join!(last.admit(login()), last.admit(login()));
+        let (first, second) = tokio::join!(last.run(login()), last.run(login()));
 
         assert!(first.is_err() && second == first);
         assert_eq!(logins.into_inner(), 1);

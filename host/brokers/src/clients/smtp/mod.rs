@@ -1,9 +1,15 @@
-//! Email over SMTP. Servers do not detect duplicates, so a send has two phases. Until `DATA` is accepted, nothing has
-//! been sent and any failure is safe to repeat. That phase gets half of `timeout`, so the content is never sent
-//! with too little time left for its confirmation, which only the plugin's deadline limits in practice.
+//! The SMTP client. Servers do not detect duplicates, so a send has two phases:
 //!
-//! lettre encodes the MIME, but the dialogue is ours: lettre's client keeps bytes that arrived before STARTTLS, and
-//! would read them as the server's replies.
+//! 1. It names the sender and the recipients, and sends `DATA`. The email hasn't been sent yet, so
+//!    any failure is safe to retry. This phase gets half of `timeout`, so that enough time is left
+//!    for the second.
+//! 2. It sends the content and waits for the confirmation. In practice, only the plugin's deadline
+//!    limits this wait.
+//!
+//! A *deferral* is a 4xx reply, which means "try later". A *rejection* is a 5xx reply.
+//!
+//! lettre encodes the MIME, but the protocol is implemented here. lettre's client keeps bytes that
+//! arrived before STARTTLS, and would read them as the server's replies.
 
 pub(crate) mod fuzzing;
 mod handshake;
@@ -20,11 +26,11 @@ use parking_lot::Mutex;
 use tokio::time::{Instant, timeout};
 use tracing::warn;
 
-use self::handshake::{LastLogin, Ready, broken, open};
-use self::pool::{Pool, Taken, close};
+use self::handshake::{LoginGate, SmtpConnection, connection_error, open};
+use self::pool::{Pool, PooledConnection, close};
 use self::recipients::Recipients;
 use self::reply::{CLOSING, Step};
-use self::wire::describe;
+use self::wire::describe_io_error;
 use crate::connection::Connection;
 use crate::mail::Mail;
 use crate::message::{Outgoing, SendError};
@@ -32,9 +38,12 @@ use crate::route::Route;
 
 /// Exim accepts further emails on a connection, but by default holds them until its next queue run.
 const EXIM_EMAILS_MAX: usize = 10;
-/// For this long after a new connection was deferred, a deferral is not put down to an old session.
+/// After the server has deferred the sender on a new connection, it counts as throttling for this
+/// long. Meanwhile, a deferral on a reused connection is not blamed on that connection's age.
 const THROTTLED_FOR: Duration = Duration::from_secs(10);
-const RESET_WITHIN: Duration = Duration::from_secs(1);
+const RESET_TIMEOUT: Duration = Duration::from_secs(1);
+/// The reply with which a server accepts `DATA`.
+const START_CONTENT: u16 = 354;
 
 pub(super) struct Smtp {
     route: Route,
@@ -44,7 +53,7 @@ pub(super) struct Smtp {
 }
 
 pub(super) async fn connect(route: &Route) -> Result<Smtp, SendError> {
-    let first = open(route, &LastLogin::default()).await?;
+    let first = open(route, &LoginGate::default()).await?;
     Ok(Smtp {
         route: route.clone(),
         pool: Pool::new(first, route.options.smtp.connections),
@@ -53,66 +62,72 @@ pub(super) async fn connect(route: &Route) -> Result<Smtp, SendError> {
 }
 
 impl Smtp {
-    /// Returns a connection on which the server has accepted the sender.
-    async fn begin(&self, mail: &Mail) -> Result<Taken<'_>, SendError> {
+    /// Takes a connection and sends `MAIL FROM`. Returns the connection once the server has
+    /// accepted the sender. If a reused connection fails, it tries a new one.
+    async fn send_sender(&self, mail: &Mail) -> Result<PooledConnection<'_>, SendError> {
         let command = format!("MAIL FROM:<{}>{}", mail.sender, if mail.needs_utf8() { " SMTPUTF8" } else { "" });
-        // A send that got its slot at the last moment would be cut short and lose the connection, and so would the next.
-        let until = Instant::now() + self.route.options.timeout / 3;
-        let mut slot = self.pool.slot(until).await?;
+        // Stop waiting for a slot early. A send that got its slot at the last moment would time out
+        // and lose the connection, and the same would happen to the next send.
+        let deadline = Instant::now() + self.route.options.timeout / 3;
+        let mut slot = self.pool.slot(deadline).await?;
         loop {
-            let mut taken = self.pool.take(&self.route, slot, until).await?;
-            if mail.needs_utf8() && !taken.connection.supports_utf8 {
-                self.pool.put_back(taken);
+            let mut pooled = self.pool.take(&self.route, slot, deadline).await?;
+            if mail.needs_utf8() && !pooled.connection.supports_utf8 {
+                self.pool.put_back(pooled);
                 let why = "an address has non-ASCII characters before its @, and the server does not support SMTPUTF8";
                 let error = if mail.sender.user().is_ascii() { SendError::Refused } else { SendError::Denied };
                 return Err(error(why.into()));
             }
             // A firewall may have dropped an idle connection without a reset.
-            let limit = self.route.options.timeout / if taken.is_reused { 4 } else { 1 };
-            let error = match timeout(limit, taken.connection.wire.command(&command)).await {
-                Ok(Ok(reply)) if reply.is_success() => return Ok(taken),
+            let limit = self.route.options.timeout / if pooled.is_reused { 4 } else { 1 };
+            let error = match timeout(limit, pooled.connection.wire.command(&command)).await {
+                Ok(Ok(reply)) if reply.is_success() => return Ok(pooled),
                 Ok(Ok(reply)) => reply.error(Step::Session, format_args!("the sender {}", mail.sender)),
-                Ok(Err(error)) => broken(error),
+                Ok(Err(error)) => connection_error(error),
                 Err(_) => SendError::Unavailable("the server does not respond".into()),
             };
             let is_deferred = error.reply().is_refusal();
-            if is_deferred && !taken.is_reused {
+            if is_deferred && !pooled.is_reused {
                 *self.throttled_at.lock() = Some(Instant::now());
             }
             let is_throttled = self.throttled_at.lock().is_some_and(|at| at.elapsed() < THROTTLED_FOR);
-            if !taken.is_reused || (is_deferred && is_throttled) {
-                return Err(self.fail(taken, error).await);
+            if !pooled.is_reused || (is_deferred && is_throttled) {
+                return Err(self.release_after_error(pooled, error).await);
             }
-            close(taken.connection);
+            close(pooled.connection);
             // Servers end sessions that are idle, old or have sent many emails, with any kind of reply or with none.
             self.pool.close_idle();
-            slot = taken.slot;
+            slot = pooled.slot;
         }
     }
 
-    /// Returns a connection that awaits the content, and the errors of the recipients that are skipped.
-    async fn prepare(&self, mail: &Mail) -> Result<(Taken<'_>, Option<String>), SendError> {
-        let mut taken = self.begin(mail).await?;
-        match announce(&mut taken.connection, &mail.recipients, self.route.options.smtp.partial_delivery).await {
-            Ok(skipped) => Ok((taken, skipped)),
-            Err(error) => Err(self.fail(taken, error).await),
+    /// Runs the first phase. Returns a connection that awaits the content, and the errors of the
+    /// recipients that are skipped.
+    async fn prepare(&self, mail: &Mail) -> Result<(PooledConnection<'_>, Option<String>), SendError> {
+        let mut pooled = self.send_sender(mail).await?;
+        match send_recipients(&mut pooled.connection, &mail.recipients, self.route.options.smtp.partial_delivery).await {
+            Ok(skipped) => Ok((pooled, skipped)),
+            Err(error) => Err(self.release_after_error(pooled, error).await),
         }
     }
 
-    /// Keeps the connection after a deferral, since each new one is a login. Servers count rejections against a session, so any
-    /// other error ends it.
-    async fn fail(&self, mut taken: Taken<'_>, error: SendError) -> SendError {
-        let Ready { wire, emails_sent, was_deferred, .. } = &mut taken.connection;
-        // Some servers defer every email once a session has had its share.
-        let may_be_spent = std::mem::replace(was_deferred, true) && *emails_sent > 0;
+    /// Returns a connection to the pool or closes it, and passes `error` through. It is kept after
+    /// a deferral, since each new connection costs a login. Any other error closes it, because
+    /// servers count rejections against a session.
+    async fn release_after_error(&self, mut pooled: PooledConnection<'_>, error: SendError) -> SendError {
+        let SmtpConnection { wire, emails_sent, was_deferred, .. } = &mut pooled.connection;
+        // Some servers defer every email once a session has sent a certain number. So close a
+        // session that has sent emails and is deferred twice in a row.
+        let may_be_used_up = std::mem::replace(was_deferred, true) && *emails_sent > 0;
         let is_deferred =
             matches!(error, SendError::Unavailable(_)) && wire.last_code.is_some_and(|code| code != CLOSING);
-        match is_deferred
-            && !may_be_spent
-            && matches!(timeout(RESET_WITHIN, wire.command("RSET")).await, Ok(Ok(reply)) if reply.is_success())
-        {
-            true => self.pool.put_back(taken),
-            false => close(taken.connection),
+        let is_reusable = is_deferred
+            && !may_be_used_up
+            && matches!(timeout(RESET_TIMEOUT, wire.command("RSET")).await, Ok(Ok(reply)) if reply.is_success());
+        if is_reusable {
+            self.pool.put_back(pooled);
+        } else {
+            close(pooled.connection);
         }
         error
     }
@@ -120,25 +135,25 @@ impl Smtp {
 
 /// Names the recipients and sends `DATA`. If one recipient must be retried, nobody gets the email yet, because the
 /// retry would be a duplicate for the others.
-async fn announce(connection: &mut Ready, recipients: &[Address], may_skip: bool) -> Result<Option<String>, SendError> {
+async fn send_recipients(connection: &mut SmtpConnection, recipients: &[Address], may_skip: bool) -> Result<Option<String>, SendError> {
     let wire = &mut connection.wire;
     let mut replies = Recipients::new(may_skip);
     // A round trip for each of many recipients would use up the time limit.
     let batch_size = if connection.supports_pipelining { recipients.len() } else { 1 };
     for batch in recipients.chunks(batch_size) {
         let commands: Vec<String> = batch.iter().map(|recipient| format!("RCPT TO:<{recipient}>\r\n")).collect();
-        wire.write(commands.concat().as_bytes()).await.map_err(broken)?;
+        wire.write(commands.concat().as_bytes()).await.map_err(connection_error)?;
         // All replies are read, or the connection could not be used again.
-        let mut added = Ok(());
+        let mut result = Ok(());
         for recipient in batch {
-            let reply = wire.reply().await.map_err(|error| added.clone().err().unwrap_or_else(|| broken(error)))?;
-            added = added.and_then(|()| replies.add(recipient, &reply));
+            let reply = wire.reply().await.map_err(|error| result.clone().err().unwrap_or_else(|| connection_error(error)))?;
+            result = result.and_then(|()| replies.add(recipient, &reply));
         }
-        added?;
+        result?;
     }
     let skipped = replies.conclude()?;
-    match wire.command("DATA").await.map_err(broken)? {
-        reply if reply.code == 354 => Ok(skipped),
+    match wire.command("DATA").await.map_err(connection_error)? {
+        reply if reply.code == START_CONTENT => Ok(skipped),
         reply => Err(reply.error(Step::Content, "the email")),
     }
 }
@@ -147,23 +162,23 @@ async fn announce(connection: &mut Ready, recipients: &[Address], may_skip: bool
 impl Connection for Smtp {
     async fn send(&self, message: &Outgoing) -> Result<(), SendError> {
         let (mail, limit) = (Mail::of(message)?, self.route.options.timeout / 2);
-        let late = |_| {
+        let not_ready = |_| {
             let limit = humantime::format_duration(limit);
             SendError::Unavailable(format!("the server was not ready in {limit}; if it is slow, raise timeout"))
         };
-        let (mut taken, skipped) = timeout(limit, self.prepare(&mail)).await.map_err(late)??;
-        let reply = taken.connection.wire.content(&mail.formatted()).await;
+        let (mut pooled, skipped) = timeout(limit, self.prepare(&mail)).await.map_err(not_ready)??;
+        let reply = pooled.connection.wire.content(&mail.formatted()).await;
         let reply =
-            reply.map_err(|error| SendError::Unknown(format!("{} before it confirmed the email", describe(&error))))?;
+            reply.map_err(|error| SendError::Unknown(format!("{} before it confirmed the email", describe_io_error(&error))))?;
         if !reply.is_success() {
-            return Err(self.fail(taken, reply.error(Step::Content, "the email")).await);
+            return Err(self.release_after_error(pooled, reply.error(Step::Content, "the email")).await);
         }
-        taken.connection.emails_sent += 1;
-        taken.connection.was_deferred = false;
-        if reply.is_exims_confirmation() && taken.connection.emails_sent >= EXIM_EMAILS_MAX {
-            close(taken.connection);
+        pooled.connection.emails_sent += 1;
+        pooled.connection.was_deferred = false;
+        if reply.is_exim_confirmation() && pooled.connection.emails_sent >= EXIM_EMAILS_MAX {
+            close(pooled.connection);
         } else {
-            self.pool.put_back(taken);
+            self.pool.put_back(pooled);
         }
         if let Some(reasons) = skipped {
             warn!("email {} was sent without some recipients: {reasons}", mail.message_id);
@@ -181,8 +196,8 @@ impl Connection for Smtp {
         self.pool.is_lost()
     }
 
-    /// The pool replaces single connections. A slow confirmation therefore does not abandon the session, which would
-    /// send the email again at once.
+    /// The pool replaces single connections by itself. Returning true keeps a slow confirmation
+    /// from abandoning the whole pool, which would send the email again at once.
     fn can_resume(&self) -> bool {
         !self.is_lost()
     }

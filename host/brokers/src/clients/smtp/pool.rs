@@ -8,72 +8,75 @@ use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::{Instant, timeout, timeout_at};
 
-use super::handshake::{LastLogin, Ready, open};
+use super::handshake::{LoginGate, SmtpConnection, open};
 use crate::message::SendError;
 use crate::route::Route;
 
 /// An unused connection is closed after this long. Servers close it themselves after anything from seconds to minutes.
 const IDLE_MAX: Duration = Duration::from_secs(20);
-const QUIT_WITHIN: Duration = Duration::from_secs(2);
+const QUIT_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(super) struct Pool {
-    /// Each with the time of its last use.
-    idle: Mutex<Vec<(Instant, Ready)>>,
+    /// The unused connections, each with the time of its last use.
+    idle: Mutex<Vec<(Instant, SmtpConnection)>>,
+    /// A send needs a slot to use or open a connection.
     slots: Semaphore,
     /// The number of slots, free or not. It shrinks while the server accepts fewer connections than are configured.
     size: AtomicUsize,
     size_max: usize,
-    /// No connection can be opened. The keeper then takes over, with its backoff.
+    /// Set when no connection can be opened. The supervisor then reconnects, with its backoff.
     is_lost: AtomicBool,
-    last_login: LastLogin,
+    login_gate: LoginGate,
 }
 
 /// A connection in use.
-pub(super) struct Taken<'a> {
-    pub(super) connection: Ready,
+pub(super) struct PooledConnection<'a> {
+    pub(super) connection: SmtpConnection,
     pub(super) is_reused: bool,
     pub(super) slot: SemaphorePermit<'a>,
 }
 
 impl Pool {
-    pub(super) fn new(first: Ready, size: usize) -> Pool {
+    pub(super) fn new(first: SmtpConnection, size: usize) -> Pool {
         Pool {
             idle: Mutex::new(vec![(Instant::now(), first)]),
             slots: Semaphore::new(size),
             size: size.into(),
             size_max: size,
             is_lost: false.into(),
-            last_login: LastLogin::default(),
+            login_gate: LoginGate::default(),
         }
     }
 
-    /// Waits `until` then for the right to use a connection.
-    pub(super) async fn slot(&self, until: Instant) -> Result<SemaphorePermit<'_>, SendError> {
+    /// Waits for a slot, until `deadline` at the latest.
+    pub(super) async fn slot(&self, deadline: Instant) -> Result<SemaphorePermit<'_>, SendError> {
         let busy = "all connections stayed busy; raise connections, or lower the plugin's limits.concurrency";
-        let slot = timeout_at(until, self.slots.acquire()).await.map_err(|_| SendError::Unavailable(busy.into()))?;
+        let slot = timeout_at(deadline, self.slots.acquire()).await.map_err(|_| SendError::Unavailable(busy.into()))?;
         Ok(slot.expect("the semaphore is never closed"))
     }
 
-    /// Returns the connection that was used last, or a new one. If it needs another slot, it waits `until` then.
+    /// Returns the most recently used connection, or opens a new one. If the server refuses a
+    /// further connection, the pool shrinks, and this waits for another slot until `deadline`.
     pub(super) async fn take<'a>(
         &'a self,
         route: &Route,
         mut slot: SemaphorePermit<'a>,
-        until: Instant,
-    ) -> Result<Taken<'a>, SendError> {
+        deadline: Instant,
+    ) -> Result<PooledConnection<'a>, SendError> {
         loop {
             let idle = self.idle.lock().pop();
             if let Some((_, connection)) = idle {
-                return Ok(Taken { connection, is_reused: true, slot });
+                return Ok(PooledConnection { connection, is_reused: true, slot });
             }
             if self.is_lost() {
                 return Err(SendError::Unavailable("the connection was lost".into()));
             }
-            // Ends before the send's own limit, so that a silent server is noticed. The keeper allows it more time.
-            let silent = |_| SendError::Unavailable("the server does not respond".into());
-            let opened = open(route, &self.last_login);
-            let error = match timeout(route.options.timeout / 3, opened).await.map_err(silent).flatten() {
-                Ok(connection) => return Ok(Taken { connection, is_reused: false, slot }),
+            // Time out before the send does, so that an unresponsive server is noticed. The
+            // supervisor then allows it more time to connect.
+            let no_response = |_| SendError::Unavailable("the server does not respond".into());
+            let opened = open(route, &self.login_gate);
+            let error = match timeout(route.options.timeout / 3, opened).await.map_err(no_response).flatten() {
+                Ok(connection) => return Ok(PooledConnection { connection, is_reused: false, slot }),
                 Err(error) => error,
             };
             // The server may limit its connections per client, so wait for one that is open.
@@ -85,12 +88,12 @@ impl Pool {
                 return Err(error);
             }
             slot.forget();
-            slot = self.slot(until).await?;
+            slot = self.slot(deadline).await?;
         }
     }
 
-    pub(super) fn put_back(&self, taken: Taken<'_>) {
-        self.idle.lock().push((Instant::now(), taken.connection));
+    pub(super) fn put_back(&self, pooled: PooledConnection<'_>) {
+        self.idle.lock().push((Instant::now(), pooled.connection));
     }
 
     /// Closes connections that have been idle for too long, and gives a shrunken pool one slot back.
@@ -120,9 +123,9 @@ impl Drop for Pool {
 }
 
 /// Sends QUIT in the background. Servers log a connection that ends without it as an error.
-pub(super) fn close(connection: Ready) {
+pub(super) fn close(connection: SmtpConnection) {
     if let Ok(runtime) = Handle::try_current() {
-        runtime.spawn(async { timeout(QUIT_WITHIN, connection.wire.quit()).await.ok() });
+        runtime.spawn(async { timeout(QUIT_TIMEOUT, connection.wire.quit()).await.ok() });
     }
 }
 
@@ -140,7 +143,7 @@ mod tests {
         let wire = Wire::new(TcpStream::connect(listener.local_addr().unwrap()).await.unwrap());
         let (mut server, _) = listener.accept().await.unwrap();
         let pool = Pool::new(
-            Ready { wire, supports_utf8: false, supports_pipelining: false, emails_sent: 0, was_deferred: false },
+            SmtpConnection { wire, supports_utf8: false, supports_pipelining: false, emails_sent: 0, was_deferred: false },
             1,
         );
 

@@ -1,20 +1,25 @@
-//! Decides from the replies to `RCPT TO` who gets an email. Pure.
+//! Decides from the replies to `RCPT TO` who gets an email.
 //!
-//! Exim and qmail reject an unknown mailbox without an enhanced status code, just as they reject a client that may not relay.
-//! Such a recipient is skipped only if another one shows that the account works.
+//! With `partial_delivery`, a recipient whose address is rejected is skipped. But a rejection can
+//! be unclear: Exim and qmail reject an unknown mailbox without an enhanced status code, just as
+//! they reject a client that may not relay. Such a recipient is skipped only if the server accepts
+//! another one, which shows that our account works.
 
 use lettre::Address;
 
 use super::reply::{Reply, Step};
 use crate::message::SendError;
 
-/// An account can hit these after its first recipient, or only for remote ones.
+/// Words which suggest that a rejection is about our account. That can happen even if another
+/// recipient was accepted, because of a limit or a rule for remote recipients.
 const ABOUT_THE_ACCOUNT: [&str; 9] =
     ["relay", "rcpthosts", "auth", "sender", "limit", "too many", "exceed", "quota", "later"];
+/// Words which suggest that the recipient's address doesn't exist.
 const ABOUT_THE_ADDRESS: [&str; 7] =
     ["unrouteable", "unknown", "no such", "no mailbox", "not exist", "not found", "mailbox unavailable"];
 
 pub(super) struct Recipients<'a> {
+    /// The setting `partial_delivery`.
     may_skip: bool,
     accepted: Vec<&'a Address>,
     /// The errors of final rejections.
@@ -34,7 +39,8 @@ impl<'a> Recipients<'a> {
         Recipients { may_skip, accepted: vec![], rejected: vec![], unclear: vec![] }
     }
 
-    /// Fails if the email must be retried, whatever the other replies are.
+    /// Records the reply for one recipient. Fails if the email must be retried, whatever the other
+    /// replies are.
     pub(super) fn add(&mut self, recipient: &'a Address, reply: &Reply) -> Result<(), SendError> {
         if reply.is_success() {
             self.accepted.push(recipient);
@@ -42,10 +48,10 @@ impl<'a> Recipients<'a> {
         }
         let text = reply.lines.join(" ").to_lowercase().replace(&recipient.to_string().to_lowercase(), "");
         let mentions = |words: &[&str]| words.iter().any(|word| text.contains(word));
-        let is_plain = matches!(reply.code, 550 | 553) && !text.starts_with("5.");
+        let lacks_enhanced_code = matches!(reply.code, 550 | 553) && !text.starts_with("5.");
         match reply.error(Step::Recipient, format_args!("the recipient {recipient}")) {
             SendError::Refused(why) => self.rejected.push(why),
-            error if self.may_skip && is_plain && !mentions(&ABOUT_THE_ACCOUNT) => {
+            error if self.may_skip && lacks_enhanced_code && !mentions(&ABOUT_THE_ACCOUNT) => {
                 self.unclear.push(Unclear { recipient, blames_the_address: mentions(&ABOUT_THE_ADDRESS), error });
             }
             error => return Err(error),
@@ -56,9 +62,11 @@ impl<'a> Recipients<'a> {
     /// Returns the errors of the recipients that are skipped, or fails if nobody gets the email.
     pub(super) fn conclude(mut self) -> Result<Option<String>, SendError> {
         for Unclear { recipient, blames_the_address, error } in self.unclear {
-            let is_proof =
+            // Unless the reply blames the address, the accepted recipient must be in the same
+            // domain.
+            let shows_account_works =
                 |other: &&Address| blames_the_address || other.domain().eq_ignore_ascii_case(recipient.domain());
-            if !self.accepted.iter().any(is_proof) {
+            if !self.accepted.iter().any(shows_account_works) {
                 return Err(error);
             }
             self.rejected.push(error.to_string());
@@ -92,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn a_plain_rejection_is_skipped_only_if_another_recipient_clears_the_account() {
+    fn an_unclear_rejection_is_skipped_only_if_another_recipient_shows_that_the_account_works() {
         for (text, other, expected) in [
             ("Unrouteable address", Some("b@b.test"), Ok(true)),
             ("<author@a.test>: no such user", Some("b@b.test"), Ok(true)),

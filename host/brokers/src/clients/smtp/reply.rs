@@ -1,4 +1,7 @@
-//! A server's reply, and whether a negative one is final for the email. Pure.
+//! A server's reply, and what a negative one means for the email.
+//!
+//! A reply has a three-digit code, and often an *enhanced status code* such as `5.1.1` (RFC 3463).
+//! Its three parts are the class, the subject and the detail.
 
 use std::fmt;
 
@@ -29,8 +32,9 @@ impl Reply {
         (200..300).contains(&self.code)
     }
 
-    /// Operators often hide Exim's name in the greeting, but rarely change this reply to the content.
-    pub(super) fn is_exims_confirmation(&self) -> bool {
+    /// Whether this is how Exim confirms an email. Operators often hide Exim's name in the
+    /// greeting, but rarely change this reply.
+    pub(super) fn is_exim_confirmation(&self) -> bool {
         self.lines.last().is_some_and(|line| line.starts_with("OK id="))
     }
 
@@ -42,7 +46,7 @@ impl Reply {
         })
     }
 
-    /// The error for an unexpected reply to `what`.
+    /// Returns the error for an unexpected reply to `what`. Only `Refused` is final for the email.
     pub(super) fn error(&self, step: Step, what: impl fmt::Display) -> SendError {
         match self.code {
             500.. if self.blames_the_email(step) => SendError::Refused(format!("the server rejected {what}: {self}")),
@@ -52,8 +56,12 @@ impl Reply {
         }
     }
 
-    /// Any 4xx means "try later", so it is throttling unless it is about one email (RFC 3463). Greylisting often has the same
-    /// code as a rate limit. If its words don't give it away, it slows only the emails that share its recipient's pace.
+    /// Whether a deferral asks us to slow down. Any 4xx means "try later", so it counts as
+    /// throttling unless it is about this one email.
+    ///
+    /// Greylisting often has the same code as a rate limit, and is recognized only by its text. If
+    /// it is mistaken for throttling, it slows only the emails that are paced together with its
+    /// recipient.
     fn is_throttling(&self, step: Step) -> bool {
         let text = self.lines.join(" ").to_ascii_lowercase();
         let is_greylisting = text.contains("greylist") || text.contains("graylist");
@@ -68,9 +76,11 @@ impl Reply {
         self.lines.first()?.split([' ', ':']).next()?.strip_prefix(class)?.split_once('.')
     }
 
-    /// Servers also report a missing login, a forbidden sender or an account's limit after a recipient or the content,
-    /// in any words. Taking that for the email's fault would dead-letter every email, so only codes that have no other
-    /// meaning count (RFC 3463).
+    /// Whether a rejection is caused by the email itself, so that a retry can't succeed.
+    ///
+    /// Servers also report a missing login, a forbidden sender or an account's limit in reply to a
+    /// recipient or the content, in any words. Blaming the email for that would dead-letter every
+    /// email. So only the codes that have no other meaning count.
     fn blames_the_email(&self, step: Step) -> bool {
         match (step, self.enhanced_code("5.")) {
             (Step::Session, _) => false,

@@ -1,4 +1,4 @@
-//! SMTP's commands and replies on one connection.
+//! Writes SMTP commands to one connection, and reads their replies.
 
 use std::io::{self, ErrorKind};
 
@@ -42,9 +42,9 @@ impl Wire {
         self.reply().await
     }
 
-    /// Sends an email after `DATA`, and reads the verdict.
+    /// Sends an email after `DATA`, and reads the server's reply.
     pub(super) async fn content(&mut self, email: &[u8]) -> io::Result<Reply> {
-        let written = self.write(&stuffed(email)).await;
+        let written = self.write(&dot_stuffed(email)).await;
         // A server may reject a large email and close the connection before it has read all of it.
         match (written, self.reply().await) {
             (Ok(()), reply) => reply,
@@ -71,6 +71,7 @@ impl Wire {
     }
 }
 
+/// Reads one reply. It can have several lines, of which all but the last have a `-` after the code.
 pub(super) async fn read_reply(from: &mut (impl AsyncBufRead + Unpin)) -> io::Result<Reply> {
     let (mut limited, mut lines) = (from.take(REPLY_BYTES_MAX), vec![]);
     loop {
@@ -90,20 +91,20 @@ pub(super) async fn read_reply(from: &mut (impl AsyncBufRead + Unpin)) -> io::Re
 }
 
 /// Doubles each dot at the start of a line, and adds the dot that ends an email. `email` ends with CRLF.
-fn stuffed(email: &[u8]) -> Vec<u8> {
-    let mut stuffed = Vec::with_capacity(email.len() + 64);
+fn dot_stuffed(email: &[u8]) -> Vec<u8> {
+    let mut dot_stuffed = Vec::with_capacity(email.len() + 64);
     for line in email.split_inclusive(|byte| *byte == b'\n') {
         if line.starts_with(b".") {
-            stuffed.push(b'.');
+            dot_stuffed.push(b'.');
         }
-        stuffed.extend_from_slice(line);
+        dot_stuffed.extend_from_slice(line);
     }
-    stuffed.extend_from_slice(b".\r\n");
-    stuffed
+    dot_stuffed.extend_from_slice(b".\r\n");
+    dot_stuffed
 }
 
 /// Describes a failure of the connection.
-pub(super) fn describe(error: &io::Error) -> String {
+pub(super) fn describe_io_error(error: &io::Error) -> String {
     match (error.kind(), error.get_ref().and_then(|inner| inner.downcast_ref())) {
         (_, Some(rustls::Error::InvalidMessage(_))) => {
             "the server does not speak TLS here; use smtp:// for port 587 or 25, and smtps:// for port 465".into()

@@ -1,6 +1,15 @@
-//! Requests that the host signs for AWS, so that no key enters the plugin.
+//! Signs a plugin's requests for AWS, so that no key enters the plugin.
 //!
-//! The grant is checked when the request is admitted. The signature follows just before it is sent, since it covers the body.
+//! A plugin can get a signature in two ways. With a named credential, the host replaces the
+//! signature that an AWS SDK made with dummy keys ([`resign`]). With keys in two secrets, which
+//! this file handles, the plugin names them in its `authorization` header:
+//!
+//! ```text
+//! {{aws-sigv4:REGION:SERVICE:KEY_ID:SECRET_KEY}}
+//! ```
+//!
+//! The grant is checked when the request is admitted. The request is signed just before it is sent,
+//! because the signature covers the body.
 
 pub(crate) mod presign;
 pub(crate) mod resign;
@@ -11,30 +20,32 @@ use std::time::SystemTime;
 use http::Request;
 use http::header::{AUTHORIZATION, HeaderMap};
 use outboxd_core::safe_text;
-use sigv4::{AwsSigner, PLACEHOLDER};
+use sigv4::{AwsSigner, PLACEHOLDER_PREFIX};
 
-use super::body::{RequestBody, full, whole};
-use crate::call::budget::CallEgress;
+use super::body::{RequestBody, full, buffer_body};
+use crate::call::state::CallEgress;
 use crate::call::error::EgressError;
 use crate::guard::destination::Destination;
 
 impl CallEgress {
-    /// The signer that a request asks for. None if it asks for no signature.
+    /// Returns the signer that a request's `authorization` placeholder asks for, or `None` if it
+    /// has no such placeholder. Fails unless both secrets are granted.
     pub(crate) fn aws_signer(
         &self,
         headers: &HeaderMap,
         destination: &Destination,
     ) -> Result<Option<AwsSigner>, EgressError> {
         let authorization = headers.get(AUTHORIZATION).and_then(|value| value.to_str().ok());
-        let Some(asked) = authorization.and_then(|value| value.strip_prefix(PLACEHOLDER)) else { return Ok(None) };
-        // Errors below quote parts of the header, which must then hold no secret that was filled in.
+        let Some(arguments) = authorization.and_then(|value| value.strip_prefix(PLACEHOLDER_PREFIX)) else { return Ok(None) };
+        // The errors below quote parts of the header, so it must not contain a secret that was
+        // filled in.
         let has_secret = headers[AUTHORIZATION].is_sensitive();
-        let [region, service, key_id, secret_key] = fields(asked).filter(|_| !has_secret).ok_or_else(|| {
+        let [region, service, key_id, secret_key] = parse_fields(arguments).filter(|_| !has_secret).ok_or_else(|| {
             EgressError::Denied(format!(
-                "the header authorization must read {PLACEHOLDER}REGION:SERVICE:KEY_ID:SECRET_KEY}}}}"
+                "the header authorization must read {PLACEHOLDER_PREFIX}REGION:SERVICE:KEY_ID:SECRET_KEY}}}}"
             ))
         })?;
-        self.may_carry(key_id, destination)?;
+        self.check_secret_grant(key_id, destination)?;
         if !self.gateway.policy.secrets.contains_key(secret_key) {
             let (name, manifest) = (safe_text(secret_key, 64), &self.gateway.policy.manifest);
             return Err(EgressError::Denied(format!(
@@ -47,21 +58,22 @@ impl CallEgress {
     }
 }
 
-/// Reads the rest of the placeholder: region, service, and the names of key id and secret key.
-fn fields(asked: &str) -> Option<[&str; 4]> {
-    let fields: [&str; 4] = asked.strip_suffix("}}")?.split(':').collect::<Vec<_>>().try_into().ok()?;
+/// Parses the placeholder after its prefix: the region, the service, and the names of the secrets
+/// with the key ID and the secret key.
+fn parse_fields(arguments: &str) -> Option<[&str; 4]> {
+    let fields: [&str; 4] = arguments.strip_suffix("}}")?.split(':').collect::<Vec<_>>().try_into().ok()?;
     let is_word =
         |word: &&str| !word.is_empty() && word.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-');
     fields[..2].iter().all(is_word).then_some(fields)
 }
 
 /// Buffers the whole body, up to `limits.upload`, and returns the signed request.
-pub(crate) async fn signed(
+pub(crate) async fn sign_request(
     request: Request<RequestBody>,
     signer: &AwsSigner,
 ) -> Result<Request<RequestBody>, EgressError> {
     let (mut head, body) = request.into_parts();
-    let body = whole(body).await?;
+    let body = buffer_body(body).await?;
     signer
         .sign(&mut head, &body, SystemTime::now())
         .map_err(|_| EgressError::Denied("a key id with line breaks or control characters fits in no header".into()))?;

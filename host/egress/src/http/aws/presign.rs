@@ -1,5 +1,7 @@
-//! The tokens of MSK's and RDS's IAM authentication. Each is a presigned URL that nobody requests: the service checks
-//! its signature. Pure: the time is an argument.
+//! Creates the tokens for IAM authentication to Amazon MSK (Kafka) and RDS. It does no I/O.
+//!
+//! Such a token is a presigned URL that is never requested. The client sends it in place of a
+//! password, and the service checks its Signature Version 4.
 
 use std::time::{Duration, SystemTime};
 
@@ -21,15 +23,15 @@ pub(crate) fn msk_token(keys: &AwsKeys, region: &str, now: SystemTime) -> Secret
     URL_SAFE_NO_PAD.encode(format!("https://{url}&User-Agent=outboxd%2F{}", env!("CARGO_PKG_VERSION"))).into()
 }
 
-/// `server` is `host:port`.
+/// Returns the password for `user` at the RDS database `server`, which is `host:port`.
 pub(crate) fn rds_token(keys: &AwsKeys, region: &str, server: &str, user: &str, now: SystemTime) -> SecretString {
     presigned(server, &[("Action", "connect"), ("DBUser", user)], keys, [region, "rds-db"], now).into()
 }
 
-/// Returns the URL without its scheme.
+/// Returns a presigned URL without its scheme.
 fn presigned(
     host: &str,
-    own: &[(&str, &str)],
+    parameters: &[(&str, &str)],
     keys: &AwsKeys,
     [region, service]: [&str; 2],
     now: SystemTime,
@@ -38,7 +40,7 @@ fn presigned(
     let scope = format!("{}/{region}/{service}/aws4_request", &time[..8]);
     let (credential, expires) =
         (format!("{}/{scope}", keys.key_id.expose_secret().trim()), VALID_FOR.as_secs().to_string());
-    let mut pairs = own.to_vec();
+    let mut pairs = parameters.to_vec();
     pairs.extend([
         ("X-Amz-Algorithm", ALGORITHM),
         ("X-Amz-Credential", &credential),
@@ -53,6 +55,7 @@ fn presigned(
     let hash = |text: &str| hex::encode(Sha256::digest(text));
     let request = format!("GET\n/\n{}\nhost:{host}\n\nhost\n{}", canonical_query(&query), hash(""));
     let secret = format!("AWS4{}", keys.secret_key.expose_secret().trim()).into_bytes();
+    // The signing key is a chain of HMACs over the parts of the scope.
     let key = scope.split('/').fold(secret, |key, part| mac(&key, part));
     let signature = hex::encode(mac(&key, &format!("{ALGORITHM}\n{time}\n{scope}\n{}", hash(&request))));
     format!("{host}/?{query}&X-Amz-Signature={signature}")
@@ -69,11 +72,11 @@ pub fn aws_domain_of(region: &str) -> &'static str {
 
 /// The region in a name such as `b-1.shop.c2.kafka.eu-west-1.amazonaws.com` or `db.x.eu-west-1.rds.amazonaws.com`.
 pub fn aws_region_of(host: &str) -> Option<&str> {
-    let rest =
+    let subdomains =
         [".amazonaws.com", ".amazonaws.com.cn", ".amazonaws.eu"].iter().find_map(|domain| host.strip_suffix(domain))?;
     let is_region =
         |label: &&str| label.matches('-').count() >= 2 && label.ends_with(|char: char| char.is_ascii_digit());
-    rest.rsplit('.').take(2).find(is_region)
+    subdomains.rsplit('.').take(2).find(is_region)
 }
 
 #[cfg(test)]

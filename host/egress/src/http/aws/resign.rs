@@ -1,4 +1,8 @@
-//! Replaces the signature that an AWS SDK made with dummy keys. Pure.
+//! Replaces the signature that a plugin's AWS SDK made with dummy keys. It does no I/O.
+//!
+//! A plugin never receives real keys. The host reads the region and the service from the dummy
+//! signature, checks them against the grant, and signs the request again with the credential's
+//! keys.
 
 use std::time::SystemTime;
 
@@ -7,7 +11,7 @@ use http::header::{AUTHORIZATION, CONTENT_ENCODING, HeaderMap, HeaderName, Heade
 use http::request::Parts;
 use secrecy::ExposeSecret;
 
-use super::sigv4::{AwsSigner, CONTENT_HASH, PLACEHOLDER};
+use super::sigv4::{AwsSigner, CONTENT_HASH, PLACEHOLDER_PREFIX};
 use crate::call::error::EgressError;
 use crate::credentials::token::AwsKeys;
 use crate::guard::credentials::CredentialGrant;
@@ -33,7 +37,7 @@ impl Scope {
         if header.starts_with("AWS4-ECDSA") {
             return Err(format!("credential {name:?} cannot sign with SigV4a; use a regional endpoint"));
         }
-        let (region, service) = match (written_scope(header), &grant.region, grant.services.as_slice()) {
+        let (region, service) = match (parse_scope(header), &grant.region, grant.services.as_slice()) {
             (Some(scope), _, _) => scope,
             (None, Some(region), [service]) => (region.as_str(), service.as_str()),
             (None, _, _) => {
@@ -56,8 +60,11 @@ pub fn is_aws_name(text: &str) -> bool {
     (1..=64).contains(&text.len()) && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._".contains(&byte))
 }
 
-pub(crate) fn written_scope(authorization: &str) -> Option<(&str, &str)> {
-    let (region, service) = match authorization.strip_prefix(PLACEHOLDER) {
+/// Parses the region and the service from an `authorization` header. It is either our placeholder
+/// `{{aws-sigv4:REGION:SERVICE:…}}`, or a signature with
+/// `Credential=KEY/DATE/REGION/SERVICE/aws4_request`.
+pub(crate) fn parse_scope(authorization: &str) -> Option<(&str, &str)> {
+    let (region, service) = match authorization.strip_prefix(PLACEHOLDER_PREFIX) {
         Some(fields) => {
             let mut fields = fields.strip_suffix("}}")?.split(':');
             (fields.next()?, fields.next()?)
@@ -72,6 +79,7 @@ pub(crate) fn written_scope(authorization: &str) -> Option<(&str, &str)> {
     (is_aws_name(region) && is_aws_name(service)).then_some((region, service))
 }
 
+/// Signs a request with `keys`, and replaces any session token that the SDK added.
 pub(crate) fn sign(
     head: &mut Parts,
     body: &[u8],
@@ -93,7 +101,7 @@ pub(crate) fn sign(
 
 /// Turns an `aws-chunked` upload into a plain one, with its trailing checksum as a header. The chunks may carry
 /// signatures made with the dummy key, and the whole body is known here anyway.
-pub(crate) fn without_chunks(headers: &mut HeaderMap, body: Bytes) -> Result<Bytes, EgressError> {
+pub(crate) fn decode_aws_chunked(headers: &mut HeaderMap, body: Bytes) -> Result<Bytes, EgressError> {
     let hash = headers.get(CONTENT_HASH).map_or(&[][..], HeaderValue::as_bytes);
     if !hash.starts_with(b"STREAMING-") {
         return Ok(body);
@@ -125,18 +133,19 @@ pub(crate) fn without_chunks(headers: &mut HeaderMap, body: Bytes) -> Result<Byt
     Ok(content.into())
 }
 
-/// Returns the content and the trailers.
-fn decode_chunks(mut rest: &[u8]) -> Option<(Vec<u8>, &str)> {
-    let mut content = Vec::with_capacity(rest.len());
+/// Decodes an `aws-chunked` body into its content and its trailers. Returns `None` if it is
+/// malformed.
+fn decode_chunks(mut remaining: &[u8]) -> Option<(Vec<u8>, &str)> {
+    let mut content = Vec::with_capacity(remaining.len());
     loop {
-        let (line, after) = rest.split_at(rest.iter().position(|byte| *byte == b'\n')? + 1);
+        let (line, after) = remaining.split_at(remaining.iter().position(|byte| *byte == b'\n')? + 1);
         let size = std::str::from_utf8(line).ok()?.split(';').next()?.trim();
         let (chunk, after) = after.split_at_checked(usize::from_str_radix(size, 16).ok()?)?;
         if chunk.is_empty() {
             return Some((content, std::str::from_utf8(after).ok()?));
         }
         content.extend_from_slice(chunk);
-        rest = after.strip_prefix(b"\r\n")?;
+        remaining = after.strip_prefix(b"\r\n")?;
     }
 }
 
@@ -178,7 +187,7 @@ mod tests {
         let body = "3;chunk-signature=a\r\na\r\n\r\n2;chunk-signature=b\r\nbc\r\n0;chunk-signature=c\r\n\
                     x-amz-checksum-crc32:AAAA\r\nx-amz-trailer-signature:d\r\nhost:other\r\n\r\n";
 
-        assert_eq!(without_chunks(&mut sent, body.into()).unwrap(), "a\r\nbc");
+        assert_eq!(decode_aws_chunked(&mut sent, body.into()).unwrap(), "a\r\nbc");
         sent.remove(CONTENT_HASH);
         assert_eq!(sent, headers(&[("content-encoding", "gzip"), ("x-amz-checksum-crc32", "AAAA")]));
     }
@@ -189,7 +198,7 @@ mod tests {
             let mut sent =
                 headers(&[(CONTENT_HASH, "STREAMING-UNSIGNED-PAYLOAD-TRAILER"), ("x-amz-decoded-content-length", "3")]);
 
-            assert!(without_chunks(&mut sent, body.into()).is_err(), "{body:?}");
+            assert!(decode_aws_chunked(&mut sent, body.into()).is_err(), "{body:?}");
         }
     }
 }

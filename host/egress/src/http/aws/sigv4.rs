@@ -1,4 +1,4 @@
-//! AWS Signature Version 4. Pure: the time is an argument.
+//! Signs a request with AWS Signature Version 4. It does no I/O, and takes the time as an argument.
 
 use std::collections::BTreeSet;
 use std::time::SystemTime;
@@ -13,8 +13,8 @@ use sha2::{Digest, Sha256};
 use crate::http::percent;
 
 const ALGORITHM: &str = "AWS4-HMAC-SHA256";
-/// The beginning of a header `authorization` that asks for a signature.
-pub(super) const PLACEHOLDER: &str = "{{aws-sigv4:";
+/// The start of an `authorization` header with which a plugin asks for a signature.
+pub(super) const PLACEHOLDER_PREFIX: &str = "{{aws-sigv4:";
 pub(super) const CONTENT_HASH: &str = "x-amz-content-sha256";
 const UNSIGNED: &str = "UNSIGNED-PAYLOAD";
 
@@ -28,7 +28,8 @@ pub(crate) struct AwsSigner {
 }
 
 impl AwsSigner {
-    /// Sets `authorization`, and the headers that it must cover. Fails if the key id fits in no header.
+    /// Sets `authorization`, and the other headers that a signed request needs. Fails if the key ID
+    /// isn't valid in a header.
     pub(crate) fn sign(&self, head: &mut Parts, body: &[u8], now: SystemTime) -> Result<(), InvalidHeaderValue> {
         let time = humantime::format_rfc3339_seconds(now).to_string().replace(['-', ':'], "");
         // S3 always accepts the real hash, but some other services accept only an unsigned payload.
@@ -45,6 +46,7 @@ impl AwsSigner {
         let request_hash = hex::encode(Sha256::digest(self.canonical_request(head, &names, &body_hash)));
         let scope = format!("{}/{}/{}/aws4_request", &time[..8], self.region, self.service);
         let secret = format!("AWS4{}", self.secret_key.expose_secret().trim()).into_bytes();
+        // The signing key is a chain of HMACs over the parts of the scope.
         let key = scope.split('/').fold(secret, |key, part| mac(&key, part));
         let signature = hex::encode(mac(&key, &format!("{ALGORITHM}\n{time}\n{scope}\n{request_hash}")));
 
@@ -61,10 +63,12 @@ impl AwsSigner {
     }
 
     fn canonical_request(&self, head: &Parts, names: &[&str], body_hash: &str) -> String {
-        // S3 takes the path as it is, encoded once. The other services tidy it, and encode it a second time.
-        let path = match self.is_s3() {
-            true => percent::decoded(head.uri.path()),
-            false => tidy_path(head.uri.path()).into_bytes(),
+        // S3 signs the path as it is, encoded once. The other services normalize it, and encode it
+        // a second time.
+        let path = if self.is_s3() {
+            percent::decoded(head.uri.path())
+        } else {
+            normalize_path(head.uri.path()).into_bytes()
         };
         let path = percent::encoded(&path, b"-._~/");
         let query = canonical_query(head.uri.query().unwrap_or_default());
@@ -81,7 +85,7 @@ fn signed_names(headers: &HeaderMap) -> Vec<&str> {
 }
 
 /// The path without `.`, `..` and empty segments.
-fn tidy_path(path: &str) -> String {
+fn normalize_path(path: &str) -> String {
     let mut segments = vec![];
     for segment in path.split('/') {
         match segment {

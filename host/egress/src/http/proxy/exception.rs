@@ -1,4 +1,5 @@
-//! Targets that bypass the proxy, in the syntax of `NO_PROXY`. Pure.
+//! Parses and matches the targets that bypass the proxy, in the syntax of `NO_PROXY`. It does no
+//! I/O.
 
 use std::fmt;
 use std::net::IpAddr;
@@ -10,6 +11,7 @@ use crate::guard::destination::{Host, parse_port, split_port};
 /// `*`, a domain with its subdomains, an address or a network. A domain or an address may have a port.
 #[derive(Clone, Debug)]
 pub struct ProxyException {
+    /// The entry as the operator wrote it, for display.
     written: String,
     hosts: Hosts,
     port: Option<u16>,
@@ -32,7 +34,8 @@ impl ProxyException {
         Ok(ProxyException { written: text.into(), hosts, port })
     }
 
-    /// Reads an entry of `NO_PROXY`. Other programs share that list, so an entry in their syntax matches nothing.
+    /// Parses an entry of the `NO_PROXY` variable. Other programs share that list and may use
+    /// another syntax, so an entry that we don't understand matches nothing instead of failing.
     pub fn from_variable(text: &str) -> ProxyException {
         let (hosts, port) = parse(text).unwrap_or((Hosts::None, None));
         ProxyException { written: text.into(), hosts, port }
@@ -46,12 +49,12 @@ impl ProxyException {
         let is_host = match (&self.hosts, host) {
             (Hosts::All, _) => true,
             (Hosts::Domain(domain), Host::Name(name)) => {
-                name.strip_suffix(domain.as_str()).is_some_and(|rest| rest.is_empty() || rest.ends_with('.'))
+                name.strip_suffix(domain.as_str()).is_some_and(|subdomain| subdomain.is_empty() || subdomain.ends_with('.'))
             }
             (Hosts::Network(network), Host::Ip(ip)) => network.contains(&ip.to_canonical()),
             (Hosts::Domain(_), Host::Ip(_)) | (Hosts::Network(_), Host::Name(_)) | (Hosts::None, _) => false,
         };
-        is_host && self.port.is_none_or(|own| own == port)
+        is_host && self.port.is_none_or(|own_port| own_port == port)
     }
 }
 

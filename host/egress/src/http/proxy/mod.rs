@@ -1,7 +1,12 @@
-//! The operator's outbound proxy, and the decision which connections go through it. Pure.
+//! The operator's outbound proxy. This file decides which connections go through it, and does no
+//! I/O.
 //!
-//! Every connection through it is a `CONNECT` tunnel, also for plain HTTP. The pool, resends and receipts then work
-//! unchanged, and a plugin can never mistake the proxy's error page for the target's response.
+//! Every connection through the proxy is a `CONNECT` tunnel, even for plain HTTP. The code for
+//! pooling, resending and reading responses then works unchanged, and a plugin can never mistake
+//! the proxy's error page for the target's response.
+//!
+//! By default, the relay resolves and checks a host name itself, and gives the proxy an address.
+//! With `resolves_names`, the proxy gets the name instead.
 
 mod exception;
 mod rejections;
@@ -31,23 +36,25 @@ pub struct Proxies {
 }
 
 impl Proxies {
-    /// The proxy that is given the destination's name instead of an address.
+    /// Returns the proxy if it should be given the destination's name, and resolve it itself.
     pub(crate) fn for_name(&self, destination: &Destination) -> Option<&Proxy> {
         let Host::Name(name) = &destination.host else { return None };
-        // The relay needs no name server for these, and they could lead to its own listener.
+        // Localhost names are never passed on. The relay needs no name server for them, and they
+        // could lead to its own listener.
         self.for_destination(destination).filter(|_| self.resolves_names && !is_localhost(name))
     }
 
-    /// The proxy for one checked address of the destination.
+    /// Returns the proxy for one checked address of the destination, or `None` to connect directly.
     pub(crate) fn for_address(&self, destination: &Destination, address: SocketAddr) -> Option<&Proxy> {
         let (proxy, ip) = (self.for_destination(destination)?, address.ip().to_canonical());
-        // On another machine, these addresses would mean that machine's services and credentials.
+        // Link-local and loopback addresses are reached directly. Through a proxy on another
+        // machine, they would lead to that machine's services and credentials.
         let is_local = is_link_local(ip) || ((ip.is_loopback() || ip.is_unspecified()) && !is_loopback(&proxy.host));
         let is_excepted = self.except.iter().any(|exception| exception.matches(&Host::Ip(ip), address.port()));
         (!is_local && !is_excepted).then_some(proxy)
     }
 
-    /// The proxy for the destination, unless an exception names it.
+    /// Returns the proxy for the destination's scheme, unless an exception matches the destination.
     pub fn for_destination(&self, destination: &Destination) -> Option<&Proxy> {
         let proxy = match destination.scheme {
             Scheme::Http => self.http.as_ref()?,

@@ -1,4 +1,5 @@
-//! Keeps a password that a proxy has rejected from being sent with every message, which would lock its account.
+//! Backs off after a proxy has rejected a password. Sending it again with every message could lock
+//! its account.
 
 use std::collections::HashMap;
 
@@ -6,19 +7,21 @@ use outboxd_brokers::login_backoff::LoginBackoff;
 use secrecy::{ExposeSecret as _, SecretString};
 use tokio::time::Instant;
 
-/// Further targets share one backoff.
+/// The most targets with a backoff of their own. Further targets share one, under the empty key.
 const TARGETS_MAX: usize = 16;
 
 /// Each target has its own backoff, because a proxy may reject a valid password only for some of them.
 #[derive(Debug, Default)]
 pub(super) struct Rejections {
+    /// The `Proxy-Authorization` value that was rejected. Another value starts without a backoff.
     authorization: SecretString,
-    /// The status of the last rejection, by target.
+    /// The status of the last rejection and the backoff, by target.
     targets: HashMap<String, (u16, LoginBackoff)>,
 }
 
 impl Rejections {
-    /// Returns the last status for `target`, if `authorization` must not be sent for it yet.
+    /// If `authorization` must not be sent for `target` yet, returns the status with which it was
+    /// rejected.
     pub(super) fn recent(&self, authorization: &str, target: &str, now: Instant) -> Option<u16> {
         let (status, backoff) = self.targets.get(self.key(target))?;
         (self.authorization.expose_secret() == authorization && !backoff.allows(now)).then_some(*status)

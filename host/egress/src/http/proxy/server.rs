@@ -22,27 +22,27 @@ pub struct Proxy {
     pub(crate) port: u16,
     pub user: Option<String>,
     password: Arc<Mutex<Option<SecretString>>>,
-    /// Is read again for each new connection.
+    /// The file that the password is read from again for each new connection.
     password_file: Option<PathBuf>,
     pub(super) rejections: Arc<Mutex<Rejections>>,
 }
 
 impl Proxy {
-    /// Reads `http://user:password@host:port`. As in other programs, only the host is required.
+    /// Parses `http://user:password@host:port`. As in other programs, only the host is required.
     pub fn parse(url: &str) -> Result<Proxy, String> {
-        const WANTED: &str = r#"must look like "http://HOST:PORT""#;
+        const EXPECTED_FORM: &str = r#"must look like "http://HOST:PORT""#;
         let (scheme, rest) = url.trim().split_once("://").unwrap_or(("http", url.trim()));
         if !scheme.eq_ignore_ascii_case("http") {
-            return Err(format!("{WANTED}, also for https targets; SOCKS and TLS to the proxy are not supported"));
+            return Err(format!("{EXPECTED_FORM}, also for https targets; SOCKS and TLS to the proxy are not supported"));
         }
-        let (login, authority) = rest.rsplit_once('@').unwrap_or(("", rest));
-        let (host, port) = split_port(authority.trim_end_matches('/')).map_err(|_| WANTED)?;
-        let (user, password) = login.split_once(':').unwrap_or((login, ""));
+        let (user_info, authority) = rest.rsplit_once('@').unwrap_or(("", rest));
+        let (host, port) = split_port(authority.trim_end_matches('/')).map_err(|_| EXPECTED_FORM)?;
+        let (user, password) = user_info.split_once(':').unwrap_or((user_info, ""));
         let decoded =
             |text: &str| (!text.is_empty()).then(|| percent_decode_str(text).decode_utf8_lossy().into_owned());
         Ok(Proxy {
-            host: Host::parse(host).map_err(|_| WANTED)?,
-            port: port.map_or(Ok(80), parse_port).map_err(|_| WANTED)?,
+            host: Host::parse(host).map_err(|_| EXPECTED_FORM)?,
+            port: port.map_or(Ok(80), parse_port).map_err(|_| EXPECTED_FORM)?,
             user: decoded(user),
             password: Arc::new(Mutex::new(decoded(password).map(SecretString::from))),
             password_file: None,
@@ -69,7 +69,8 @@ impl Proxy {
         Some(format!("Basic {}", STANDARD.encode(pair)))
     }
 
-    /// A file that is missing or empty, as during a rotation, keeps its last value. A named pipe would block.
+    /// Reads the password file again. If it is missing or empty, as during a rotation, the last
+    /// password stays. Only a regular file is read, because a named pipe would block.
     fn reread_password(&self) {
         let Some(file) = self.password_file.as_ref().filter(|file| file.is_file()) else { return };
         let text = input::text_file(file, SETTINGS_BYTES_MAX).unwrap_or_default();

@@ -15,44 +15,44 @@ const AGENT: &str = concat!("outboxd/", env!("CARGO_PKG_VERSION"));
 const NOT_A_PROXY: &str = "did not respond as an HTTP proxy; check the port in its URL";
 
 /// The reason why a connection could not be opened.
-pub(crate) enum Failure {
-    /// Another address or target may work.
+pub(crate) enum ConnectFailure {
+    /// This target can't be reached, but another address or target may work.
     Target(EgressError),
     /// The proxy is unusable for all targets.
     Proxy(String),
 }
 
-impl Failure {
-    pub(crate) fn of_proxy(proxy: &Proxy, why: impl Display) -> Failure {
-        Failure::Proxy(format!("proxy {proxy} {why}"))
+impl ConnectFailure {
+    pub(crate) fn of_proxy(proxy: &Proxy, why: impl Display) -> ConnectFailure {
+        ConnectFailure::Proxy(format!("proxy {proxy} {why}"))
     }
 }
 
-impl From<Failure> for EgressError {
-    fn from(failure: Failure) -> EgressError {
+impl From<ConnectFailure> for EgressError {
+    fn from(failure: ConnectFailure) -> EgressError {
         match failure {
-            Failure::Target(error) => error,
-            Failure::Proxy(why) => EgressError::Unavailable(why),
+            ConnectFailure::Target(error) => error,
+            ConnectFailure::Proxy(why) => EgressError::Unavailable(why),
         }
     }
 }
 
 /// Turns a new connection to `proxy` into one to `target`, which is `host:port`. Returns None if the proxy closes the
 /// connection without a response.
-pub(crate) async fn open(proxy: &Proxy, mut tcp: TcpStream, target: &str) -> Result<Option<TcpStream>, Failure> {
+pub(crate) async fn open(proxy: &Proxy, mut tcp: TcpStream, target: &str) -> Result<Option<TcpStream>, ConnectFailure> {
     let authorization = proxy.authorization();
     let rejected = |status| {
         let problem = if authorization.is_some() { "rejected the credentials" } else { "requires credentials" };
         let advice = "set user and password in [proxy] for Basic authentication";
-        Failure::of_proxy(proxy, format_args!("{problem} (status {status}); {advice}"))
+        ConnectFailure::of_proxy(proxy, format_args!("{problem} (status {status}); {advice}"))
     };
     let recent = authorization.as_ref().and_then(|value| proxy.rejections.lock().recent(value, target, Instant::now()));
     if let Some(status) = recent {
         return Err(rejected(status));
     }
-    let login = authorization.as_ref().map(|value| format!("Proxy-Authorization: {value}\r\n")).unwrap_or_default();
-    let request = format!("CONNECT {target} HTTP/1.1\r\nHost: {target}\r\nUser-Agent: {AGENT}\r\n{login}\r\n");
-    let response = exchange(&mut tcp, &request).await.map_err(|why| Failure::of_proxy(proxy, why))?;
+    let authorization_line = authorization.as_ref().map(|value| format!("Proxy-Authorization: {value}\r\n")).unwrap_or_default();
+    let request = format!("CONNECT {target} HTTP/1.1\r\nHost: {target}\r\nUser-Agent: {AGENT}\r\n{authorization_line}\r\n");
+    let response = exchange(&mut tcp, &request).await.map_err(|why| ConnectFailure::of_proxy(proxy, why))?;
     let Some(status) = response else { return Ok(None) };
     match status {
         200..300 => {
@@ -66,13 +66,13 @@ pub(crate) async fn open(proxy: &Proxy, mut tcp: TcpStream, target: &str) -> Res
             }
             Err(rejected(status))
         }
-        500.. => Err(refusal(proxy, format_args!("cannot reach {target} (status {status})"))),
+        500.. => Err(target_failure(proxy, format_args!("cannot reach {target} (status {status})"))),
         _ => {
             let is_address = target.parse::<std::net::SocketAddr>().is_ok();
             let by_name =
                 if is_address { r#", or set resolve = "proxy" in [proxy] if it allows only names"# } else { "" };
             let advice = format!("allow that host and port on the proxy{by_name}");
-            Err(refusal(proxy, format_args!("refused CONNECT {target} (status {status}); {advice}")))
+            Err(target_failure(proxy, format_args!("refused CONNECT {target} (status {status}); {advice}")))
         }
     }
 }
@@ -90,7 +90,8 @@ async fn exchange(tcp: &mut TcpStream, request: &str) -> Result<Option<u16>, &'s
         return Ok(None);
     }
     let mut head = Vec::with_capacity(512);
-    // Targets speak only after the client, so no read can take a byte of theirs.
+    // A target sends nothing before the client does, so this can't consume any of the target's
+    // bytes.
     while tcp.read_buf(&mut head).await.unwrap_or(0) > 0 {
         if let Some(status) = status(&head)? {
             return Ok(Some(status));
@@ -99,8 +100,9 @@ async fn exchange(tcp: &mut TcpStream, request: &str) -> Result<Option<u16>, &'s
     Ok(None)
 }
 
-pub(crate) fn refusal(proxy: &Proxy, why: impl Display) -> Failure {
-    Failure::Target(EgressError::Connect(format!("proxy {proxy} {why}")))
+/// Returns a failure that the proxy reported, but that affects only this target.
+pub(crate) fn target_failure(proxy: &Proxy, why: impl Display) -> ConnectFailure {
+    ConnectFailure::Target(EgressError::Connect(format!("proxy {proxy} {why}")))
 }
 
 /// The status of a response, or None while its head is incomplete.

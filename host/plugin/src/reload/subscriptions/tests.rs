@@ -1,3 +1,5 @@
+//! Tests of when a subscription ends, and of what counts as a rename.
+
 use outboxd_core::{Order, Subscription, TopicPattern};
 
 use super::*;
@@ -5,7 +7,7 @@ use super::*;
 /// A manifest without settings. `_NAME` is a disabled one.
 fn file(name: &str, inode: u64, subscribe: &[&str]) -> ManifestFile {
     let subscriptions = subscribe.iter().map(|topic| Subscription(TopicPattern::parse(topic).unwrap())).collect();
-    let declared = Declared {
+    let declaration = Declaration {
         event_types: None,
         name: name.into(),
         is_valid: true,
@@ -16,7 +18,7 @@ fn file(name: &str, inode: u64, subscribe: &[&str]) -> ManifestFile {
         former_names: vec![],
     };
     let destination = Some(Destination { settings: BTreeMap::new(), hosts: vec![] });
-    ManifestFile { path: name.into(), flaw: None, declared, identity: Some((1, inode, 0, 0, 0)), destination }
+    ManifestFile { path: name.into(), flaw: None, declaration, identity: Some((1, inode, 0, 0, 0)), destination }
 }
 
 fn webhook(name: &str, inode: u64, url: &str) -> ManifestFile {
@@ -26,7 +28,7 @@ fn webhook(name: &str, inode: u64, url: &str) -> ManifestFile {
 
 fn invalid(name: &str, inode: u64) -> ManifestFile {
     let mut file = ManifestFile { destination: None, ..file(name, inode, &[]) };
-    file.declared.is_valid = false;
+    file.declaration.is_valid = false;
     file
 }
 
@@ -38,7 +40,7 @@ fn crm() -> ManifestFile {
     webhook("crm", 1, "/crm")
 }
 
-/// The rename of `crm`.
+/// The subscriber `crm` under a new name.
 fn sales() -> ManifestFile {
     webhook("sales", 2, "/crm")
 }
@@ -61,9 +63,9 @@ impl Scans {
         self.now += Duration::from_secs(1);
         self.subscriptions.update(&Listing { manifests: &manifests, disabled: &disabled, code }, self.now);
         self.subscriptions.expire(self.now);
-        let subscribers = self.subscriptions.declared().into_iter().filter(Declared::may_subscribe);
+        let subscribers = self.subscriptions.declarations().into_iter().filter(Declaration::may_subscribe);
         let names = subscribers
-            .map(|one| String::from_iter(one.former_names.into_iter().map(|former| former.name + ">")) + &one.name);
+            .map(|subscriber| String::from_iter(subscriber.former_names.into_iter().map(|former| former.name + ">")) + &subscriber.name);
         Vec::from_iter(names).join(" ")
     }
 }
@@ -76,7 +78,7 @@ fn subscribers<const N: usize>(folders: [Vec<ManifestFile>; N]) -> [String; N] {
 }
 
 #[test]
-fn a_subscription_ends_after_the_grace_if_its_manifest_is_disabled_or_valid_without_it() {
+fn a_disabled_or_removed_subscription_ends_after_the_grace_period() {
     assert_eq!(subscribers([(); 3].map(|()| vec![file("_crm", 1, &[])])), ["crm", "crm", ""]);
     assert_eq!(subscribers([(); 3].map(|()| vec![file("crm", 1, &[])])), ["crm", "crm", ""]);
 }
@@ -104,7 +106,7 @@ fn a_replaced_subscription_overlaps_with_its_successor() {
 
     let patterns = [(); 3].map(|()| {
         scans.next(vec![file("crm", 1, &["orders.*"])], &[]);
-        Vec::from_iter(scans.subscriptions.declared()[0].subscriptions.iter().map(ToString::to_string)).join(" ")
+        Vec::from_iter(scans.subscriptions.declarations()[0].subscriptions.iter().map(ToString::to_string)).join(" ")
     });
 
     assert_eq!(patterns, ["orders orders.*", "orders orders.*", "orders.*"]);
@@ -124,7 +126,7 @@ fn a_slow_save_whose_first_lines_are_valid_keeps_the_subscription() {
 }
 
 #[test]
-fn a_newcomer_with_the_same_subscriptions_and_settings_is_a_rename() {
+fn a_new_subscriber_with_the_same_subscriptions_and_settings_is_a_rename() {
     let folders = [vec![], vec![sales()], vec![sales()], vec![webhook("leads", 3, "/crm")], vec![crm()]];
 
     assert_eq!(subscribers(folders), ["crm", "crm>sales", "crm>sales", "crm>sales>leads", "crm>sales>leads>crm"]);

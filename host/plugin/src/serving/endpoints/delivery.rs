@@ -15,7 +15,7 @@ use outboxd_core::{
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 
-use super::{NO_OUTBOX, dead};
+use super::{NO_OUTBOX, dead_letter};
 use crate::serving::version::Version;
 
 /// Wraps the handler of a plugin with `endpoints`.
@@ -23,6 +23,7 @@ pub(crate) struct EndpointDelivery {
     inner: Arc<dyn Handler>,
     version: Arc<Version>,
     policy: EndpointPolicy,
+    /// What this relay has seen of the endpoints that are failing.
     failing: Mutex<FailingEndpoints>,
 }
 
@@ -52,7 +53,7 @@ impl Handler for EndpointDelivery {
         let attempt = EndpointAttempt { claim, outcome: &handled.outcome, contact, failing_for: endpoint.failing_for };
         let (seen_failing, max_attempts) = (self.seen_failing(&endpoint), self.version.manifest.retry.max_attempts);
         let change = attempt.health_change_after(seen_failing, self.policy.disable_after, max_attempts);
-        if let Some(change) = change.or_else(|| self.new_error(&endpoint, attempt)) {
+        if let Some(change) = change.or_else(|| self.change_for_new_error(&endpoint, attempt)) {
             self.record(&*endpoints, &endpoint, change, &mut handled.outcome).await;
         }
         result
@@ -89,17 +90,19 @@ impl EndpointDelivery {
             }
             Some(endpoint) => return Ok(endpoint),
         };
-        Err(Box::new(dead(reason, error)))
+        Err(Box::new(dead_letter(reason, error)))
     }
 
+    /// Records a call to the endpoint, and returns for how long this relay has seen it fail.
     fn seen_failing(&self, endpoint: &Recipient) -> Duration {
         self.failing.lock().called(&endpoint.id, endpoint.failing_for, Instant::now())
     }
 
-    /// A failing endpoint's row is written again only when its error changes.
-    fn new_error(&self, endpoint: &Recipient, attempt: EndpointAttempt<'_>) -> Option<HealthChange> {
-        let as_first = EndpointAttempt { failing_for: None, ..attempt }.health_change(None, u32::MAX);
-        as_first
+    /// Returns the change that stores this attempt's error, if it differs from the endpoint's last
+    /// one. The row of a failing endpoint is written again only then.
+    fn change_for_new_error(&self, endpoint: &Recipient, attempt: EndpointAttempt<'_>) -> Option<HealthChange> {
+        let as_first_failure = EndpointAttempt { failing_for: None, ..attempt }.health_change(None, u32::MAX);
+        as_first_failure
             .filter(|_| self.failing.lock().has_new_error(&endpoint.id, attempt.outcome.parts().1.unwrap_or_default()))
     }
 
@@ -117,7 +120,8 @@ impl EndpointDelivery {
             HealthChange::Recovers => endpoints.record_success(endpoint).await,
             HealthChange::Disable(cause) => {
                 let disabled = self.disable(endpoints, endpoint, cause).await;
-                // Otherwise the response may be from a URL that has been replaced, and the next attempt finds out.
+                // If the endpoint was not disabled, the response may be from a URL that has since
+                // been replaced. Retry, so that the next attempt finds out.
                 *outcome = match disabled {
                     Ok(true) => Outcome::Refused { reason: Reason::EndpointDisabled, error },
                     _ => Outcome::Retry { error, after: None },
@@ -131,6 +135,7 @@ impl EndpointDelivery {
         }
     }
 
+    /// Disables the endpoint, and returns whether that took effect.
     async fn disable(
         &self,
         endpoints: &dyn Endpoints,

@@ -11,7 +11,7 @@ use outboxd_core::{
     Claim, EndpointCopy, FollowUp, Lineage, Original, Outcome, Reason, TenantSource, endpoint_wants, one_line,
 };
 
-use super::{NO_OUTBOX, dead};
+use super::{NO_OUTBOX, dead_letter};
 use crate::serving::version::Version;
 
 /// Delivers a message by publishing its endpoint copies.
@@ -40,17 +40,17 @@ impl EndpointFanOut {
         }
         let topic = self.version.code.setup.shown_topic(message);
         // A replay or a test event is for one endpoint. A test event cannot know where this manifest expects the tenant.
-        let only = message.header(ENDPOINT_HEADER);
-        let is_test = topic == TEST_TOPIC && only.is_some();
+        let only_endpoint = message.header(ENDPOINT_HEADER);
+        let is_test = topic == TEST_TOPIC && only_endpoint.is_some();
         let key = message.key.as_deref();
-        let named = self.tenant.of(key, &message.headers);
-        let tenant = if is_test { message.header(TENANT_HEADER) } else { named };
+        let named_tenant = self.tenant.of(key, &message.headers);
+        let tenant = if is_test { message.header(TENANT_HEADER) } else { named_tenant };
         let Some(tenant) = tenant else {
             let error = format!(
                 "it names no tenant: plugin {plugin} expects one in {}; publish it again with one",
                 self.tenant
             );
-            return dead(Reason::NoEndpoint, error);
+            return dead_letter(Reason::NoEndpoint, error);
         };
         let found = match &call.endpoints {
             Some(endpoints) => endpoints.of_tenant(tenant).await,
@@ -63,22 +63,26 @@ impl EndpointFanOut {
         };
         if endpoints.len() > ENDPOINTS_PER_TENANT_MAX {
             let (tenant, max) = (one_line(tenant, 80), ENDPOINTS_PER_TENANT_MAX);
-            return dead(
+            return dead_letter(
                 Reason::TooLarge,
                 format!("tenant {tenant:?} has more than {max} endpoints; delete some, and redrive"),
             );
         }
 
         let own_id = message.id.to_string();
+        // With `subscribe`, this message is itself a copy, and the endpoint copies refer to its
+        // original.
         let (mut original, via) = match Lineage::of(message) {
             Lineage::Copy { of, .. } if of.topic == topic => (of, Some(message.id)),
             _ => (Original { id: &own_id, topic, key }, None),
         };
-        // The plugin's settings may refer to the tenant where every other message has it. A tenant that the message
-        // names there is never replaced, since `TenantSource::owns` detects a forged copy by the difference.
+        // A test event names its tenant in a fixed header. Put the tenant where other messages have
+        // it, since the plugin's settings may refer to it there. Never replace a tenant that the
+        // message already names there: `TenantSource::owns` detects a forged copy by that
+        // difference.
         let mut tenant_header = None;
         match &self.tenant {
-            _ if named.is_some() => {}
+            _ if named_tenant.is_some() => {}
             TenantSource::Key => original.key = Some(tenant),
             TenantSource::Header(name) => tenant_header = Some((name.clone(), tenant.to_owned())),
         }
@@ -92,7 +96,7 @@ impl EndpointFanOut {
         // Disabled endpoints get copies too. They become dead letters, which can be resent however short the retention is.
         let follow_ups: Vec<FollowUp> = endpoints
             .iter()
-            .filter(|endpoint| only.is_none_or(|only| only == endpoint.id))
+            .filter(|endpoint| only_endpoint.is_none_or(|only_endpoint| only_endpoint == endpoint.id))
             .filter(|endpoint| is_test || endpoint_wants(&endpoint.topics, event_type))
             .map(|endpoint| copy_for(&endpoint.id))
             .collect();

@@ -17,6 +17,6 @@ pub(super) use fan_out::EndpointFanOut;
 
 const NO_OUTBOX: &str = "only a running relay can look up endpoints";
 
-fn dead(reason: Reason, error: String) -> Handled {
+fn dead_letter(reason: Reason, error: String) -> Handled {
     Handled::new(Outcome::Refused { reason, error })
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use outboxd_core::TableName;
 
 use crate::mysql::Statements;
-use crate::mysql::literal::{Sql, fill, legible};
+use crate::mysql::literal::{Sql, fill, readable_literal};
 use crate::statement::Names;
 
 /// A stored procedure of the outbox.
@@ -27,6 +27,7 @@ macro_rules! procedures {
     };
 }
 
+/// Each procedure's name, which is also that of its file, and its revision.
 pub(super) const PROCEDURES: &[Procedure] = procedures! {
     publish_with 29
     publish 18
@@ -43,7 +44,8 @@ pub(super) const PROCEDURES: &[Procedure] = procedures! {
     endpoint_test 26
 };
 
-/// The privileges on a procedure, as `mysql.procs_priv` and as a grant statement name them.
+/// Each privilege on a procedure: its name in `mysql.procs_priv`, and its name in a `grant`
+/// statement.
 const PRIVILEGES: [(&str, &str); 3] =
     [("Execute", "execute"), ("Alter Routine", "alter routine"), ("Grant", "grant option")];
 
@@ -53,7 +55,7 @@ impl Procedure {
     }
 
     pub(super) fn definition(&self, table: &TableName) -> Arc<str> {
-        Names::mysql_procedure(table, &self.name(table)).write_into(self.definition)
+        Names::mysql_procedure(table, &self.name(table)).render(self.definition)
     }
 
     /// The name of the empty procedure that holds this one's grants during a replacement.
@@ -109,9 +111,9 @@ impl<'a> Script<'a> {
     }
 
     fn copy_grants(&self, from: &str, to: &str) -> Sql {
-        let (schema, from, to) = (self.table.schema().map(legible), legible(from), legible(&self.table.in_mysql(to)));
+        let (schema, from, to) = (self.table.schema().map(readable_literal), readable_literal(from), readable_literal(&self.table.in_mysql(to)));
         let [first, second, third] = PRIVILEGES.map(|(stored, granted)| {
-            fill!(self.sql.copy_grants.trim_end(), schema, from, to, legible(stored), legible(granted))
+            fill!(self.sql.copy_grants.trim_end(), schema, from, to, readable_literal(stored), readable_literal(granted))
         });
         fill!("?1;?2;?3", first, second, third)
     }
@@ -123,7 +125,7 @@ impl<'a> Script<'a> {
 
 /// Selects the comment of a procedure.
 pub(super) fn comment_of(sql: &Statements, table: &TableName, name: &str) -> Sql {
-    fill!(sql.procedure_comment.trim_end(), table.schema().map(legible), legible(name))
+    fill!(sql.procedure_comment.trim_end(), table.schema().map(readable_literal), readable_literal(name))
 }
 
 /// Records a procedure's revision if it is installed.
@@ -132,7 +134,7 @@ pub(super) fn record_revision(sql: &Statements, table: &TableName, procedure: &P
 }
 
 /// The statements that record the revisions of all procedures.
-pub(in crate::mysql) fn records(sql: &Statements, table: &TableName) -> String {
+pub(in crate::mysql) fn record_revisions(sql: &Statements, table: &TableName) -> String {
     PROCEDURES.iter().map(|procedure| format!("{};\n", record_revision(sql, table, procedure))).collect()
 }
 
@@ -140,8 +142,9 @@ pub(in crate::mysql) fn definitions(table: &TableName) -> String {
     PROCEDURES.iter().map(|procedure| procedure.definition(table)).collect::<Vec<_>>().join("\n")
 }
 
-/// Runs statements in our SQL mode and then restores the session's, since a migration tool may share the application's pool.
-pub(in crate::mysql) fn in_own_mode(sql: &Statements, table: &TableName, statements: &str) -> String {
+/// Wraps statements so that they run in outboxd's SQL mode. The session's own mode is restored
+/// afterwards, since a migration tool may share the application's connection pool.
+pub(in crate::mysql) fn with_sql_mode(sql: &Statements, table: &TableName, statements: &str) -> String {
     let enter =
         fill!(include_str!("../sql/schema/export_mode.sql"), comment_of(sql, table, &PROCEDURES[0].name(table)));
     format!("{enter}\n\n{statements}set sql_mode = @outboxd_mode;\nset @outboxd_mode = null;\n")
@@ -164,7 +167,7 @@ pub(in crate::mysql) fn for_command_line(statements: &str) -> String {
         match line {
             "end;" => text += "end//\ndelimiter ;\n",
             _ if line.starts_with("create /*M! or replace */") => text += &format!("delimiter //\n{line}\n"),
-            // Removing a comment leaves its indentation.
+            // Drop repeated blank lines, and the indentation that a removed comment leaves behind.
             _ if line.trim().is_empty() && (!line.is_empty() || text.ends_with("\n\n")) => {}
             _ => text += &format!("{line}\n"),
         }

@@ -6,18 +6,21 @@ use outboxd_core::postgres_url_at;
 use sqlx::postgres::PgConnection;
 use sqlx::{AssertSqlSafe, Connection as _, Row as _};
 
-use crate::error::within;
+use crate::error::with_timeout;
 use crate::from_row::from_row;
 use crate::postgres::connector;
 use crate::statement::Names;
 use crate::{StoreError, StoreOptions};
 
-/// The IDs of a shard of the outbox, and of the shards of its other tables on the same node.
+/// The ID of a shard of the outbox table, and the IDs of the matching shards of the outbox's other
+/// tables.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Shard {
     pub id: i64,
     pub keys: i64,
+    /// The audit log's shard.
     pub interventions: i64,
+    /// The shard of the rollups, which feed the charts.
     pub tallies: i64,
     pub control: i64,
 }
@@ -30,7 +33,8 @@ pub struct Node {
 }
 
 impl Node {
-    /// Points another node's URL at this one. The user, the database and the TLS settings stay.
+    /// Returns the URL `other` with this node's host and port. The user, the database and the TLS
+    /// settings are kept.
     pub fn url(&self, other: &str) -> Result<String, String> {
         let port = u16::try_from(self.port).map_err(|_| format!("{} is not a port", self.port))?;
         postgres_url_at(other, &self.host, port)
@@ -47,19 +51,22 @@ impl fmt::Display for Node {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Placement {
     pub shard: Shard,
-    /// `None` for the node that was asked. A cluster of one node knows itself only as `localhost`.
+    /// `None` if the shard is on the node that was queried. Its metadata may be useless for
+    /// connecting, since a cluster of one node knows itself only as `localhost`.
     pub node: Option<Node>,
 }
 
 /// The shards of an outbox, by ID.
 #[derive(Debug, Default)]
 pub struct Shards {
+    /// The shards that relays can deliver from.
     pub placed: Vec<Placement>,
     /// The shards that cannot be delivered from safely, each with the reason.
     pub rejected: Vec<(i64, String)>,
 }
 
 from_row! {
+    /// A row of `shards.sql`: one copy of a shard, on one node.
     #[derive(Clone)]
     struct ShardRow {
         id: i64,
@@ -74,16 +81,16 @@ from_row! {
     }
 }
 
-/// Lists the shards on a connection of its own. `options` lead to the coordinator.
+/// Lists the outbox's shards, on a new connection. `options` must lead to the coordinator.
 pub async fn shards(options: &StoreOptions) -> Result<Shards, StoreError> {
-    let rows: Vec<ShardRow> = within(options.give_up_after(), async {
+    let rows: Vec<ShardRow> = with_timeout(options.client_timeout(), async {
         let mut connection = connector(options)?.open().await?.connection;
-        // Behind a pooler only a transaction is served by one backend.
-        let mut asked = connection.begin().await?;
-        require_citus(&mut asked).await?;
-        let sql = Names::postgres(&options.table).write_into(include_str!("sql/shards.sql"));
-        let rows = sqlx::query_as(AssertSqlSafe(sql)).persistent(false).fetch_all(&mut *asked).await?;
-        asked.rollback().await?;
+        // Behind a pooler, only a transaction stays on one server connection.
+        let mut transaction = connection.begin().await?;
+        require_citus(&mut transaction).await?;
+        let sql = Names::postgres(&options.table).render(include_str!("sql/shards.sql"));
+        let rows = sqlx::query_as(AssertSqlSafe(sql)).persistent(false).fetch_all(&mut *transaction).await?;
+        transaction.rollback().await?;
         let _ = connection.close().await;
         Ok(rows)
     })
@@ -92,7 +99,7 @@ pub async fn shards(options: &StoreOptions) -> Result<Shards, StoreError> {
         let table = &options.table;
         return Err(StoreError::Broken(format!("there is no distributed table {table}; run \"outboxd migrate\"")));
     }
-    Ok(judge(&rows))
+    Ok(classify(&rows))
 }
 
 pub(super) async fn require_citus(connection: &mut PgConnection) -> Result<(), StoreError> {
@@ -102,8 +109,8 @@ pub(super) async fn require_citus(connection: &mut PgConnection) -> Result<(), S
     version.map(drop).ok_or_else(|| StoreError::Broken(missing.into()))
 }
 
-/// `rows` are sorted by ID.
-fn judge(rows: &[ShardRow]) -> Shards {
+/// Separates the usable shards from the rejected ones. `rows` must be sorted by ID.
+fn classify(rows: &[ShardRow]) -> Shards {
     let mut shards = Shards::default();
     for copies in rows.chunk_by(|a, b| a.id == b.id) {
         match placement(copies) {
@@ -124,7 +131,8 @@ fn placement(copies: &[ShardRow]) -> Result<Placement, String> {
         return Err("the outbox's tables are not co-located; run update_distributed_table_colocation() on them".into());
     };
     let node = Node { host: row.host.clone(), port: row.port };
-    // Such a node is neither locked nor updated when a shard moves away, so it would keep answering that it has the shard.
+    // Such a node is neither locked nor updated when a shard moves away, so it would keep reporting
+    // that it has the shard.
     if !row.has_metadata {
         return Err(format!("node {node} is disabled or receives no metadata; run citus_activate_node() for it"));
     }
@@ -144,7 +152,7 @@ mod tests {
 
     #[test]
     fn a_shard_is_reached_at_its_worker_or_by_the_coordinators_own_url() {
-        let shards = judge(&[row(1, "w1"), ShardRow { is_here: true, ..row(2, "localhost") }]);
+        let shards = classify(&[row(1, "w1"), ShardRow { is_here: true, ..row(2, "localhost") }]);
 
         let shard = Shard { id: 1, keys: 11, interventions: 21, tallies: 31, control: 99 };
         assert_eq!(shards.placed[0], Placement { shard, node: Some(Node { host: "w1".into(), port: 5432 }) });
@@ -159,7 +167,7 @@ mod tests {
             (vec![ShardRow { has_metadata: false, ..row(2, "w2") }], "node \"w2\" port 5432 is disabled"),
             (vec![ShardRow { keys: None, ..row(2, "w2") }], "not co-located"),
         ] {
-            let shards = judge(&[vec![row(1, "w1")], unsafe_rows, vec![row(3, "w1")]].concat());
+            let shards = classify(&[vec![row(1, "w1")], unsafe_rows, vec![row(3, "w1")]].concat());
 
             assert_eq!(Vec::from_iter(shards.placed.iter().map(|placed| placed.shard.id)), [1, 3]);
             assert!(matches!(&shards.rejected[..], [(2, why)] if why.contains(expected)), "{shards:?}");

@@ -4,9 +4,9 @@ use outboxd_core::TableName;
 use sqlx::postgres::PgConnection;
 use sqlx::{AssertSqlSafe, Connection as _};
 
-use super::statements::{names, names_beside};
+use super::statements::{names, names_with_colocation};
 use crate::doctor::Finding;
-use crate::error::within;
+use crate::error::with_timeout;
 use crate::postgres::{connector, session};
 use crate::{StoreError, StoreOptions};
 
@@ -15,15 +15,15 @@ const CHECK: &str = "citus";
 /// Checks on the coordinator that the outbox is co-located with the application's table.
 pub async fn examine_cluster(options: &StoreOptions, colocate_with: &TableName) -> Result<Finding, StoreError> {
     const CHECK: &str = "co-location";
-    let (table, sql) = (&options.table, names_beside(&options.table, colocate_with));
-    let answer: Option<(Option<bool>,)> = within(options.give_up_after(), async {
+    let (table, sql) = (&options.table, names_with_colocation(&options.table, colocate_with));
+    let row: Option<(Option<bool>,)> = with_timeout(options.client_timeout(), async {
         let mut connection = connector(options)?.open().await?.connection;
-        let answer = session::ask(&mut connection, sql.write_into(include_str!("sql/is_colocated.sql"))).await;
+        let row = session::fetch_in_transaction(&mut connection, sql.render(include_str!("sql/is_colocated.sql"))).await;
         let _ = connection.close().await;
-        answer
+        row
     })
     .await?;
-    let (is_colocated,) = answer.ok_or_else(|| StoreError::Broken(format!("there is no distributed table {table}")))?;
+    let (is_colocated,) = row.ok_or_else(|| StoreError::Broken(format!("there is no distributed table {table}")))?;
     Ok(match is_colocated {
         Some(true) => Finding::ok(CHECK, format!("{table} is co-located with {colocate_with}")),
         Some(false) => Finding::warn(
@@ -39,7 +39,8 @@ pub async fn examine_cluster(options: &StoreOptions, colocate_with: &TableName) 
     })
 }
 
-/// Examines a plain outbox beside Citus. Returns nothing for a shard, and on a database without Citus.
+/// Checks an outbox that isn't configured for Citus, in a database that has Citus. Returns `None`
+/// for a shard, and for a database without Citus.
 pub(crate) async fn examine(
     connection: &mut PgConnection,
     options: &StoreOptions,
@@ -53,14 +54,17 @@ pub(crate) async fn examine(
     if !has_citus.persistent(false).fetch_one(&mut *connection).await? {
         return Ok(None);
     }
-    let tables = sqlx::query_as(AssertSqlSafe(names.write_into(include_str!("sql/distributed_tables.sql"))));
+    let tables = sqlx::query_as(AssertSqlSafe(names.render(include_str!("sql/distributed_tables.sql"))));
     let (distributed, manages_outbox) = tables.persistent(false).fetch_one(connection).await?;
-    Ok(Some(judge_plain(distributed, manages_outbox)))
+    Ok(Some(plain_outbox_finding(distributed, manages_outbox)))
 }
 
-/// A transaction that writes to one worker and to a local table gets no two-phase commit. The worker commits first, so a
-/// crash of the coordinator in between keeps the business row and loses its message.
-fn judge_plain(distributed: i64, manages_outbox: bool) -> Finding {
+/// Reports a plain outbox in a database with `distributed` distributed tables.
+///
+/// A transaction that writes to one worker and to a local table gets no two-phase commit. The
+/// worker commits first, so if the coordinator crashes in between, the business row is kept and its
+/// message is lost.
+fn plain_outbox_finding(distributed: i64, manages_outbox: bool) -> Finding {
     if manages_outbox {
         let found = "Citus manages the outbox table, and relays cannot claim from it through the coordinator";
         return Finding::fail(CHECK, found, "configure it with the citus key; see docs/guides/citus.md");

@@ -1,9 +1,12 @@
-//! Runs a shard's statements only on the node that has the shard.
+//! Runs a shard's statements only on the node that currently has the shard.
 //!
-//! A move leaves the old table behind with all its rows, so a relay that just kept claiming would deliver them again. Each
-//! statement therefore runs in a transaction that first locks the shard and then checks its placement (`lock_shard` in
-//! `migrations/citus`). Leases move with their rows, so a statement follows the shard until discovery replaces the outbox. The
-//! results of calls in flight are then still written.
+//! When Citus moves a shard, it leaves the old table behind with all its rows. A relay that kept
+//! claiming from that table would deliver them again. So each statement runs in a transaction that
+//! first locks the shard and then checks where it is (`lock_shard` in `migrations/citus`).
+//!
+//! If the shard has moved, the statement runs on the new node instead, until discovery notices the
+//! move and replaces the outbox. Leases move with their rows, so the results of calls in flight are
+//! still written. *Home* is the node where the shard was discovered.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -19,35 +22,37 @@ use crate::job::{Job, Output};
 use crate::postgres::Session;
 use crate::{Pooler, StoreError, StoreOptions, UrlReader};
 
-/// Opens no connection yet.
+/// Creates the connections to a node, without opening one yet.
 pub(crate) type Connect = Box<dyn Fn(&StoreOptions) -> Result<Connections<Session>, StoreError> + Send + Sync>;
 
 type Pool = Arc<Connections<Session>>;
 
 pub(crate) struct Guard {
-    /// Begins a transaction on a connection that isn't direct.
+    /// The SQL that begins a transaction on a connection that isn't direct.
     begin: Arc<str>,
-    /// Locks the shard, and returns a row if another node has it.
+    /// The SQL that locks the shard. It returns a host and a port if another node has the shard.
     lock: Arc<str>,
     options: StoreOptions,
     connect: Connect,
     /// Connections to the node that the shard has moved to. They are outside that server's budget.
     moved: Mutex<Option<(Node, Pool)>>,
-    /// Flips with each failure, since either the old or the new node may have been shut down.
+    /// Whether the next statement tries home first, even though the shard has moved. It flips
+    /// whenever a node is unavailable, since either the old or the new one may have been shut down.
     starts_at_home: AtomicBool,
 }
 
-enum Tried {
+/// The result of trying some work on one node.
+enum NodeResult {
     Done(Output),
-    /// The work has not run.
-    Elsewhere(Node, Job<PgConnection>),
+    /// The shard is on this other node. The work has not run, and is handed back.
+    Moved(Node, Job<PgConnection>),
 }
 
 impl Guard {
     pub(crate) fn new(options: &StoreOptions, shard: &Shard, begin: Arc<str>, connect: Connect) -> Self {
         Guard {
             begin,
-            lock: names(&options.table).write_into(&format!("select * from {{lock_shard}}({})", shard.id)),
+            lock: names(&options.table).render(&format!("select * from {{lock_shard}}({})", shard.id)),
             options: options.clone(),
             connect,
             moved: Mutex::default(),
@@ -59,31 +64,32 @@ impl Guard {
     pub(crate) async fn run(&self, home: &Connections<Session>, work: Job<PgConnection>) -> Result<Output, StoreError> {
         let starts_at_home = self.starts_at_home.load(Relaxed);
         let moved = self.moved.lock().as_ref().filter(|_| !starts_at_home).map(|(_, connections)| connections.clone());
-        let tried = self.try_on(moved.as_deref().unwrap_or(home), work).await;
-        let is_unavailable = matches!(tried, Err(StoreError::Unavailable(_)));
+        let result = self.try_on(moved.as_deref().unwrap_or(home), work).await;
+        let is_unavailable = matches!(result, Err(StoreError::Unavailable(_)));
         self.starts_at_home.store(is_unavailable && !starts_at_home, Relaxed);
-        let (node, work) = match tried? {
-            Tried::Elsewhere(node, work) => {
+        let (node, work) = match result? {
+            NodeResult::Moved(node, work) => {
                 // The shard may have come back before discovery noticed that it left.
                 self.starts_at_home.store(moved.is_some(), Relaxed);
                 (node, work)
             }
-            Tried::Done(answer) => {
+            NodeResult::Done(output) => {
                 if moved.is_none() {
                     *self.moved.lock() = None;
                 }
-                return Ok(answer);
+                return Ok(output);
             }
         };
         let connections = self.connections_to(node)?;
         match self.try_on(&connections, work).await? {
-            Tried::Done(answer) => Ok(answer),
-            Tried::Elsewhere(node, _) => Err(StoreError::Unavailable(format!("the shard is moving to node {node}"))),
+            NodeResult::Done(output) => Ok(output),
+            NodeResult::Moved(node, _) => Err(StoreError::Unavailable(format!("the shard is moving to node {node}"))),
         }
     }
 
-    /// An error closes the connection, which ends the transaction too.
-    async fn try_on(&self, connections: &Connections<Session>, work: Job<PgConnection>) -> Result<Tried, StoreError> {
+    /// Locks the shard, and runs `work` if this node has it. There is no rollback, because an error
+    /// closes the connection, which ends the transaction too.
+    async fn try_on(&self, connections: &Connections<Session>, work: Job<PgConnection>) -> Result<NodeResult, StoreError> {
         let begin = self.begin.clone();
         let lock = self.lock.clone();
         connections
@@ -92,12 +98,12 @@ impl Guard {
                 let connection = &mut session.connection;
                 Box::pin(async move {
                     let elsewhere = sqlx::raw_sql(AssertSqlSafe(begin)).fetch_all(&mut *connection).await?.pop();
-                    let tried = match elsewhere {
-                        Some(row) => Tried::Elsewhere(Node { host: row.try_get(0)?, port: row.try_get(1)? }, work),
-                        None => Tried::Done(work(&mut *connection).await?),
+                    let result = match elsewhere {
+                        Some(row) => NodeResult::Moved(Node { host: row.try_get(0)?, port: row.try_get(1)? }, work),
+                        None => NodeResult::Done(work(&mut *connection).await?),
                     };
                     sqlx::raw_sql("commit").execute(&mut *connection).await?;
-                    Ok(tried)
+                    Ok(result)
                 })
             })
             .await
@@ -114,6 +120,7 @@ impl Guard {
     }
 }
 
+/// Returns the options for connecting directly to `node`.
 fn options_at(options: &StoreOptions, node: &Node) -> Result<StoreOptions, StoreError> {
     let url = node.url(&options.url).map_err(StoreError::invalid_url)?;
     let url_reader = options.url_reader.clone().map(|read| -> UrlReader {

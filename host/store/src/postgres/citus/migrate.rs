@@ -5,9 +5,9 @@ use sqlx::postgres::PgConnection;
 use sqlx::{AssertSqlSafe, Connection as _};
 
 use super::discovery::require_citus;
-use super::statements::names_beside;
+use super::statements::names_with_colocation;
 use crate::migrate::within_a_minute;
-use crate::postgres::migrate::{exists, read_schema_version, refuse_old};
+use crate::postgres::migrate::{table_exists, read_schema_version, require_supported_server};
 use crate::postgres::{LOCK_TIMEOUT, connector};
 use crate::schema::{VERSION, plan};
 use crate::statement::Names;
@@ -15,7 +15,8 @@ use crate::{Migrated, Printed, StoreError, StoreOptions};
 
 const MIGRATION: &str = include_str!("../../../../../migrations/citus/0007_outbox.sql");
 
-/// Relays reach the limits through the coordinator, so their table is an ordinary one.
+/// The migration for shared limits. Relays reach them through the coordinator, so their table isn't
+/// distributed.
 const LIMITS: &str = concat!(
     include_str!("../../../../../migrations/postgres/0008_limits.sql"),
     "\ninsert into {versions} (version, works_with) values (8, 7);\n"
@@ -23,13 +24,13 @@ const LIMITS: &str = concat!(
 
 const _: () = assert!(VERSION == 8, "a new schema version needs a migration for Citus too");
 
-/// Creates the outbox beside the distributed table `colocate_with`, or upgrades it.
+/// Creates the outbox, co-located with the distributed table `colocate_with`, or upgrades it.
 pub async fn migrate(options: &StoreOptions, colocate_with: &TableName) -> Result<Migrated, StoreError> {
     within_a_minute(async {
         let mut connection = connector(options)?.open().await?.connection;
-        refuse_old(connection.server_version_num())?;
+        require_supported_server(connection.server_version_num())?;
         let migrated = apply(&mut connection, &options.table, colocate_with).await;
-        // An error while closing changes nothing: the answer is known.
+        // The result is already known, so an error while closing is ignored.
         let _ = connection.close().await;
         migrated
     })
@@ -41,7 +42,7 @@ async fn apply(
     table: &TableName,
     colocate_with: &TableName,
 ) -> Result<Migrated, StoreError> {
-    let names = names_beside(table, colocate_with);
+    let names = names_with_colocation(table, colocate_with);
     let mut transaction = connection.begin().await?;
     require_citus(&mut transaction).await?;
     sqlx::query("select pg_advisory_xact_lock(hashtextextended($1, 0))")
@@ -49,10 +50,11 @@ async fn apply(
         .persistent(false)
         .execute(&mut *transaction)
         .await?;
-    let has_lock = names.write_into("select to_regproc({lock_shard_literal}) is not null");
+    // Only the migration for Citus creates the function `lock_shard`.
+    let has_lock = names.render("select to_regproc({lock_shard_literal}) is not null");
     let is_ours: bool =
         sqlx::query_scalar(AssertSqlSafe(has_lock)).persistent(false).fetch_one(&mut *transaction).await?;
-    if !is_ours && exists(&mut transaction, &names, "{table}").await? {
+    if !is_ours && table_exists(&mut transaction, &names, "{table}").await? {
         return Err(StoreError::Broken(format!(
             "table {table} already exists, and outboxd did not create it for Citus; choose another name with the table key"
         )));
@@ -68,7 +70,7 @@ async fn apply(
 
 /// Returns the SQL that creates the outbox. It needs no database connection.
 pub fn print_migration(table: &TableName, colocate_with: &TableName, printed: Printed) -> String {
-    let statements = migrations_after(0, names_beside(table, colocate_with));
+    let statements = migrations_after(0, names_with_colocation(table, colocate_with));
     match printed {
         Printed::Transaction => format!("begin;\n\n{}{statements}\ncommit;\n", settings()),
         Printed::Statements => statements,
@@ -77,8 +79,8 @@ pub fn print_migration(table: &TableName, colocate_with: &TableName, printed: Pr
 
 fn migrations_after(version: i64, mut names: Names) -> String {
     names.set("is_new", (version == 0).to_string());
-    let missing = [(7, MIGRATION), (8, LIMITS)].into_iter().filter(|(own, _)| *own > version);
-    Vec::from_iter(missing.map(|(_, text)| names.write_into(text))).join("\n")
+    let missing = [(7, MIGRATION), (8, LIMITS)].into_iter().filter(|(migration_version, _)| *migration_version > version);
+    Vec::from_iter(missing.map(|(_, text)| names.render(text))).join("\n")
 }
 
 fn settings() -> String {

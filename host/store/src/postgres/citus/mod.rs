@@ -1,11 +1,16 @@
-//! An outbox on Citus.
+//! Runs an outbox on Citus.
 //!
-//! Citus cannot plan a claim through the coordinator, so each shard is an outbox of its own, on its worker. `discovery.rs`
-//! finds the shards, `statements.rs` points PostgreSQL's statements at one, and `guard.rs` keeps them off the stale copy
-//! that a move leaves behind.
+//! Citus can't plan a claim through the coordinator, so each shard is treated as a separate outbox,
+//! and relays connect to its worker. `discovery.rs` finds the shards, and `statements.rs` adapts
+//! PostgreSQL's statements to one shard. When a shard moves to another worker, `guard.rs` keeps the
+//! statements away from the stale copy that is left behind.
 //!
-//! `seq` is not a sequence here, since each node has its own range. It is the time, raised above the key's unfinished
-//! messages. Claims commit synchronously, because a move by logical replication waits only for the WAL that is written.
+//! Two things differ from plain PostgreSQL:
+//!
+//! - `seq` doesn't come from a sequence, since each node would have its own range of values. It is
+//!   the current time, raised if necessary above the `seq` of the key's unfinished messages.
+//! - Claims commit synchronously, because a shard move by logical replication waits only for WAL
+//!   that has been written.
 
 mod discovery;
 pub(super) mod doctor;
@@ -17,6 +22,6 @@ pub use discovery::{Node, Placement, Shard, Shards, shards};
 pub use doctor::examine_cluster;
 pub use migrate::{migrate, print_migration};
 
-/// The longest name of the outbox table. Citus appends a shard's ID to the names of its tables and indexes, and would hash
-/// those that get too long. Bytes.
+/// The longest name of the outbox table, in bytes. Citus appends a shard's ID to the names of its
+/// tables and indexes, and would hash those that get too long.
 pub const TABLE_BYTES_MAX: usize = 30;

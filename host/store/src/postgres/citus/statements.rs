@@ -1,7 +1,8 @@
-//! PostgreSQL's statements for one shard.
+//! Adapts PostgreSQL's statements to one shard, by filling their `{slots}` differently.
 //!
-//! Most need only other table names, because a stored key begins with its tenant. Those that insert rows must also fill the
-//! column `tenant`, and have slots for that.
+//! The tables are distributed by the column `tenant`. Most statements need only the shard's table
+//! names, because a stored key begins with its tenant. Statements that insert rows must also fill
+//! `tenant`, and have slots for that, which are empty on plain PostgreSQL.
 
 use outboxd_core::{TableName, quoted};
 
@@ -10,9 +11,9 @@ use crate::postgres::Statements;
 use crate::statement::Names;
 use crate::table::literal;
 
-/// Each slot with its SQL on plain PostgreSQL and on a shard.
+/// Each slot's name, its SQL on plain PostgreSQL, and its SQL on a shard.
 const SLOTS: [(&str, &str, &str); 15] = [
-    // A key's row has the tenant of its messages, so that a split keeps them together.
+    // A key's row has the tenant of its messages, so that splitting a shard keeps them together.
     ("tenant", "", "tenant, "),
     ("and_tenant", "", ", tenant"),
     ("d.tenant", "", "d.tenant, "),
@@ -21,21 +22,24 @@ const SLOTS: [(&str, &str, &str); 15] = [
     ("m.tenant", "", "m.tenant, "),
     ("o.tenant", "", "o.tenant, "),
     ("published_key", "m.key", "substr(m.key, strpos(m.key, '/') + 1) as key"),
-    // Follow-ups and copies belong to the tenant of their cause.
+    // Follow-ups and copies belong to the tenant of the message that caused them.
     ("tenant_and_seq", "", "tenant, seq, "),
     ("draft_key", "n.key", "{tenant_key}(c.tenant::text, n.key)"),
     ("original_dedup_key", "o.dedup_key", "{tenant_key}(o.tenant::text, o.dedup_key)"),
-    // The audit log and the charts need some tenant of the shard. They keep the one that they have, so that their upserts
-    // find the earlier rows.
+    // Rows of the audit log and the rollups need a tenant, and any tenant of the shard will do.
+    // They reuse that of the existing rows, so that their upserts find those rows.
     ("audit_tenant", "", "coalesce((select tenant from {interventions} where id = $1 limit 1), {any_tenant}), "),
     ("rollup_tenant", "", "(select coalesce((select tenant from {tallies} limit 1), {any_tenant})), "),
-    // A move waits only for the WAL that is written, so it could miss a claim that committed asynchronously.
+    // A shard move waits only for WAL that has been written, so it could miss a claim that
+    // committed asynchronously.
     ("async_commit", include_str!("../sql/fragments/async_commit.sql"), "true"),
-    // Only Citus can write all copies of a reference table.
+    // The control table is a reference table, with a copy on each node. Writes go through Citus,
+    // which updates all copies.
     ("control_everywhere", "{control}", "{distributed_control}"),
 ];
 
-/// The slots for the values of `{tenant_and_seq}`, with the SQL of a new message's tenant, topic, key and position.
+/// The slots that supply the values for the columns in `{tenant_and_seq}`. Each has the SQL for a
+/// new message's tenant, topic, key, and position in its batch.
 const NEW_MESSAGES: [(&str, [&str; 4]); 3] = [
     ("draft_tenant_and_seq", ["c.tenant", "n.topic", "{draft_key}", "n.place"]),
     ("copy_tenant_and_seq", ["o.tenant", "c.topic", "o.key", "c.place"]),
@@ -59,22 +63,23 @@ pub(super) fn names(table: &TableName) -> Names {
 }
 
 /// Adds the application's table to [`names`].
-pub(super) fn names_beside(table: &TableName, colocate_with: &TableName) -> Names {
+pub(super) fn names_with_colocation(table: &TableName, colocate_with: &TableName) -> Names {
     let mut names = names(table);
     names.set("colocate_with_literal", literal(&qualified(colocate_with, colocate_with.table())));
     names
 }
 
-/// Writes `name` in the schema of `table`.
+/// Returns `name`, quoted and qualified with the schema of `table`.
 fn qualified(table: &TableName, name: &str) -> String {
     format!("{}.{}", quoted(table.schema_or_default()), quoted(name))
 }
 
-fn names_in(table: &TableName, shard: &Shard) -> Names {
+/// Returns the values of all slots for one shard.
+fn shard_names(table: &TableName, shard: &Shard) -> Names {
     let mut names = names(table);
     names.set("distributed_control", qualified(table, &table.derived("control")));
     names.set("shard", shard.id.to_string());
-    // Producers cannot cancel.
+    // Producers can't cancel messages on Citus.
     names.set("not_cancelled", "true");
     names.set_fragment("any_tenant", "(select tenant from {table} limit 1), {tenant_in}({shard})");
     for (part, name, id) in [
@@ -89,7 +94,7 @@ fn names_in(table: &TableName, shard: &Shard) -> Names {
     SLOTS.into_iter().for_each(|(slot, _, on_shard)| names.set_fragment(slot, on_shard));
     // A new `seq` must exceed those of its key, as in the migration's insert function.
     for (slot, [tenant, topic, key, position]) in NEW_MESSAGES {
-        let values = names.write_into(&format!(
+        let values = names.render(&format!(
             "{tenant}, greatest((extract(epoch from statement_timestamp()) * 1000000)::bigint, (
                 select p.seq from {{table}} as p
                 where p.topic = {topic} and p.key = {key} and p.state <> 'delivered' and p.seq > 0
@@ -107,12 +112,14 @@ pub(crate) fn indexes(table: &TableName, shard: &Shard, plain: Vec<String>) -> V
     plain.into_iter().chain([table.derived("last")]).map(|name| format!("{name}_{}", shard.id)).collect()
 }
 
+/// Returns the statements for one shard. Those of features that Citus doesn't support do nothing,
+/// or fail.
 pub(crate) fn of_shard(table: &TableName, shard: &Shard) -> Statements {
-    let mut sql = Statements::new(&names_in(table, shard));
+    let mut sql = Statements::new(&shard_names(table, shard));
     let common = &mut sql.common;
     // These only serve cancel and replace.
-    for needless in [&mut sql.record_long_lease, &mut common.purge_replace_keys, &mut common.erase_replace_keys] {
-        needless.replace("select where false");
+    for statement in [&mut sql.record_long_lease, &mut common.purge_replace_keys, &mut common.erase_replace_keys] {
+        statement.replace("select where false");
     }
     for statement in [&mut common.list_schedules, &mut common.register_schedule, &mut common.record_tick] {
         statement.replace("select {unsupported}('schedules')");
@@ -150,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn a_claim_names_only_the_tables_of_its_shard_and_a_pause_goes_through_citus() {
+    fn a_claim_uses_only_its_shards_tables_and_a_pause_goes_through_citus() {
         let sql = statements();
 
         let tables = sql.claim_by_key.split("\"shop\".").skip(1).filter_map(|rest| rest.split('"').nth(1));

@@ -1,6 +1,10 @@
-//! Examines a PostgreSQL on one connection, which is opened as relays open theirs.
+//! The checks of `outboxd doctor` for PostgreSQL. They run on one connection, which is opened like
+//! a relay's.
+//!
+//! This file reads the facts from the server. `evaluate.rs` turns them into findings, and
+//! `probes.rs` has the checks that must try something out.
 
-mod judge;
+mod evaluate;
 mod probes;
 
 use std::sync::Arc;
@@ -13,23 +17,24 @@ use tokio::time::timeout;
 use super::Statements;
 use super::driver::{PgConnector, application_name, connector, direct_connector};
 use super::group::Group;
-use super::migrate::inspect;
+use super::migrate::inspect_schema;
 use super::objects::OBJECTS;
 use super::session::Session;
 use super::settings::{self, Purpose};
-use super::{citus, notices, sequence, session};
-use crate::connections::Writable as _;
-use crate::doctor::{Finding, clock, compared, shard_indexes};
+use super::{citus, startup_checks, sequence, session};
+use crate::connections::DatabaseConnection as _;
+use crate::doctor::{Finding, clock, comparison_findings, shard_indexes};
 use crate::from_row::from_row;
 use crate::objects::Kind;
 use crate::statement::Names;
-use crate::way::Way;
+use crate::connection_health::ConnectionHealth;
 use crate::{Pooler, SnapshotHolder, StoreError, StoreOptions};
 
-/// The longest time for each step of the examination.
-const STEP_MAX: Duration = Duration::from_secs(5);
+/// The timeout of each check.
+const CHECK_TIMEOUT: Duration = Duration::from_secs(5);
 
 from_row! {
+    /// The row of `doctor_server.sql`.
     struct Server {
         version: String,
         version_number: i32,
@@ -39,9 +44,12 @@ from_row! {
         fsync: bool,
         full_page_writes: bool,
         synchronous_commit: String,
+        /// The roles for which `synchronous_commit` is `off` or `local`.
         asynchronous_roles: Vec<String>,
         autovacuum: bool,
+        /// How full the notification queue is, from 0 to 1.
         notify_queue: f64,
+        /// Whether this role can see the details of other roles' sessions.
         sees_all: bool,
         listeners: i64,
         now_ms: i64,
@@ -49,6 +57,7 @@ from_row! {
 }
 
 from_row! {
+    /// The row of `doctor_table.sql`.
     struct Table {
         live: i64,
         dead: i64,
@@ -61,20 +70,20 @@ from_row! {
 
 /// Whether relays vacuum the table, and the reason if they do not.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Vacuums {
+enum RelayVacuum {
     Yes,
     /// The role lacks the privilege.
     NotAllowed,
-    /// Only a pooler leads to the server.
-    NoWay,
-    /// The server did not answer.
+    /// The server is only reachable through a pooler.
+    OnlyPooler,
+    /// The check failed.
     Unknown,
 }
 
 pub(crate) async fn examine(options: &StoreOptions, snapshot_max: Duration) -> Vec<Finding> {
     let started = Instant::now();
     let opening = async { Session::probe(&connector(options)?, application_name()).await };
-    let (mut session, server) = match crate::error::within(options.give_up_after(), opening).await {
+    let (mut session, server) = match crate::error::with_timeout(options.client_timeout(), opening).await {
         Ok(opened) => opened,
         Err(error) => {
             let advice = "start it, or correct the URL, its user and password, and pg_hba.conf";
@@ -82,23 +91,26 @@ pub(crate) async fn examine(options: &StoreOptions, snapshot_max: Duration) -> V
         }
     };
     let mut findings = Vec::new();
-    if let Err(error) = look(&mut session, &server, options, snapshot_max, started, &mut findings).await {
+    if let Err(error) = run_checks(&mut session, &server, options, snapshot_max, started, &mut findings).await {
         findings.push(Finding::fail("database", error.to_string(), "the remaining checks were skipped"));
     }
-    // An error while closing changes nothing: all answers are there.
-    let _ = timeout(STEP_MAX, session.connection.close()).await;
+    // The findings are complete, so an error while closing is ignored.
+    let _ = timeout(CHECK_TIMEOUT, session.connection.close()).await;
     findings
 }
 
-/// Asks on the connection that relays vacuum by: the URL past a pooler may name another role.
-async fn may_vacuum(direct: PgConnector, options: &StoreOptions, pages: Arc<str>) -> Result<Vacuums, StoreError> {
-    let group = Group::new(options, direct, &Way::to_server(Duration::MAX, Instant::now()), Purpose::Vacuum);
+/// Checks the privilege on the connection that relays use for vacuums, since the URL that bypasses
+/// a pooler may name another role.
+async fn may_vacuum(direct: PgConnector, options: &StoreOptions, pages: Arc<str>) -> Result<RelayVacuum, StoreError> {
+    let group = Group::new(options, direct, &ConnectionHealth::for_server(Duration::MAX, Instant::now()), Purpose::Vacuum);
     let query = sqlx::query_as(AssertSqlSafe(pages));
     let (_, allowed): (i64, bool) = group.run(|connection| Box::pin(query.fetch_one(connection))).await?;
-    Ok(if allowed { Vacuums::Yes } else { Vacuums::NotAllowed })
+    Ok(if allowed { RelayVacuum::Yes } else { RelayVacuum::NotAllowed })
 }
 
-async fn look(
+/// Adds the findings of all checks. After an error, `findings` keeps those that were made before
+/// it.
+async fn run_checks(
     session: &mut Session,
     connect: &PgConnectOptions,
     options: &StoreOptions,
@@ -110,11 +122,11 @@ async fn look(
     let sql = Statements::of(options);
     let pooler = probes::pooler(session, connect, options).await;
     if options.pooler == Pooler::None {
-        within(async { Ok(session.set_up(settings::set(options, Purpose::People)).await?) }).await?;
+        with_check_timeout(async { Ok(session.set_up(settings::session_sql(options, Purpose::Admin)).await?) }).await?;
     }
     let connection = &mut session.connection;
-    let asked = SystemTime::now();
-    let server: Server = match within(session::ask(connection, sql.doctor_server.clone())).await {
+    let sent_at = SystemTime::now();
+    let server: Server = match with_check_timeout(session::fetch_in_transaction(connection, sql.doctor_server.clone())).await {
         Ok(Some(server)) => server,
         Ok(None) => return Ok(()),
         // A pooler may be the cause of the error.
@@ -123,54 +135,55 @@ async fn look(
             return Err(error);
         }
     };
-    let answered = SystemTime::now();
-    findings.push(judge::server(&server, started.elapsed()));
-    if judge::is_old(&server) {
+    let received_at = SystemTime::now();
+    findings.push(evaluate::server(&server, started.elapsed()));
+    if evaluate::is_old(&server) {
         // The other checks do not matter on a server that is too old, and the outbox cannot be there.
         return Ok(());
     }
-    findings.push(judge::durability(&server));
-    findings.extend(judge::encoding(&server));
-    findings.push(clock(server.now_ms, asked, answered));
+    findings.push(evaluate::durability(&server));
+    findings.extend(evaluate::encoding(&server));
+    findings.push(clock(server.now_ms, sent_at, received_at));
     findings.push(pooler);
     findings.extend(
-        within(probes::full_disk(connection)).await.unwrap_or_else(|error| Some(Finding::unknown("disk", &error))),
+        with_check_timeout(probes::full_disk(connection)).await.unwrap_or_else(|error| Some(Finding::unknown("disk", &error))),
     );
-    findings.push(judge::notify_queue(&server));
+    findings.push(evaluate::notify_queue(&server));
     findings.push(probes::listener(connection, options, server.listeners).await);
 
-    let mut compared = compared(within(inspect(connection, &options.table)).await).into_iter();
+    // The first finding is about the schema, and the second about its indexes.
+    let mut compared = comparison_findings(with_check_timeout(inspect_schema(connection, &options.table)).await).into_iter();
     findings.extend(compared.next());
     findings.extend(
-        within(notices::look(connection, options))
+        with_check_timeout(startup_checks::run(connection, options))
             .await
             .unwrap_or_else(|error| vec![Finding::unknown("access", &error)]),
     );
-    let (own, unquoted) = (
-        OBJECTS.iter().filter(|one| one.kind == Kind::Index && one.table == "{table}"),
+    let (indexes, unquoted) = (
+        OBJECTS.iter().filter(|object| object.kind == Kind::Index && object.table == "{table}"),
         Names::unquoted(&options.table),
     );
-    let own = own
-        .filter(|one| one.name != "{endpoint_index}")
-        .map(|one| unquoted.write_into(&one.name).to_string())
+    let indexes = indexes
+        .filter(|index| index.name != "{endpoint_index}")
+        .map(|index| unquoted.render(&index.name).to_string())
         .collect();
-    let own = match &options.shard {
-        Some(shard) => citus::statements::indexes(&options.table, shard, own),
-        None => own,
+    let indexes = match &options.shard {
+        Some(shard) => citus::statements::indexes(&options.table, shard, indexes),
+        None => indexes,
     };
-    let table: Result<Option<Table>, StoreError> = within(async {
-        let query = sqlx::query_as(AssertSqlSafe(sql.doctor_table.clone())).bind(own).persistent(false);
-        let mut asked = connection.begin().await?;
-        let table = query.fetch_optional(&mut *asked).await;
-        asked.rollback().await?;
+    let table: Result<Option<Table>, StoreError> = with_check_timeout(async {
+        let query = sqlx::query_as(AssertSqlSafe(sql.doctor_table.clone())).bind(indexes).persistent(false);
+        let mut transaction = connection.begin().await?;
+        let table = query.fetch_optional(&mut *transaction).await;
+        transaction.rollback().await?;
         Ok(table?)
     })
     .await;
     match table {
         Ok(Some(table)) => {
-            match within(session::ask(connection, sql.sequence_position.clone())).await {
-                Ok(Some((given, highest))) => {
-                    findings.push(sequence::judge(given, highest, &names.write_into("{seq}")))
+            match with_check_timeout(session::fetch_in_transaction(connection, sql.sequence_position.clone())).await {
+                Ok(Some((last_value, highest))) => {
+                    findings.push(sequence::finding(last_value, highest, &names.render("{seq}")))
                 }
                 // Citus has no sequence, and a relay's role doesn't have to read it.
                 Ok(None) | Err(StoreError::Broken(_)) => {}
@@ -181,30 +194,30 @@ async fn look(
             } else {
                 compared.next()
             });
-            findings.push(judge::unused(&table));
-            let relays = match direct_connector(options)? {
-                None => Vacuums::NoWay,
+            findings.push(evaluate::unused_indexes(&table));
+            let relay_vacuum = match direct_connector(options)? {
+                None => RelayVacuum::OnlyPooler,
                 Some(direct) => {
-                    within(may_vacuum(direct, options, sql.vacuum_pages.clone())).await.unwrap_or(Vacuums::Unknown)
+                    with_check_timeout(may_vacuum(direct, options, sql.vacuum_pages.clone())).await.unwrap_or(RelayVacuum::Unknown)
                 }
             };
-            findings.push(judge::vacuum(&server, &table, relays));
+            findings.push(evaluate::vacuum(&server, &table, relay_vacuum));
         }
         // The check of the schema reports the missing table.
         Ok(None) => {}
         Err(error) => findings.push(Finding::unknown("vacuum", &error)),
     }
-    let holder: Option<SnapshotHolder> = match within(session::ask(connection, sql.oldest_snapshot.clone())).await {
+    let holder: Option<SnapshotHolder> = match with_check_timeout(session::fetch_in_transaction(connection, sql.oldest_snapshot.clone())).await {
         // The outbox is missing, or this role may not read it.
         Err(StoreError::Broken(_)) => {
-            within(session::ask(connection, sql.oldest_snapshot.with([("snapshot_age", "null".into())]))).await?
+            with_check_timeout(session::fetch_in_transaction(connection, sql.oldest_snapshot.with([("snapshot_age", "null".into())]))).await?
         }
         holder => holder?,
     };
-    findings.push(judge::snapshot(holder.as_ref(), server.sees_all, snapshot_max));
+    findings.push(evaluate::snapshot(holder.as_ref(), server.sees_all, snapshot_max));
     Ok(())
 }
 
-async fn within<T>(step: impl Future<Output = Result<T, StoreError>>) -> Result<T, StoreError> {
-    crate::error::within(STEP_MAX, step).await
+async fn with_check_timeout<T>(step: impl Future<Output = Result<T, StoreError>>) -> Result<T, StoreError> {
+    crate::error::with_timeout(CHECK_TIMEOUT, step).await
 }

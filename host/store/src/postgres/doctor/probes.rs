@@ -1,4 +1,5 @@
-//! The checks that have to try something: whether a pooler is in between, and whether a notification arrives.
+//! Doctor's checks that must try something out: whether a pooler is in between, whether a
+//! notification arrives, and whether the disk is full.
 
 use std::time::Duration;
 
@@ -10,20 +11,21 @@ use uuid::Uuid;
 use super::super::driver::listen_connector;
 use super::super::session::Session;
 use super::super::subscription::Subscription;
-use super::within;
+use super::with_check_timeout;
 use crate::doctor::Finding;
 use crate::{Notify, Pooler, StoreError, StoreOptions};
 
 /// The longest wait for a notification.
-const ARRIVES_WITHIN: Duration = Duration::from_secs(2);
+const NOTIFICATION_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// Detects a pooler and its mode, and compares that with the configuration.
 pub(super) async fn pooler(session: &mut Session, server: &PgConnectOptions, options: &StoreOptions) -> Finding {
     const CHECK: &str = "pooler";
-    let asked = async {
-        let is_shared = within(session.is_shared(server)).await?;
-        Ok::<_, StoreError>((is_shared, !is_shared || within(begins(server)).await?))
+    let detecting = async {
+        let is_shared = with_check_timeout(session.is_shared(server)).await?;
+        Ok::<_, StoreError>((is_shared, !is_shared || with_check_timeout(can_begin_transaction(server)).await?))
     };
-    let (is_shared, allows_transactions) = match asked.await {
+    let (is_shared, allows_transactions) = match detecting.await {
         Ok(found) => found,
         Err(error) => return Finding::unknown(CHECK, &error),
     };
@@ -52,17 +54,18 @@ pub(super) async fn pooler(session: &mut Session, server: &PgConnectOptions, opt
     }
 }
 
-/// Whether a transaction can begin. The question needs a connection of its own, since a pooler that refuses it closes
-/// the connection.
-async fn begins(server: &PgConnectOptions) -> Result<bool, StoreError> {
+/// Returns whether a transaction can begin. It uses a new connection, since a pooler that rejects
+/// the transaction also closes the connection.
+async fn can_begin_transaction(server: &PgConnectOptions) -> Result<bool, StoreError> {
     let mut connection = server.connect().await?;
-    let begun = sqlx::raw_sql("begin").execute(&mut connection).await;
-    // An error while closing changes nothing: the answer is known.
+    let result = sqlx::raw_sql("begin").execute(&mut connection).await;
+    // The result is already known, so an error while closing is ignored.
     let _ = connection.close().await;
-    Ok(begun.is_ok())
+    Ok(result.is_ok())
 }
 
-/// Sends a notification as a publish does and waits for it as a relay does, on a channel of its own.
+/// Sends a notification like a producer, and waits for it like a relay. It uses its own channel, so
+/// no relay is woken.
 pub(super) async fn listener(connection: &mut PgConnection, options: &StoreOptions, listeners: i64) -> Finding {
     const CHECK: &str = "wake-up";
     let relays = match listeners {
@@ -74,7 +77,7 @@ pub(super) async fn listener(connection: &mut PgConnection, options: &StoreOptio
         return Finding::ok(CHECK, "relay.notify is off: relays poll for messages");
     }
     let arrives = async { Ok(options.listens() && notification_arrives(connection, options).await?) };
-    match crate::error::within(options.give_up_after() + ARRIVES_WITHIN, arrives).await {
+    match crate::error::with_timeout(options.client_timeout() + NOTIFICATION_TIMEOUT, arrives).await {
         Ok(true) => Finding::ok(CHECK, format!("a notification arrives; {relays}")),
         Ok(false) | Err(_) => Finding::warn(
             CHECK,
@@ -87,13 +90,14 @@ pub(super) async fn listener(connection: &mut PgConnection, options: &StoreOptio
 async fn notification_arrives(connection: &mut PgConnection, options: &StoreOptions) -> Result<bool, StoreError> {
     let channel = format!("outboxd_doctor_{}", Uuid::new_v4().simple());
     let mut subscription = Subscription::open(&listen_connector(options)?, "outboxd", &channel).await?;
-    // One message holds the whole text, so that a pooler serves it by one backend.
+    // `raw_sql` sends a single protocol message, so a pooler passes all of it to one server
+    // connection.
     sqlx::raw_sql(AssertSqlSafe(format!("notify {channel}"))).execute(connection).await?;
-    Ok(matches!(timeout(ARRIVES_WITHIN, subscription.listener.try_recv()).await, Ok(Ok(Some(_)))))
+    Ok(matches!(timeout(NOTIFICATION_TIMEOUT, subscription.listener.try_recv()).await, Ok(Ok(Some(_)))))
 }
 
-/// Writes a temporary table and rolls it back, since no query reports the free space. Other errors, such as a missing
-/// privilege, prove nothing.
+/// Detects a full disk by writing a temporary table and rolling it back, since no query reports the
+/// free space. Other errors, such as a missing privilege, are ignored.
 pub(super) async fn full_disk(connection: &mut PgConnection) -> Result<Option<Finding>, StoreError> {
     const DISK_FULL: &str = "53100";
     let mut transaction = connection.begin().await?;

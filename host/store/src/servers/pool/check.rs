@@ -1,9 +1,12 @@
-//! Keeps databases that hang from using up their server's connections.
+//! Health checks that keep databases which hang from using up their server's connections.
 //!
-//! Behind a pooler or a proxy, some databases of one address can hang while the others work. A statement can't be taken
-//! back once it is sent, but a login and a trivial query can. So a database that has not responded lately must pass such
-//! a check first, and a slow check gives its slot to a database that waits for it. After that miss, the database's
-//! statements wait without a slot, while one check at a time looks for its return.
+//! Behind a pooler or a proxy, some databases at one address can hang while the others work. A real
+//! statement can't be abandoned safely once it is sent, but opening a connection and running a
+//! trivial query can. So a database that has not responded lately must first pass that *check*.
+//!
+//! If a check is slow and another database is waiting, the check gives up its slot. That counts as
+//! a *miss*, and so does a timeout. After a miss, the database's statements wait without holding a
+//! slot, while one check at a time waits for it to recover.
 
 use std::future::pending;
 use std::time::{Duration, Instant};
@@ -12,21 +15,23 @@ use tokio::time::{sleep, sleep_until, timeout_at};
 
 use super::{DatabasePool, Pooled, ServerPool};
 use crate::StoreError;
-use crate::connections::{Writable, discard};
+use crate::connections::{DatabaseConnection, close_after_error};
 use crate::servers::admission::Class;
 use crate::servers::budget::Slot;
 
 /// A database that responded this recently needs no check.
 const RECENT: Duration = Duration::from_millis(500);
 
-/// A check keeps its slot for three times as long as the server's last login took, within these bounds.
-const PATIENCE_MIN: Duration = Duration::from_millis(250);
-const PATIENCE_MAX: Duration = Duration::from_secs(2);
+/// A check's *grace period* is how long it keeps its slot even if another database is waiting. It
+/// is three times as long as the server's last connection took to open, within these bounds.
+const GRACE_MIN: Duration = Duration::from_millis(250);
+const GRACE_MAX: Duration = Duration::from_secs(2);
 
-/// How often a slow check looks for a database that wants its slot.
-const LOOK_EVERY: Duration = Duration::from_millis(25);
+/// How often a slow check tests whether another database is waiting for its slot.
+const YIELD_POLL_INTERVAL: Duration = Duration::from_millis(25);
 
-/// The wait for a database grows to at most this many times its limit while other databases pass their checks.
+/// While other databases keep passing their checks, the wait for a database is extended, up to this
+/// multiple of its limit.
 const EXTENSION_MAX: u32 = 6;
 
 /// How a database has responded lately.
@@ -34,18 +39,19 @@ const EXTENSION_MAX: u32 = 6;
 pub(super) struct Responses {
     responded_at: Option<Instant>,
     missed_at: Option<Instant>,
-    /// Checks and statements in a row that got no response.
+    /// The number of consecutive checks and statements that got no response.
     misses: u32,
 }
 
 impl Responses {
-    pub(super) fn responded(&mut self, now: Instant) {
+    pub(super) fn record_response(&mut self, now: Instant) {
         *self = Responses { responded_at: Some(now), ..Responses::default() };
     }
 
-    /// Statements that hang together count once, and not at all if another one got a response in the meantime.
-    fn missed(&mut self, asked_at: Instant, now: Instant) {
-        if self.responded_at.max(self.missed_at).is_none_or(|at| at <= asked_at) {
+    /// Records a miss. Statements that hang at the same time count as one miss, and as none if
+    /// another statement got a response in the meantime.
+    fn record_miss(&mut self, requested_at: Instant, now: Instant) {
+        if self.responded_at.max(self.missed_at).is_none_or(|at| at <= requested_at) {
             (self.misses, self.missed_at) = (self.misses.saturating_add(1), Some(now));
         }
     }
@@ -55,32 +61,34 @@ impl Responses {
         match self.misses {
             0 => self.responded_at.is_none().then_some(Class::Check),
             1 => Some(Class::Recheck),
-            _ => Some(Class::Silent),
+            _ => Some(Class::Unresponsive),
         }
     }
 }
 
-/// How the checks of a server's databases have gone.
+/// What the checks of a server's databases have measured.
 #[derive(Default)]
 pub(super) struct Checks {
-    pub(super) last_login: Duration,
-    /// When a new or silent database last responded.
+    /// How long the last connection took to open.
+    pub(super) last_connect_time: Duration,
+    /// When a new or unresponsive database last passed its check.
     passed_at: Option<Instant>,
 }
 
-impl<C: Writable> ServerPool<C> {
-    fn patience(&self, class: Class) -> Duration {
-        let last_login = self.checks.as_ref().map_or(Duration::ZERO, |checks| checks.lock().last_login);
-        let patience = (3 * last_login).clamp(PATIENCE_MIN, PATIENCE_MAX);
+impl<C: DatabaseConnection> ServerPool<C> {
+    fn grace_period(&self, class: Class) -> Duration {
+        let last_connect_time = self.checks.as_ref().map_or(Duration::ZERO, |checks| checks.lock().last_connect_time);
+        let grace_period = (3 * last_connect_time).clamp(GRACE_MIN, GRACE_MAX);
         match class {
-            Class::Recheck => 2 * patience,
-            Class::Silent => 4 * patience,
-            _ => patience,
+            Class::Recheck => 2 * grace_period,
+            Class::Unresponsive => 4 * grace_period,
+            _ => grace_period,
         }
     }
 
-    /// Returns when no database has passed a check for `limit`. On a slow server, the queue itself can take longer.
-    async fn stalled(&self, started: Instant, limit: Duration) {
+    /// Waits until no database has passed a check for `limit`. A fixed timeout would not work,
+    /// because on a slow server the queue of checks alone can take longer.
+    async fn wait_until_stalled(&self, started: Instant, limit: Duration) {
         loop {
             let passed_at = self.checks.as_ref().and_then(|checks| checks.lock().passed_at).unwrap_or(started);
             let until = (passed_at.max(started) + limit).min(started + EXTENSION_MAX * limit);
@@ -92,16 +100,16 @@ impl<C: Writable> ServerPool<C> {
     }
 }
 
-impl<C: Writable> DatabasePool<C> {
-    /// Waits until a new or silent database responds, for about `limit` after its first check has started. Concurrent
-    /// callers share the checks and their result.
+impl<C: DatabaseConnection> DatabasePool<C> {
+    /// Waits until a new or unresponsive database responds. It gives up about `limit` after its
+    /// first check has started. Concurrent callers share the checks and their result.
     pub(crate) async fn responds(&self, limit: Duration) -> Result<(), StoreError> {
-        let asked_at = Instant::now();
+        let requested_at = Instant::now();
         if self.next_check().is_none() {
             return Ok(());
         }
         let mut failure = self.checking.lock().await;
-        if let Some((_, error)) = failure.as_ref().filter(|(at, _)| *at >= asked_at) {
+        if let Some((_, error)) = failure.as_ref().filter(|(at, _)| *at >= requested_at) {
             return Err(error.clone());
         }
         let result = self.check_until_response(limit).await;
@@ -114,62 +122,68 @@ impl<C: Writable> DatabasePool<C> {
         if self.is_ready(class) {
             return Ok(());
         }
-        // A view of many outboxes must not wait for each silent one.
-        if class == Class::Admin && self.next_check() == Some(Class::Silent) && self.checking.try_lock().is_err() {
+        // Fail at once, so that a page or command that covers many outboxes doesn't wait for each
+        // unresponsive one.
+        if class == Class::Admin && self.next_check() == Some(Class::Unresponsive) && self.checking.try_lock().is_err() {
             return Err(StoreError::Unavailable("it does not respond".into()));
         }
-        self.responds(self.give_up_after).await
+        self.responds(self.client_timeout).await
     }
 
-    /// A settle has reserved slots, so it does not queue behind other databases' checks unless its own is silent.
+    /// Whether a statement may queue for a slot without waiting for a separate check. Settles have
+    /// reserved slots, so they don't queue behind other databases' checks, unless their own
+    /// database is unresponsive.
     pub(super) fn is_ready(&self, class: Class) -> bool {
-        self.next_check().is_none_or(|check| class == Class::Settle && check != Class::Silent)
+        self.next_check().is_none_or(|check| class == Class::Settle && check != Class::Unresponsive)
     }
 
-    /// Whether a statement starts with a check in its own slot. Polls always do, since they are first to meet a hang.
+    /// Whether a statement has to run a check in its own slot first. Polls always do if the server
+    /// has other databases, since they are the first to encounter a hang.
     pub(super) fn needs_check(&self, class: Class) -> bool {
         let is_recent = self.responses.lock().responded_at.is_some_and(|at| at.elapsed() < RECENT);
         self.server.checks.is_some() && self.databases() > 1 && (class == Class::Poll || !is_recent)
     }
 
-    /// Logs in unless there is an `idle` connection, and runs a trivial query. Returns `None` if the caller has to give
-    /// its slot up.
+    /// Runs a trivial query, on the `idle` connection or else a new one, and returns that
+    /// connection. Returns `None` if the caller has to give up its slot.
     pub(super) async fn check(&self, slot: &Slot, idle: Option<Pooled<C>>) -> Result<Option<Pooled<C>>, StoreError> {
         let started = Instant::now();
-        let deadline = started + self.give_up_after;
-        let ask = async {
+        let deadline = started + self.client_timeout;
+        let query = async {
             let mut pooled = match idle {
                 Some(idle) => idle,
                 None => self.connect(deadline).await?,
             };
-            // A pooler accepts a login, and some respond to a ping, without asking the database.
+            // A real query is needed. A pooler accepts a connection without asking the database,
+            // and some also respond to a ping themselves.
             let response = timeout_at(deadline.into(), pooled.connection.is_writable()).await;
-            match response.map_err(|_| StoreError::late(self.give_up_after))? {
+            match response.map_err(|_| StoreError::timed_out(self.client_timeout))? {
                 Ok(_) => Ok::<_, StoreError>(pooled),
                 Err(error) => {
-                    discard(&self.way, pooled.connection, &error);
+                    close_after_error(&self.health, pooled.connection, &error);
                     Err(error.into())
                 }
             }
         };
         let result = tokio::select! {
             biased;
-            result = ask => result.map(Some),
-            () = self.has_to_yield(slot, started) => Ok(None),
+            result = query => result.map(Some),
+            () = self.wait_until_preempted(slot, started) => Ok(None),
         };
         match &result {
-            Ok(Some(_)) => self.responses.lock().responded(Instant::now()),
+            Ok(Some(_)) => self.responses.lock().record_response(Instant::now()),
+            // An error before the deadline is not a hang.
             Err(_) if Instant::now() < deadline => {}
-            Ok(None) | Err(_) => self.missed(started),
+            Ok(None) | Err(_) => self.record_miss(started),
         }
         result
     }
 
     /// Records that a check or a statement got no response.
-    pub(super) fn missed(&self, asked_at: Instant) {
+    pub(super) fn record_miss(&self, requested_at: Instant) {
         let now = Instant::now();
-        self.way.broke(now);
-        self.responses.lock().missed(asked_at, now);
+        self.health.mark_broken(now);
+        self.responses.lock().record_miss(requested_at, now);
     }
 
     fn next_check(&self) -> Option<Class> {
@@ -179,7 +193,7 @@ impl<C: Writable> DatabasePool<C> {
     async fn check_until_response(&self, limit: Duration) -> Result<(), StoreError> {
         // The queue for first checks always moves, and the time in it says nothing about this database.
         let mut first = match self.next_check() {
-            Some(Class::Check) => Some(self.vacancy(Class::Check).await),
+            Some(Class::Check) => Some(self.reserve_slot(Class::Check).await),
             _ => None,
         };
         let started = Instant::now();
@@ -187,10 +201,10 @@ impl<C: Writable> DatabasePool<C> {
             while let Some(class) = self.next_check() {
                 let slot = match first.take() {
                     Some(slot) => slot,
-                    None => self.vacancy(class).await,
+                    None => self.reserve_slot(class).await,
                 };
                 if let Some(pooled) = self.check(&slot, self.take("", Instant::now())).await? {
-                    self.keep(pooled);
+                    self.put_back(pooled);
                     if let Some(checks) = &self.server.checks {
                         checks.lock().passed_at = Some(Instant::now());
                     }
@@ -201,20 +215,23 @@ impl<C: Writable> DatabasePool<C> {
         tokio::select! {
             biased;
             result = checks => result,
-            () = self.server.stalled(started, limit) => {
-                self.missed(started);
+            () = self.server.wait_until_stalled(started, limit) => {
+                self.record_miss(started);
                 Err(StoreError::Unavailable(format!("no response within {:.0} s", started.elapsed().as_secs_f64())))
             }
         }
     }
 
-    async fn has_to_yield(&self, slot: &Slot, started: Instant) {
-        sleep(PATIENCE_MIN).await;
-        while started.elapsed() < self.server.patience(slot.class()) || !slot.is_wanted() {
-            sleep(LOOK_EVERY).await;
+    /// Completes when a check has to give up its slot, because its grace period is over and another
+    /// database is waiting. It never completes for the one check that gets the
+    /// `uninterrupted_check` permit.
+    async fn wait_until_preempted(&self, slot: &Slot, started: Instant) {
+        sleep(GRACE_MIN).await;
+        while started.elapsed() < self.server.grace_period(slot.class()) || !slot.is_wanted() {
+            sleep(YIELD_POLL_INTERVAL).await;
         }
-        if slot.class() == Class::Silent
-            && let Ok(_permit) = self.server.budget.patient_check.try_acquire()
+        if slot.class() == Class::Unresponsive
+            && let Ok(_permit) = self.server.budget.uninterrupted_check.try_acquire()
         {
             pending::<()>().await;
         }
@@ -226,20 +243,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_consecutive_misses_make_a_database_silent() {
+    fn only_consecutive_misses_make_a_database_unresponsive() {
         let (mut responses, start) = (Responses::default(), Instant::now());
         let at = |seconds| start + Duration::from_secs(seconds);
         assert_eq!(responses.next_check(), Some(Class::Check));
 
-        responses.responded(at(1));
-        responses.missed(at(0), at(2));
+        responses.record_response(at(1));
+        responses.record_miss(at(0), at(2));
         assert_eq!(responses.next_check(), None, "another statement got a response");
-        responses.missed(at(3), at(5));
-        responses.missed(at(4), at(6));
-        assert_eq!(responses.next_check(), Some(Class::Recheck), "they hung together");
-        responses.missed(at(7), at(8));
-        assert_eq!(responses.next_check(), Some(Class::Silent));
-        responses.responded(at(9));
+        responses.record_miss(at(3), at(5));
+        responses.record_miss(at(4), at(6));
+        assert_eq!(responses.next_check(), Some(Class::Recheck), "they hung at the same time");
+        responses.record_miss(at(7), at(8));
+        assert_eq!(responses.next_check(), Some(Class::Unresponsive));
+        responses.record_response(at(9));
 
         assert_eq!(responses.next_check(), None);
     }

@@ -1,5 +1,5 @@
 -- Lists the messages of the topics $1 that were replaced after they had reached their maximum wait.
--- Each still gets one attempt, and is listed until then (`Kind::Spared` in cancellations.rs).
+-- Each still gets one attempt, and is listed until then (`Kind::PastMaxWait` in cancellations.rs).
 select c.topic, m.id::text, m.key::text, m.headers::text
 from {control} as c
 cross join lateral (

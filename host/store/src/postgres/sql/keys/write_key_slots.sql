@@ -4,7 +4,7 @@
 -- Keys that were written since that read are left for the next call. So are locked rows, because a
 -- statement that never waits for a lock cannot deadlock. If a message that should get a slot is
 -- locked, its key gets no head, and a later call tries again. If that lasts, the key is paused as
--- in turns.rs.
+-- in key_slots.rs.
 --
 -- Messages can be held behind any head. So a change that only holds messages is applied to an
 -- ordered key even if that was written meanwhile. A busy key is written too often for its backlog

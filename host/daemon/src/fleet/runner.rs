@@ -1,0 +1,211 @@
+//! Runs one outbox of a fleet: opens it, delivers until it is removed or the relay stops, and
+//! closes it.
+
+use std::collections::HashSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use outboxd_admin::{Admin, Outbox, Outboxes};
+use outboxd_base::redact;
+use outboxd_base::schedule::Schedule;
+use outboxd_relay::delivery::Stopped;
+use outboxd_relay::metrics::{Figures, Gauges, Snapshot};
+use outboxd_relay::scheduler::Scheduler;
+use outboxd_store::{StoreError, TopicStats};
+use parking_lot::Mutex;
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep};
+use tokio_util::sync::CancellationToken;
+use tracing::{Instrument as _, info, warn};
+
+use super::shared::Shared;
+use crate::admin_server::SharedAdminState;
+use crate::outbox::OpenOutbox;
+use crate::retention::LiveRetention;
+use crate::tasks::Tasks;
+use outboxd_config::OutboxConfig;
+use outboxd_config::database_name::{canonical_name, without_password};
+
+/// The first delay before trying to open an outbox again. It doubles after each failure.
+const REOPEN_DELAY_MIN: Duration = Duration::from_millis(250);
+/// The longest such delay while its server is unavailable.
+const REOPEN_UNAVAILABLE_MAX: Duration = Duration::from_secs(5);
+/// The longest such delay while it needs an operator, for example to migrate it.
+const REOPEN_BROKEN_MAX: Duration = Duration::from_secs(30);
+
+/// An outbox's maintenance starts after a random delay of up to this much for each other outbox.
+/// Otherwise a thousand outboxes would all count their messages at once at startup.
+const MAINTENANCE_SPREAD: Duration = Duration::from_millis(10);
+
+/// What each running outbox needs, and where it reports its state. One runner serves all outboxes.
+pub struct OutboxRunner {
+    pub shared: Arc<Shared>,
+    pub retention: LiveRetention,
+    pub schedules: watch::Receiver<Vec<Schedule>>,
+    pub admin: Option<SharedAdminState>,
+    /// The registry that the admin UI and the API read.
+    pub outboxes: Outboxes,
+    /// The outboxes that have started and not yet ended.
+    pub names: Mutex<HashSet<Arc<str>>>,
+    pub shutdown: CancellationToken,
+}
+
+impl OutboxRunner {
+    /// Runs an outbox until `stop`, which is cancelled by its removal and at shutdown.
+    pub async fn run(&self, outbox: OutboxConfig, stop: CancellationToken) -> Stopped {
+        let name: Arc<str> = outbox.name.as_str().into();
+        // An outbox with this name may just have been removed, and still be finishing its calls.
+        // Wait until it has ended.
+        while !self.names.lock().insert(name.clone()) {
+            if stop.run_until_cancelled(sleep(REOPEN_DELAY_MIN)).await.is_none() {
+                return Stopped::Drained;
+            }
+        }
+        self.shared.metrics.set(name.clone(), None);
+        self.update_admin(&outbox, Err("it is being opened".into()));
+        let run = async {
+            let Some(open) = self.open(&outbox, &stop).await else {
+                if !self.shutdown.is_cancelled() {
+                    info!("the outbox was removed before it could be opened, so its messages were not counted");
+                }
+                return Stopped::Drained;
+            };
+            self.deliver(&name, &outbox, open, stop.clone()).await
+        };
+        let unregister = || {
+            self.outboxes.remove(&name);
+            self.shared.metrics.remove(&name);
+            self.names.lock().remove(&name);
+        };
+        // A Citus shard that has moved gives up its name as soon as it is stopped. It can then
+        // start on its new node at once, like a second relay, while its calls in flight finish
+        // here.
+        let unregister_moved_shard = async {
+            stop.cancelled().await;
+            let has_moved = outbox.placement.is_some() && !self.shutdown.is_cancelled();
+            if has_moved {
+                unregister();
+            }
+            has_moved
+        };
+        let (stopped, is_unregistered) = tokio::join!(biased; run, unregister_moved_shard);
+        if !is_unregistered {
+            unregister();
+        }
+        stopped
+    }
+
+    /// Tries until the outbox is open. Returns `None` if `stop` comes first.
+    async fn open(&self, outbox: &OutboxConfig, stop: &CancellationToken) -> Option<OpenOutbox> {
+        let (mut delay, mut logged_kind) = (REOPEN_DELAY_MIN, None);
+        loop {
+            // Opening runs in its own task, so that `stop` cannot drop a migration halfway.
+            let (shared, settings) = (self.shared.clone(), outbox.clone());
+            let opening = tokio::spawn(async move { shared.open(&settings).await }.in_current_span());
+            let error = match stop.run_until_cancelled(opening).await? {
+                Ok(Ok(open)) => return Some(open),
+                Ok(Err(error)) => error,
+                Err(panic) => StoreError::Broken(format!("outboxd itself failed, please report it: {panic}")),
+            };
+            let why = redact::text(&format!("{error} ({})", outbox.described())).into_owned();
+            // All errors of an outage count as one kind, so it is logged once even if their text
+            // varies. Any other error is logged whenever it changes.
+            let (kind, delay_max) = match error {
+                StoreError::Unavailable(_) | StoreError::Locked(_) => (String::new(), REOPEN_UNAVAILABLE_MAX),
+                StoreError::Refused(_) | StoreError::Broken(_) => (why.clone(), REOPEN_BROKEN_MAX),
+            };
+            if logged_kind.as_ref() != Some(&kind) {
+                warn!("cannot open the outbox: {why}; retrying");
+            }
+            logged_kind = Some(kind);
+            self.update_admin(outbox, Err(why));
+            stop.run_until_cancelled(sleep(delay.mul_f64(1.0 - fastrand::f64() / 4.0))).await?;
+            delay = (delay * 2).min(delay_max);
+        }
+    }
+
+    /// Runs the delivery loop, the schedules and the maintenance of an open outbox until `stop`.
+    async fn deliver(
+        &self,
+        name: &Arc<str>,
+        outbox: &OutboxConfig,
+        open: OpenOutbox,
+        stop: CancellationToken,
+    ) -> Stopped {
+        let (snapshot, recent, store) = (open.snapshot.clone(), open.recent.clone(), open.store.admin.clone());
+        snapshot.store(Arc::new(Snapshot {
+            answered_at: Some(Instant::now()),
+            is_watched: true,
+            ..Snapshot::default()
+        }));
+        self.shared.metrics.set(name.clone(), Some(Figures { snapshot, recent, store: store.clone() }));
+        if let Some(admin) = &self.admin {
+            self.update_admin(
+                outbox,
+                Ok(Admin { outbox: Some(name.clone()), ..admin.for_outbox(&open, &outbox.database, &outbox.table) }),
+            );
+        }
+        info!("delivering from table {} in {}", outbox.table, without_password(&outbox.database));
+
+        let (tasks, mut relay) = (Tasks::default(), self.shared.relay(&open, name));
+        let is_shard = outbox.placement.is_some();
+        if !is_shard {
+            let settings = Arc::new((self.shared.clone(), outbox.clone()));
+            relay = open.with_schema_recheck(relay, move || {
+                let settings = settings.clone();
+                async move { settings.0.prepare_schema(&settings.1).await }
+            });
+            let name = name.clone();
+            let schedules = self.schedules.clone();
+            open.start_writing_task(&tasks, move |store, cadence| {
+                Scheduler::default().run_for(name.clone(), store, schedules.clone(), cadence.end)
+            });
+        }
+        let other_outboxes = self.names.lock().len() - 1;
+        let delay = stop.run_until_cancelled(sleep(MAINTENANCE_SPREAD.mul_f64(other_outboxes as f64 * fastrand::f64())));
+        let maintain = async { delay.await.map(|()| open.start_maintenance(&tasks, self.retention.clone(), Gauges::Fleet)) };
+        // The store of a moved shard finds the new node when it runs a statement. Run one now,
+        // since the old node may soon be shut down.
+        let locate_moved_shard = async {
+            stop.cancelled().await;
+            if is_shard {
+                self.shutdown.run_until_cancelled(store.schema()).await;
+            }
+        };
+        // The calls of a moved shard may run to their deadline. Their grace period only starts at
+        // shutdown.
+        let grace_starts = if is_shard { self.shutdown.clone() } else { stop.clone() };
+        let (stopped, maintenance_started, ()) = tokio::join!(relay.run_and_drain(stop.clone(), grace_starts), maintain, locate_moved_shard);
+        // Maintenance never started, so nothing has written the counts of this outbox's attempts
+        // yet.
+        if maintenance_started.is_none() {
+            let (recent, store) = (open.recent.clone(), store.clone());
+            tasks.start(|_| async move { recent.tallying.share(&*store).await });
+        }
+        tasks.stop().await;
+
+        // Log what is left in a removed outbox. A shard leaves nothing, because its messages have
+        // moved with it.
+        if !self.shutdown.is_cancelled() && !is_shard {
+            match self.shutdown.run_until_cancelled(store.bounded_stats()).await {
+                Some(Ok(topics)) => log_removal(&topics),
+                Some(Err(error)) => warn!("the outbox was removed, and its messages could not be counted: {error}"),
+                None => {}
+            }
+        }
+        stopped
+    }
+
+    /// Gives the admin UI and the API this outbox's state, or the reason why it is not open.
+    fn update_admin(&self, outbox: &OutboxConfig, admin: Result<Admin, String>) {
+        let (name, database, table) = (outbox.name.clone(), canonical_name(&outbox.database), outbox.table.clone());
+        self.outboxes.set(Outbox { name, database, table, server: outbox.server(), admin });
+    }
+}
+
+fn log_removal(topics: &[TopicStats]) {
+    let waiting: u64 = topics.iter().map(TopicStats::live).sum();
+    let dead: u64 = topics.iter().map(TopicStats::dead_letters).sum();
+    let line = format!("the outbox was removed; messages left in it: {waiting} undelivered, {dead} dead");
+    if waiting > 0 { warn!("{line}") } else { info!("{line}") }
+}

@@ -1,0 +1,351 @@
+//! Loads one message with its context: its redrives, its checkpoint, and the messages that it is
+//! linked to. The result is a [`Story`], which `messages show`, the API and the admin UI present.
+//!
+//! A message's *children* are its copies and its follow-ups. No index leads to them. But they are
+//! inserted when the message is delivered, and an ID begins with the time of its insert. So this
+//! module scans a short range of the primary key around that time.
+
+use std::ops::RangeInclusive;
+
+use outboxd_base::redact;
+use outboxd_core::{CopyTopic, Draft, Lineage, MessageId, Reason, State};
+use outboxd_store::{Extent, HistoryEntry, MessageDetail, MessageSummary, OutboxAdmin, Search, StoreError};
+use serde::Serialize;
+use utoipa::ToSchema;
+use uuid::Uuid;
+
+use super::format::{counted, fate};
+use super::stable_ids::row_id_before;
+
+/// The most copies or follow-ups that are listed.
+const CHILDREN_MAX: u32 = 100;
+/// The most messages that one search for children examines.
+pub(super) const WINDOW: u32 = 20_000;
+/// How far the time in a child's ID may be from its parent's delivery. Both are written in one transaction, which may
+/// wait for a lock.
+pub(super) const SPREAD_MS: i64 = 10_000;
+/// A narrower spread, for an outbox so busy that [`SPREAD_MS`] covers more than [`WINDOW`]
+/// messages.
+pub(super) const SPREAD_MS_BUSY: i64 = 200;
+const UNDELIVERED: [State; 4] = [State::Pending, State::Processing, State::Held, State::Dead];
+
+/// One message with its context.
+#[derive(Clone, Debug, Serialize, ToSchema)]
+pub struct Story {
+    #[serde(flatten)]
+    pub message: MessageDetail,
+    /// When the next attempt is due, for a pending or held message. Milliseconds since the epoch.
+    pub due_at_ms: Option<i64>,
+    /// How often the message was redriven, as far as its history shows.
+    pub redrives: usize,
+    /// How often it was replayed after a delivery, as far as its history shows. Omitted if zero.
+    #[serde(default, skip_serializing_if = "super::selected::is_zero")]
+    pub replays: u64,
+    /// The name of the plugin that handles the topic.
+    pub plugin: Option<String>,
+    pub checkpoint: Option<SavedCheckpoint>,
+    /// The message that this one is a subscriber's copy of.
+    pub original: Option<Parent>,
+    /// The message whose handler published this one.
+    pub cause: Option<Parent>,
+    #[serde(flatten)]
+    pub children: Children,
+}
+
+/// What the handler last saved for the next attempt.
+#[derive(Clone, Debug, Serialize, ToSchema)]
+pub struct SavedCheckpoint {
+    /// Counted from 1.
+    pub step: u32,
+    /// The content, with invalid UTF-8 replaced and credentials redacted.
+    pub text: String,
+}
+
+/// The message that another one was made from.
+#[derive(Clone, Debug, Serialize, ToSchema)]
+pub struct Parent {
+    pub id: String,
+    /// Null if it has been deleted.
+    pub message: Option<MessageSummary>,
+}
+
+/// The messages that were published when another one was delivered, and that are still in the outbox.
+#[derive(Clone, Debug, Default, Serialize, ToSchema)]
+pub struct Children {
+    pub copies: Vec<MessageSummary>,
+    pub follow_ups: Vec<MessageSummary>,
+    /// The search reached its limit, so there may be more copies or follow-ups.
+    pub related_incomplete: bool,
+}
+
+impl Story {
+    /// Loads a message with its context, or returns `None` if there is no such message. `plugin`
+    /// returns the name of a topic's plugin.
+    pub async fn load(
+        store: &dyn OutboxAdmin,
+        id: MessageId,
+        plugin: impl FnOnce(&str) -> Option<String>,
+    ) -> Result<Option<Story>, StoreError> {
+        let Some(message) = store.show(id).await? else { return Ok(None) };
+        let mut story = Story::of(message);
+        story.checkpoint = store.checkpoint(id).await?.map(|checkpoint| SavedCheckpoint {
+            step: checkpoint.step,
+            text: redact::stored_by_plugin(&String::from_utf8_lossy(&checkpoint.bytes)).into_owned(),
+        });
+        story.original = parent(store, lineage(&story.message).original().map(|original| original.id), id).await?;
+        // A copy is not a follow-up, although it inherits its original's cause header.
+        if story.original.is_none() {
+            story.cause = parent(store, story.message.headers[Draft::CAUSE_HEADER].as_str(), id).await?;
+        }
+        if let Some(at_ms) = story.message.summary.delivered_at_ms {
+            // A follow-up's header has the ID that the handler saw. For a copy, that is its stable
+            // ID.
+            let stable = Lineage::stable_id(&story.message.summary.topic, |name| story.message.headers[name].as_str());
+            story.children = Children::of_delivered(store, id, stable.unwrap_or(id), at_ms).await?;
+        }
+        story.plugin = plugin(&story.message.summary.topic);
+        Ok(Some(story))
+    }
+
+    /// Fills in only what the message's own row contains, without further queries.
+    pub fn of(message: MessageDetail) -> Story {
+        let summary = &message.summary;
+        Story {
+            due_at_ms: matches!(summary.state.as_str(), "pending" | "held").then_some(summary.available_at_ms),
+            redrives: (0..=message.history.len()).filter(|index| is_redriven_before(&message, *index)).count(),
+            replays: (0..=message.history.len()).filter(|index| is_replayed_before(&message, *index)).count() as u64,
+            plugin: None,
+            checkpoint: None,
+            original: None,
+            cause: None,
+            children: Children::default(),
+            message,
+        }
+    }
+
+    /// Says in one phrase how the message ended, or what it is waiting for.
+    pub fn headline(&self) -> String {
+        let summary = &self.message.summary;
+        let Children { copies, follow_ups, .. } = &self.children;
+        let mut text = match (summary.state.as_str(), summary.attempts) {
+            ("delivered", _) if !copies.is_empty() => "copied to its subscribers".into(),
+            ("delivered", 2..) => format!("delivered at attempt {}", summary.attempts),
+            ("delivered", _) if self.redrives > 0 || self.replays > 0 => "delivered".into(),
+            ("delivered", _) => "delivered at the first attempt".into(),
+            _ => fate(summary),
+        };
+        if self.redrives > 0 {
+            let connector = if summary.state == "delivered" { " after" } else { ", following" };
+            text += &format!("{connector} {}", counted(self.redrives as u64, "redrive"));
+        }
+        if self.replays > 0 {
+            text += &format!(" (replayed {})", counted(self.replays, "time"));
+        }
+        for (messages, singular, plural) in
+            [(copies, "copy is", "copies are"), (follow_ups, "follow-up is", "follow-ups are")]
+        {
+            match messages.iter().filter(|message| message.state == "dead").count() {
+                0 => {}
+                1 => text += &format!(", but 1 {singular} dead"),
+                dead => text += &format!(", but {dead} {plural} dead"),
+            }
+        }
+        text
+    }
+}
+
+/// Returns whether the message was redriven just before the attempt `history[index]`. An index of
+/// `history.len()` asks whether it was redriven after its last attempt.
+///
+/// A redrive adds no entry to the history, so it is inferred: either the message was dead and has
+/// continued, or its attempt count has restarted. The count also reveals the redrive of a discarded
+/// message, whose discard has no entry.
+pub fn is_redriven_before(message: &MessageDetail, index: usize) -> bool {
+    if is_replayed_before(message, index) {
+        return false;
+    }
+    let summary = &message.summary;
+    let previous = index.checked_sub(1).and_then(|index| message.history.get(index));
+    // A released attempt doesn't count.
+    let attempts_used = |entry: &HistoryEntry| entry.attempt.saturating_sub(u32::from(entry.result == "released"));
+    if let Some(next) = message.history.get(index) {
+        return previous.is_some_and(|previous| previous.result == "dead" || next.attempt <= attempts_used(previous));
+    }
+    let was_dead = summary.reason.as_deref() == Some(Reason::Discarded.as_str())
+        || previous.is_some_and(|previous| previous.result == "dead");
+    was_dead && summary.state != "dead" || previous.is_some_and(|previous| summary.attempts < attempts_used(previous))
+}
+
+/// Returns whether the message was replayed just before the attempt `history[index]`. Only a replay
+/// makes a message continue after a delivery.
+pub fn is_replayed_before(message: &MessageDetail, index: usize) -> bool {
+    let previous = index.checked_sub(1).and_then(|index| message.history.get(index));
+    previous.is_some_and(|previous| previous.result == "delivered")
+        && (index < message.history.len() || message.summary.state != "delivered")
+}
+
+fn lineage(message: &MessageDetail) -> Lineage<'_> {
+    Lineage::decode(&message.summary.topic, message.summary.key.as_deref(), |name| message.headers[name].as_str())
+}
+
+/// Loads the message that a header of `child` refers to. `id` is the header's value, which may be a
+/// stable ID.
+async fn parent(store: &dyn OutboxAdmin, id: Option<&str>, child: MessageId) -> Result<Option<Parent>, StoreError> {
+    let Some(id) = id.and_then(|id| id.parse().ok()).map(MessageId) else { return Ok(None) };
+    let id = row_id_before(store, id, *ids_around(child.time_ms(), SPREAD_MS).end()).await?;
+    let message = store.listed(&[id], Extent::ROWS).await?.pop().map(|listed| listed.summary);
+    Ok(Some(Parent { id: id.to_string(), message }))
+}
+
+impl Children {
+    /// Finds the undelivered children of a message that is no longer in the outbox.
+    pub async fn of_deleted(store: &dyn OutboxAdmin, id: MessageId) -> Result<Children, StoreError> {
+        Children::find(store, id, id, &[Search { states: UNDELIVERED.into(), ..Search::default() }]).await
+    }
+
+    /// Finds the children of a message that was delivered at `at_ms`. `shown_id` is the ID that its
+    /// handler saw.
+    async fn of_delivered(
+        store: &dyn OutboxAdmin,
+        id: MessageId,
+        shown_id: MessageId,
+        at_ms: i64,
+    ) -> Result<Children, StoreError> {
+        let near = |spread_ms| Search { ids: ids_around(at_ms, spread_ms), ..Search::default() };
+        let undelivered = Search { states: UNDELIVERED.into(), ..near(SPREAD_MS) };
+        let children = Children::find(store, id, shown_id, &[near(SPREAD_MS)]).await?;
+        if !children.related_incomplete {
+            return Ok(children);
+        }
+        // The search reached its limit. Try two narrower ones, and use the result that has more
+        // children.
+        let narrower = Children::find(store, id, shown_id, &[undelivered, near(SPREAD_MS_BUSY)]).await?;
+        Ok(Children { related_incomplete: true, ..if narrower.len() > children.len() { narrower } else { children } })
+    }
+
+    async fn find(
+        store: &dyn OutboxAdmin,
+        id: MessageId,
+        shown_id: MessageId,
+        scopes: &[Search],
+    ) -> Result<Children, StoreError> {
+        let (copies, related_incomplete) = find_by_header(store, scopes, Lineage::header_of_copies(id)).await?;
+        // A message is either copied for subscribers or passed to a handler, so it can't have both
+        // copies and follow-ups.
+        if !copies.is_empty() {
+            return Ok(Children { copies, follow_ups: vec![], related_incomplete });
+        }
+        let (caused, related_incomplete) =
+            find_by_header(store, scopes, (Draft::CAUSE_HEADER.into(), shown_id.to_string())).await?;
+        let mut follow_ups = Vec::new();
+        for message in caused {
+            if !is_copy(store, &message).await? {
+                follow_ups.push(message);
+            }
+        }
+        Ok(Children { copies, follow_ups, related_incomplete })
+    }
+
+    fn len(&self) -> usize {
+        self.copies.len() + self.follow_ups.len()
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.len() == 0
+    }
+}
+
+/// Lists the messages that have a header, oldest first. Also returns whether a limit was reached.
+async fn find_by_header(
+    store: &dyn OutboxAdmin,
+    scopes: &[Search],
+    header: (String, String),
+) -> Result<(Vec<MessageSummary>, bool), StoreError> {
+    let (mut ids, mut is_incomplete) = (Vec::new(), false);
+    for scope in scopes {
+        let search = Search { headers: [header.clone()].into(), ..scope.clone() };
+        let found = store.scan(&search, WINDOW, CHILDREN_MAX).await?;
+        is_incomplete |= found.stopped_at.is_some();
+        ids.extend(found.ids);
+    }
+    ids.sort();
+    ids.dedup();
+    let listed = if ids.is_empty() { vec![] } else { store.listed(&ids, Extent::ROWS).await? };
+    Ok((listed.into_iter().rev().map(|listed| listed.summary).collect(), is_incomplete))
+}
+
+/// Returns whether the message is a copy. Its headers are loaded only if its topic has the form
+/// that copies have.
+async fn is_copy(store: &dyn OutboxAdmin, message: &MessageSummary) -> Result<bool, StoreError> {
+    let Some(id) = message.id.parse().ok().filter(|_| CopyTopic::parse(&message.topic).is_some()) else {
+        return Ok(false);
+    };
+    Ok(store.show(MessageId(id)).await?.is_some_and(|message| lineage(&message) != Lineage::Original))
+}
+
+/// Returns the range of the IDs whose time is within `spread_ms` of `at_ms`. A version 7 UUID
+/// starts with 48 bits of time.
+pub(super) fn ids_around(at_ms: i64, spread_ms: i64) -> RangeInclusive<Uuid> {
+    let first_at = |ms: i64| Uuid::from_u128((ms.clamp(0, (1 << 48) - 1) as u128) << 80);
+    first_at(at_ms.saturating_sub(spread_ms))..=first_at(at_ms.saturating_add(spread_ms))
+}
+
+#[cfg(test)]
+mod tests {
+    use outboxd_store::{MemoryMessage, MemoryStore};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_copy_is_found_among_more_neighbours_than_one_search_examines() {
+        let (store, parent, at_ms) = (MemoryStore::default(), MessageId(Uuid::nil()), 1_800_000_000_000);
+        let id = |ms, n: u32| Some(MessageId(Uuid::from_u128(ids_around(ms, 0).start().as_u128() + u128::from(n))));
+        let headers = [Lineage::header_of_copies(parent)].into();
+        store.put(MemoryMessage { id: id(at_ms, 0), topic: "crm/orders".into(), headers, ..MemoryMessage::default() });
+        for n in 0..=WINDOW {
+            store.put(MemoryMessage { id: id(at_ms + 5000, n), topic: "other".into(), ..MemoryMessage::default() });
+        }
+
+        let children = Children::of_delivered(&store, parent, parent, at_ms).await.unwrap();
+
+        assert_eq!((children.copies.len(), children.related_incomplete), (1, true));
+    }
+
+    fn with_history(history: &[(u32, &str)], state: &str, attempts: u32, reason: Option<&str>) -> Story {
+        let entry =
+            |&(attempt, result): &(u32, &str)| HistoryEntry { attempt, result: result.into(), ..Default::default() };
+        Story::of(MessageDetail {
+            summary: MessageSummary {
+                state: state.into(),
+                attempts,
+                reason: reason.map(Into::into),
+                ..Default::default()
+            },
+            dedup_key: None,
+            headers: serde_json::Value::Null,
+            payload: None,
+            payload_base64: None,
+            content_type: None,
+            payload_bytes: 0,
+            history: history.iter().map(entry).collect(),
+        })
+    }
+
+    #[test]
+    fn retries_released_attempts_and_discards_are_not_redrives() {
+        assert_eq!(with_history(&[(1, "released"), (1, "retry"), (3, "delivered")], "delivered", 3, None).redrives, 0);
+        assert_eq!(with_history(&[(1, "released")], "pending", 0, Some("trap")).redrives, 0);
+        assert_eq!(with_history(&[(1, "retry")], "dead", 1, Some("discarded")).redrives, 0);
+        assert_eq!(with_history(&[(1, "dead")], "dead", 1, Some("cancelled")).redrives, 0);
+    }
+
+    #[test]
+    fn a_redrive_is_counted_before_and_after_its_first_attempt() {
+        assert_eq!(with_history(&[(1, "dead")], "pending", 0, Some("cancelled")).redrives, 1);
+        assert_eq!(with_history(&[(1, "dead")], "processing", 1, Some("cancelled")).redrives, 1);
+        assert_eq!(with_history(&[], "pending", 0, Some("discarded")).redrives, 1);
+        // The second redrive follows a discard, which leaves no entry.
+        let twice = with_history(&[(1, "dead"), (1, "retry"), (1, "delivered")], "delivered", 1, None);
+        assert_eq!(twice.headline(), "delivered after 2 redrives");
+    }
+}

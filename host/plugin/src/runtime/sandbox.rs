@@ -1,0 +1,177 @@
+//! The sandbox: the wasmtime engine, threads, budgets and network settings that all plugins share.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use outboxd_brokers::{Brokers, Protocol};
+use outboxd_core::connection::SeenAddresses;
+use outboxd_egress::secrets::Secrets;
+use outboxd_egress::{
+    Connector, Credentials, Gateway, Lookups, Pools, Proxies, Resolve, SystemResolver, TlsRoots, client_config,
+};
+use tokio::runtime::Handle;
+use tokio::sync::{Notify, Semaphore};
+use wasmtime::Engine;
+use wasmtime::component::Linker;
+
+use super::call_state::CallState;
+use super::engine::{IDLE_BUILT_INS_MAX, Pooling, guest_engine};
+use super::limiter::MemoryBudget;
+use super::pool_trim;
+use super::threads::GuestThreads;
+use super::ticker::Ticker;
+use crate::compile::Compiler;
+use crate::imports::linker::linker;
+use crate::manifest::{Manifest, Profile};
+use crate::order_check::OrderWarnings;
+
+/// The settings of a sandbox.
+#[derive(Clone)]
+pub struct SandboxOptions {
+    pub pooling: Pooling,
+    /// The number of calls that may run at once. Default 64.
+    pub slots: usize,
+    pub secrets: Secrets,
+    pub credentials: Credentials,
+    pub brokers: Brokers,
+    /// The addresses that no grant can allow: those of the relay's own listeners and the database.
+    pub refused_addresses: Vec<SocketAddr>,
+    /// The addresses that the database has moved to since the start. No grant allows them either.
+    pub database_addresses: SeenAddresses,
+    pub roots: TlsRoots,
+    pub proxies: Arc<Proxies>,
+    pub resolver: Arc<dyn Resolve>,
+    /// The largest payload of a message. Bytes; default 1 MiB.
+    pub payload_bytes_max: u64,
+    /// The memory that all guests may hold together. Bytes; default: no limit beyond those of each call.
+    pub memory_total_max: Option<u64>,
+    pub compiler: Compiler,
+    /// The number of threads in each of the two main pools for guests: one for short calls, and one
+    /// for long calls. Default: one per core.
+    pub threads: Option<usize>,
+}
+
+impl Default for SandboxOptions {
+    fn default() -> Self {
+        SandboxOptions {
+            pooling: Pooling::Auto,
+            slots: 64,
+            secrets: Secrets::default(),
+            credentials: Credentials::default(),
+            brokers: Brokers::default(),
+            refused_addresses: vec![],
+            database_addresses: SeenAddresses::default(),
+            roots: TlsRoots::default(),
+            proxies: Arc::default(),
+            resolver: Arc::new(SystemResolver),
+            payload_bytes_max: outboxd_core::PAYLOAD_BYTES_MAX_DEFAULT,
+            memory_total_max: None,
+            compiler: Compiler::InProcess,
+            threads: None,
+        }
+    }
+}
+
+/// What all guests share: the engine, a linker for each profile, a memory budget, and threads.
+pub(crate) struct Sandbox {
+    pub(crate) engine: Engine,
+    std_linker: Linker<CallState>,
+    minimal_linker: Linker<CallState>,
+    /// The number of calls that may run at once.
+    pub(crate) slots: usize,
+    pub(crate) memory: Arc<MemoryBudget>,
+    pub(crate) payload_bytes_max: u64,
+    pub(crate) secrets: Secrets,
+    pub(crate) credentials: Credentials,
+    pub(crate) brokers: Brokers,
+    refused_addresses: Vec<SocketAddr>,
+    database_addresses: SeenAddresses,
+    resolver: Arc<dyn Resolve>,
+    tls: Arc<rustls::ClientConfig>,
+    pools: Arc<Pools>,
+    proxies: Arc<Proxies>,
+    /// Permits for idle instances, over all plugins.
+    pub(crate) idle_instances: Arc<Semaphore>,
+    /// Permits for the idle instances of built-in plugins whose manifests don't ask for reuse.
+    pub(crate) idle_built_ins: Arc<Semaphore>,
+    /// Tells all plugins to drop their idle instances.
+    pub(crate) pool_pressure: Arc<Notify>,
+    /// Permits for batch calls beyond each plugin's first. The relay counts a full batch as one slot, but its messages
+    /// may go out in several partial ones, which must not exhaust the pool of instances.
+    pub(crate) extra_batch_calls: Semaphore,
+    pub(crate) order_warnings: Arc<OrderWarnings>,
+    pub(crate) threads: GuestThreads,
+    pub(crate) ticker: Ticker,
+}
+
+impl Sandbox {
+    pub(crate) fn new(options: SandboxOptions) -> Result<Sandbox, String> {
+        let engine = guest_engine(options.pooling, options.slots, &options.compiler)
+            .map_err(|error| format!("no sandbox: {error:#}"))?;
+        pool_trim::start(&engine, options.slots)
+            .map_err(|error| format!("cannot start the thread that frees plugins' memory: {error}"))?;
+        let link = |profile| linker(&engine, profile).map_err(|error| format!("no sandbox: {error:#}"));
+        let cores = || std::thread::available_parallelism().map_or(2, |cores| cores.get());
+        let threads = options.threads.unwrap_or_else(cores).max(1);
+        Ok(Sandbox {
+            std_linker: link(Profile::Std)?,
+            minimal_linker: link(Profile::Minimal)?,
+            slots: options.slots,
+            memory: MemoryBudget::new(options.memory_total_max.unwrap_or(u64::MAX >> 1)),
+            payload_bytes_max: options.payload_bytes_max,
+            secrets: options.secrets,
+            credentials: options.credentials,
+            brokers: options.brokers,
+            refused_addresses: options.refused_addresses,
+            database_addresses: options.database_addresses,
+            resolver: options.resolver,
+            tls: client_config(&options.roots)?,
+            pools: Arc::default(),
+            proxies: options.proxies,
+            idle_instances: Arc::new(Semaphore::new(options.slots)),
+            idle_built_ins: Arc::new(Semaphore::new(options.slots.min(IDLE_BUILT_INS_MAX))),
+            pool_pressure: Arc::default(),
+            order_warnings: Arc::default(),
+            extra_batch_calls: Semaphore::new(options.slots / 2),
+            threads: GuestThreads::start(threads)
+                .map_err(|error| format!("cannot start the threads for plugins: {error}"))?,
+            ticker: Ticker::start(&engine)
+                .map_err(|error| format!("cannot start the thread that interrupts plugins: {error}"))?,
+            engine,
+        })
+    }
+
+    /// Returns the runtime on which every call starts. An attempt that runs there calls its plugin
+    /// without switching threads.
+    pub(crate) fn threads(&self) -> Handle {
+        self.threads.foreground_handle()
+    }
+
+    pub(crate) fn protocol_of(&self, broker: &str) -> Option<Protocol> {
+        Some(self.brokers.get(broker)?.options().protocol)
+    }
+
+    pub(crate) fn linker(&self, profile: Profile) -> &Linker<CallState> {
+        match profile {
+            Profile::Std => &self.std_linker,
+            Profile::Minimal => &self.minimal_linker,
+        }
+    }
+
+    /// Builds the gateway for a plugin with this manifest. All of its network access goes through
+    /// it.
+    pub(crate) fn gateway(&self, manifest: &Manifest, secrets: Secrets) -> Arc<Gateway> {
+        let grants = &manifest.grants;
+        let connector = Connector {
+            guard: Arc::new(outboxd_egress::AddressGuard {
+                database: self.database_addresses.clone(),
+                ..grants.guard(&self.refused_addresses)
+            }),
+            tls: self.tls.clone(),
+            lookups: Lookups::new(self.resolver.clone()),
+            proxies: self.proxies.clone(),
+        };
+        let (pools, brokers) = (self.pools.clone(), self.brokers.clone());
+        Gateway::new(grants.policy(), secrets, self.credentials.clone(), &manifest.settings, connector, pools, brokers)
+    }
+}

@@ -1,0 +1,110 @@
+//! Implements the relay's [`Handler`] for one plugin version.
+
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use outboxd_base::plugins::{CallControl, CallResult, Handled, Handler};
+use outboxd_core::failure::Previous;
+use outboxd_core::{Blame, Claim, FollowUp, Outcome, Reason, TopicPattern};
+use tokio::runtime::Handle;
+
+use super::attempt_result::AttemptResult;
+use super::collector::Collector;
+use super::version::Version;
+use crate::outboxes::Outboxes;
+use crate::runtime::Sandbox;
+use crate::runtime::call::Report;
+
+/// A plugin version, with the sandbox that runs it.
+pub(crate) struct VersionHandler {
+    pub(crate) sandbox: Arc<Sandbox>,
+    pub(crate) version: Arc<Version>,
+    outboxes: Arc<Outboxes>,
+    /// Present if the manifest has `[batch]`.
+    collector: Option<Arc<Collector>>,
+}
+
+#[async_trait]
+impl Handler for VersionHandler {
+    async fn attempt(&self, claim: &Arc<Claim>, previous: &Previous, call: CallControl) -> CallResult {
+        self.call(claim, previous, call).await.result
+    }
+
+    fn threads(&self) -> Option<Handle> {
+        Some(self.sandbox.threads())
+    }
+}
+
+impl VersionHandler {
+    pub(crate) fn new(sandbox: Arc<Sandbox>, outboxes: Arc<Outboxes>, version: Arc<Version>) -> VersionHandler {
+        VersionHandler { collector: Collector::new(&sandbox, &version), sandbox, outboxes, version }
+    }
+
+    /// Calls the plugin with one message.
+    pub(super) async fn call(&self, claim: &Arc<Claim>, previous: &Previous, call: CallControl) -> AttemptResult {
+        // Until the version is known to have delivered a message, check before each call whether
+        // another relay has recorded that, and record it after a success.
+        let proof = &self.version.proof;
+        let outbox = if proof.is_stored() { None } else { self.outboxes.get(&call.outbox) };
+        // Boxed, so that the future stays small for the usual case, which skips this.
+        if let Some(outbox) = &outbox {
+            Box::pin(proof.look_up(&self.outboxes, outbox)).await;
+        }
+        let attempt_result = self.call_and_record(claim, previous, call).await;
+        if let Some(outbox) = outbox.filter(|_| attempt_result.result.handled.outcome == Outcome::Success) {
+            Box::pin(proof.store(&self.version.name, &outbox)).await;
+        }
+        attempt_result
+    }
+
+    /// Makes the call, alone or in a batch, and counts its verdict for the version's health.
+    async fn call_and_record(&self, claim: &Arc<Claim>, previous: &Previous, call: CallControl) -> AttemptResult {
+        if let Err(released) = self.version.admit(claim) {
+            return AttemptResult::without_call(released);
+        }
+        if let Some((check, key)) = self.version.code.setup.order_check.as_ref().zip(claim.message.key.as_deref())
+            && !matches!(self.version.manifest.topics[..], [TopicPattern::Exact(_)])
+        {
+            check.check_key(key, self.version.code.setup.shown_topic(&claim.message));
+        }
+        if let Some(collector) = &self.collector {
+            return collector.call(claim, previous, call).await;
+        }
+        let call_result = self.version.code.call(&self.sandbox, claim.clone(), call, None).await;
+        let digest = Some(self.version.digest().clone());
+        match call_result {
+            Ok(report) if report.paced.is_held_back() && report.doubt.is_none() => AttemptResult::held_back(report.paced),
+            Ok(report) => {
+                self.version.usage.record(&claim.message.topic, report.cpu, report.memory);
+                self.version.code.compare_keys(claim, &report.keys, &report.verdict.outcome);
+                let evidence = report.verdict.evidence;
+                let handled = Handled {
+                    outcome: self.version.record(report.verdict.clone(), &report, claim, &previous.past),
+                    digest,
+                    http_status: report.http_status,
+                    response_excerpt: report.response_excerpt,
+                    clues: report.clues,
+                    pause_key: report.pause_key,
+                    target: report.target,
+                    retry_after: report.retry_after,
+                    follow_ups: report.published.into_iter().map(FollowUp::New).collect(),
+                    has_checkpoint: report.saved.is_some(),
+                };
+                let transcript = report.transcripts.shared;
+                let Report { contacts, log, had_effects, doubt, paced, .. } = report;
+                AttemptResult {
+                    result: CallResult { contacts, log, transcript, had_effects, doubt, paced, ..handled.into() },
+                    evidence,
+                }
+            }
+            Err(error) => {
+                tracing::error!(message.id = %claim.message.id, "message {}: {error}", claim.message.id);
+                let outcome = Outcome::Fault { reason: Reason::Panic, error, blame: Blame::Host };
+                let mut attempt_result = AttemptResult::without_call(outcome);
+                attempt_result.result.handled.digest = digest;
+                attempt_result.result.doubt = self.version.extras.at_most_once.then(|| "its call may have sent it".into());
+                attempt_result
+            }
+        }
+    }
+}

@@ -1,0 +1,134 @@
+//! A result that waits to be written, and the batch of results that one statement writes.
+//!
+//! These batches are unrelated to the batches of messages that some plugins take.
+
+use std::collections::BTreeMap;
+
+use outboxd_core::{Held, Settlement};
+use outboxd_store::StoreError;
+use outboxd_store::delivery::{DeliveryStore, Note, Notes, Settled, Successors};
+use tokio::sync::OwnedSemaphorePermit;
+use tokio::time::Instant;
+use tokio_util::task::TaskTracker;
+use tracing::warn;
+
+use super::locked::BacklogEntry;
+use super::publishing::Publishing;
+
+/// A failing batch is split into this many parts. Each part with a locked row costs one lock timeout, so isolating a
+/// row among 500 takes three.
+pub const PARTS: usize = 8;
+
+/// A result to be written.
+pub struct PendingResult {
+    pub settlement: Settlement,
+    /// What is written together with it, such as the handler's log or a dead-letter event.
+    pub note: Option<Note>,
+    pub resources: Resources,
+    /// Once this many results are ready, they are written without waiting for more.
+    pub flush_at: usize,
+    /// If its plugin takes batches, this counts the results of the same call that are still to
+    /// come.
+    pub siblings: Option<TaskTracker>,
+}
+
+/// What a result occupies until it is written, and its deadline. Dropping this frees the permits.
+pub struct Resources {
+    /// No further try to write it starts after this time, which is the lease's expiry plus a grace
+    /// period.
+    pub give_up_at: Instant,
+    pub counted_in: CountedIn,
+    /// A crash suspect keeps this until its result is written, because the next suspect may kill this relay.
+    pub _suspect_permit: Option<OwnedSemaphorePermit>,
+    /// Set if the result has follow-ups.
+    pub publishing: Option<Publishing>,
+}
+
+/// The limit that an unwritten result counts against. It moves to the backlog if its write meets a
+/// row lock or is rejected.
+pub enum CountedIn {
+    ResultBuffer { _permit: OwnedSemaphorePermit },
+    LockedBacklog { _entry: BacklogEntry },
+}
+
+impl PendingResult {
+    /// Returns whether writing it inserts messages, which needs a privilege and may run the application's triggers.
+    pub fn publishes(&self) -> bool {
+        self.resources.publishing.is_some() || self.note.as_ref().is_some_and(|note| !note.events.is_empty())
+    }
+}
+
+/// The statement that writes a batch.
+#[derive(Clone, Copy)]
+pub enum Statement {
+    Settle,
+    Release,
+}
+
+/// The results that one statement writes. `resources` has one entry per settlement, in the same
+/// order.
+pub struct ResultBatch {
+    statement: Statement,
+    pub settlements: Vec<Settlement>,
+    pub resources: Vec<Resources>,
+    pub notes: Notes,
+    /// Whether an earlier try may have succeeded, although its response was lost.
+    pub may_be_written: bool,
+}
+
+impl ResultBatch {
+    pub fn new(statement: Statement, may_be_written: bool) -> ResultBatch {
+        ResultBatch { statement, settlements: Vec::new(), resources: Vec::new(), notes: Notes::new(), may_be_written }
+    }
+
+    pub fn push(&mut self, settlement: Settlement, note: Option<Note>, resources: Resources) {
+        self.notes.extend(note.map(|note| (settlement.id, note)));
+        self.settlements.push(settlement);
+        self.resources.push(resources);
+    }
+
+    pub fn leases(&self) -> impl Iterator<Item = Held> {
+        self.settlements.iter().map(|settlement| Held { id: settlement.id, lease_id: settlement.lease_id })
+    }
+
+    pub async fn write(
+        &self,
+        store: &dyn DeliveryStore,
+        successors: Option<&Successors>,
+    ) -> Result<Settled, StoreError> {
+        match self.statement {
+            Statement::Settle => store.settle(&self.settlements, &self.notes, successors).await,
+            Statement::Release => store.release(&self.settlements, &self.notes).await.map(Settled::from),
+        }
+    }
+
+    /// Splits the batch by topic, since a database trigger that rejects or blocks a write usually
+    /// concerns one topic. A batch with a single topic is split into at most [`PARTS`] parts.
+    pub fn split(self) -> Vec<ResultBatch> {
+        let has_one_topic = self.settlements.windows(2).all(|pair| pair[0].topic == pair[1].topic);
+        let size = if has_one_topic { self.settlements.len().div_ceil(PARTS) } else { usize::MAX };
+        self.group_by(|index, settlement, _| (settlement.topic.clone(), index / size)).into_values().collect()
+    }
+
+    /// Drops and logs the results whose `give_up_at` has passed.
+    pub fn without_expired(self, now: Instant) -> ResultBatch {
+        let empty = ResultBatch::new(self.statement, self.may_be_written);
+        let mut by_expiry = self.group_by(|_, _, resources| now >= resources.give_up_at);
+        for Settlement { id, .. } in by_expiry.remove(&true).into_iter().flat_map(|expired| expired.settlements) {
+            metrics::counter!("outboxd_settles_unknown_total").increment(1);
+            warn!(message.id = %id, "the result of message {id} could not be saved before its lease expired; it will be claimed again");
+        }
+        by_expiry.remove(&false).unwrap_or(empty)
+    }
+
+    /// Makes one batch for each key that `key_of` returns.
+    fn group_by<K: Ord>(self, key_of: impl Fn(usize, &Settlement, &Resources) -> K) -> BTreeMap<K, ResultBatch> {
+        let ResultBatch { statement, settlements, resources, mut notes, may_be_written } = self;
+        let mut groups = BTreeMap::new();
+        for (index, (settlement, resources)) in settlements.into_iter().zip(resources).enumerate() {
+            let (key, note) = (key_of(index, &settlement, &resources), notes.remove(&settlement.id));
+            groups.entry(key).or_insert_with(|| ResultBatch::new(statement, may_be_written)).push(settlement, note, resources);
+        }
+        groups
+    }
+}

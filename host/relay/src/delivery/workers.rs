@@ -1,0 +1,243 @@
+//! Queues claimed messages, runs them on workers, and releases those that can't start.
+//!
+//! A *worker* is a task that delivers one plugin's messages, one after another. The workers serve
+//! all outboxes of a relay, so a worker never waits for a database on behalf of just one of them.
+//!
+//! A *crash suspect* is a message that will be dead-lettered if its lease expires once more. It may
+//! be what crashes relays, so a relay runs only one suspect at a time.
+
+use std::collections::HashMap;
+use std::pin::pin;
+use std::sync::Arc;
+
+use outboxd_base::plugins::Route;
+use outboxd_core::failure::Previous;
+use outboxd_core::{
+    Admission, Claim, CopyTopic, EndpointStanding, Outcome, Reason, RetryPolicy, Settlement, Transition,
+};
+use outboxd_store::delivery::Notes;
+use tokio::sync::OwnedSemaphorePermit;
+use tokio::time::Instant;
+use tokio_util::task::TaskTracker;
+use tracing::Instrument as _;
+
+use super::attempt::{Attempts, LeasedMessage, STOPPED_ERROR, host_fault};
+use super::result_batch::{CountedIn, PendingResult, Resources};
+use super::results::FLUSH_AT;
+use super::slots::{Runnable, Worker};
+use crate::capacity::{Finished, MessageInfo, Released};
+
+impl Attempts {
+    /// Queues the messages of a claim, and starts those that have a slot. `drained` are the plugins
+    /// for which the claim found fewer messages than it could take.
+    ///
+    /// At most one crash suspect starts, and only after the other suspects have been released.
+    pub async fn start(self: &Arc<Self>, claims: Vec<(Claim, Previous)>, drained: &[Arc<str>], requested_at: Instant) {
+        // A message whose call is still running here continues that call under its new lease.
+        let claims = claims.into_iter().filter(|(claim, _)| !self.leases.adopt(claim, requested_at));
+        let (mut suspects, others): (Vec<_>, Vec<_>) =
+            claims.partition(|(claim, _)| claim.lapses.saturating_add(1) == self.max_lapses);
+        self.enqueue_claims(others, requested_at);
+        self.slots.pool.with(|capacity, now| capacity.end_claim(self.slots.outbox_id, drained, now));
+        if suspects.is_empty() {
+            return;
+        }
+        // Another outbox may have taken the permit during the claim.
+        let suspect_permit = self.suspect_gate.clone().try_acquire_owned().ok();
+        let first = suspect_permit.is_some().then(|| suspects.remove(0));
+        if !suspects.is_empty() {
+            let releases: Vec<Settlement> = suspects.iter().map(suspect_release).collect();
+            if self.store.release(&releases, &Notes::new()).await.is_err() {
+                // This relay may still hold the other suspects, so the first must not start either.
+                let all_suspects = releases.into_iter().chain(first.iter().map(suspect_release)).collect();
+                return self.submit_releases(all_suspects, requested_at).await;
+            }
+        }
+        if let Some(claim) = first {
+            self.enqueue(vec![self.track_lease(claim, &mut HashMap::new(), requested_at, suspect_permit)]);
+        }
+    }
+
+    /// Queues claimed messages, none of which may be a crash suspect.
+    pub fn enqueue_claims(self: &Arc<Self>, claims: Vec<(Claim, Previous)>, requested_at: Instant) {
+        let mut routes = HashMap::new();
+        self.enqueue(claims.into_iter().map(|claim| self.track_lease(claim, &mut routes, requested_at, None)).collect());
+    }
+
+    /// Passes releases to the result writer, which retries them if the database fails.
+    async fn submit_releases(&self, settlements: Vec<Settlement>, requested_at: Instant) {
+        for settlement in settlements {
+            let give_up_at = requested_at + self.settle_grace;
+            let counted_in = CountedIn::ResultBuffer { _permit: self.results.buffer_permit().await };
+            let resources = Resources { give_up_at, counted_in, _suspect_permit: None, publishing: None };
+            self.results.submit(PendingResult { settlement, note: None, resources, flush_at: FLUSH_AT, siblings: None });
+        }
+    }
+
+    /// Starts renewing a claim's lease, and looks up its route. `routes` caches the route of each
+    /// topic.
+    fn track_lease(
+        self: &Arc<Self>,
+        (claim, previous): (Claim, Previous),
+        routes: &mut HashMap<Arc<str>, Option<Arc<Route>>>,
+        requested_at: Instant,
+        suspect_permit: Option<OwnedSemaphorePermit>,
+    ) -> LeasedMessage {
+        let route = routes
+            .entry(claim.message.topic.clone())
+            .or_insert_with_key(|topic| self.plugins.route(topic).map(Arc::new));
+        LeasedMessage {
+            attempts: self.clone(),
+            lease: self.leases.hold(&claim, requested_at),
+            claim: Arc::new(claim),
+            previous,
+            route: route.clone(),
+            requested_at,
+            suspect_permit,
+            buffer_permit: None,
+            joining: None,
+            _running: self.running.token(),
+        }
+    }
+
+    /// Queues messages for their plugins, and starts those that can start.
+    fn enqueue(self: &Arc<Self>, mut messages: Vec<LeasedMessage>) {
+        // This lets a batch wait until the other messages that are queued here have joined it.
+        let same_claim = TaskTracker::new();
+        same_claim.close();
+        for message in &mut messages {
+            message.joining = message.route.as_ref().and_then(|route| route.limits.batch).map(|_| same_claim.token());
+        }
+        let mut unrouted = Vec::new();
+        self.slots.pool.update(|capacity, now| {
+            for message in messages {
+                let info = MessageInfo {
+                    outbox: self.slots.outbox_id,
+                    bytes: message.claim.message.bytes(),
+                    is_retry: message.previous.past.is_retry,
+                    has_lost_lease: message.claim.lapses > 0,
+                    may_have_successor: self.may_have_successor(&message.claim),
+                    endpoint: CopyTopic::is_for_endpoints(&message.claim.message.topic)
+                        .then(|| EndpointStanding::after(message.claim.key_failures)),
+                };
+                match message.route.clone() {
+                    Some(route) => capacity.push(&route.plugin, &route.limits, message, info, now),
+                    None => unrouted.push(message),
+                }
+            }
+        });
+        for leased in unrouted {
+            let error = format!("topic {:?} has no plugin any more", leased.claim.message.topic);
+            self.skip(leased, host_fault(Reason::Unrouted, error));
+        }
+    }
+
+    /// Frees the slots that were reserved for this outbox's claim.
+    pub fn end_reservation(&self) {
+        self.slots.pool.with(|capacity, now| capacity.end_reservation(self.slots.outbox_id, now));
+    }
+
+    /// Releases this outbox's queued messages, at shutdown.
+    pub fn release_queued(&self) {
+        self.slots.pool.update(|capacity, now| capacity.stop_outbox(self.slots.outbox_id, now));
+    }
+
+    /// Makes the message's attempt if the buffers have space for its result, and otherwise queues
+    /// it again once they do. That applies backpressure: no call starts while too many results are
+    /// unwritten.
+    async fn attempt_or_requeue(self: &Arc<Self>, mut leased: LeasedMessage, worker: &Worker<LeasedMessage>) -> Finished {
+        let route = match leased.route.clone().filter(|_| !worker.has_waited) {
+            Some(route) => Ok(route),
+            None => self.current_route(&leased, &worker.slot.plugin),
+        };
+        let route = match route {
+            Ok(route) => route,
+            Err(outcome) => {
+                self.skip(leased, outcome);
+                return Finished::NotCalled;
+            }
+        };
+        if leased.route.as_ref().is_some_and(|old_route| old_route.limits.concurrency != route.limits.concurrency) {
+            self.slots.pool.with(|capacity, now| capacity.set_limits(&route.plugin, &route.limits, now));
+        }
+        if leased.buffer_permit.is_none() && route.limits.batch.is_none() {
+            leased.buffer_permit = self.results.try_buffer_permit().filter(|_| !self.follow_ups.is_full_for(&route.plugin));
+            if leased.buffer_permit.is_none() {
+                self.requeue_when_buffers_have_space(leased, route.plugin.clone());
+                return Finished::NotCalled;
+            }
+        }
+        self.attempt(leased, &route, worker).await
+    }
+
+    /// Waits for the outbox's buffers without occupying a worker, and then queues the message again.
+    fn requeue_when_buffers_have_space(self: &Arc<Self>, mut leased: LeasedMessage, plugin: Arc<str>) {
+        let attempts = self.clone();
+        self.spawn(async move {
+            if attempts.follow_ups.is_full_for(&plugin) {
+                // This only waits until some space is free.
+                drop(attempts.follow_ups.take(1).await);
+            }
+            leased.buffer_permit = Some(attempts.results.buffer_permit().await);
+            match attempts.current_route(&leased, &plugin) {
+                Ok(route) => attempts.enqueue(vec![LeasedMessage { route: Some(route), ..leased }]),
+                Err(outcome) => attempts.skip(leased, outcome),
+            }
+        });
+    }
+
+    /// Looks up the route again, since much may have changed while the message was queued. The
+    /// error is the outcome with which to release the message instead.
+    fn current_route(&self, leased: &LeasedMessage, plugin: &str) -> Result<Arc<Route>, Outcome> {
+        let topic = &leased.claim.message.topic;
+        let (reason, error) = match self.plugins.route(topic) {
+            _ if self.stopping.is_cancelled() => (Reason::Interrupted, STOPPED_ERROR),
+            _ if self.results.locked.blocks_topic(topic) => {
+                (Reason::Interrupted, "too many results of its topic wait for a row lock")
+            }
+            Some(route) if *route.plugin == *plugin && !matches!(route.admission, Admission::Parked { .. }) => {
+                return Ok(Arc::new(route));
+            }
+            _ => (Reason::Overload, "its plugin was parked or replaced before the attempt started"),
+        };
+        Err(host_fault(reason, error.into()))
+    }
+}
+
+impl Runnable for LeasedMessage {
+    fn spawn_worker(self, worker: Worker<LeasedMessage>) {
+        let plugin_runtime = self.route.as_ref().and_then(|route| route.handler.threads());
+        plugin_runtime.unwrap_or_else(|| self.attempts.runtime.clone()).spawn(run_worker(self, worker));
+    }
+
+    fn release(released: Released<LeasedMessage>) {
+        // These are due again immediately: another relay may have capacity, and this one will when a call ends.
+        let (leased, error) = match released {
+            Released::Stale(leased) => (leased, "released because it waited too long for a free slot"),
+            Released::Stopped(leased) => (leased, STOPPED_ERROR),
+        };
+        let attempts = leased.attempts.clone();
+        attempts.span.in_scope(|| attempts.skip(leased, host_fault(Reason::Interrupted, error.into())));
+    }
+}
+
+/// Delivers a message, and then its plugin's queued messages for as long as one can start.
+async fn run_worker(mut leased: LeasedMessage, mut worker: Worker<LeasedMessage>) {
+    loop {
+        let attempts = leased.attempts.clone();
+        // Pinned first, or `instrument` would copy the large future.
+        let finished = pin!(attempts.attempt_or_requeue(leased, &worker)).instrument(attempts.span.clone()).await;
+        let Some(next) = worker.next(finished) else { return };
+        leased = next;
+        // Yield, because other plugins share these threads.
+        tokio::task::yield_now().await;
+    }
+}
+
+/// Builds the release of a crash suspect that has to wait for another suspect.
+fn suspect_release((claim, _): &(Claim, Previous)) -> Settlement {
+    let error = "this message may have crashed a relay, so it waits until it can run alone".into();
+    let pause = RetryPolicy::default().pause;
+    let transition = Transition::Released { after: pause, reason: Reason::Overload, error };
+    Settlement::of(claim, transition)
+}

@@ -1,0 +1,129 @@
+//! `outboxd pause` and `outboxd resume`: stop and restart the delivery of a topic or a plugin on
+//! all relays.
+
+use outboxd_admin::operations::filter::{check_pausable, find_plugin};
+use outboxd_admin::operations::pauses;
+use outboxd_base::toml_reader::nearest;
+use outboxd_store::{Changed, OutboxAdmin, TopicStats};
+
+use super::args::TopicArgs;
+use super::change::{self, Effect, command_error};
+use super::doctor::manifests::PluginFolder;
+use super::options::Global;
+use super::{filters, outbox, output, settings, user};
+use crate::config::WrongSettings;
+
+pub async fn pause(global: &Global, args: &TopicArgs) -> anyhow::Result<()> {
+    let folder = PluginFolder::read(&settings::load_for_command(global)?);
+    let routing = &folder.routing;
+    let refusal = |why: String| WrongSettings::one(format!("nothing is paused: {why}"));
+    // A plugin with an invalid manifest can't be paused from here. A running relay still uses its
+    // previous version, whose topics this command doesn't know.
+    let has_invalid_manifest = |name: &&String| folder.has_manifest(name) && find_plugin(name, routing).is_err();
+    let invalid_manifest_error = |name| {
+        refusal(format!("{name:?} is a plugin whose manifest is invalid; fix that, or pause it in the admin UI"))
+    };
+    if let Some(name) = args.plugin.iter().find(has_invalid_manifest) {
+        return Err(invalid_manifest_error(name));
+    }
+    args.topics.iter().try_for_each(|topic| check_pausable(topic)).map_err(refusal)?;
+    let plugins =
+        args.plugin.iter().map(|name| find_plugin(name, routing)).collect::<Result<Vec<_>, _>>().map_err(refusal)?;
+    let report = |what: String, changed| match changed {
+        Changed::Yes => {
+            output::line(format!("{what} is paused: its messages wait on every relay until \"outboxd resume\""))
+        }
+        Changed::No => output::line(format!("{what} was paused already")),
+    };
+    let pause = async |admin: &dyn OutboxAdmin| {
+        for topic in &args.topics {
+            // The user may have passed the name of such a plugin as a topic.
+            if has_invalid_manifest(&topic) && !pauses::has_messages(admin, topic).await? {
+                return Err(invalid_manifest_error(topic));
+            }
+            pauses::check_is_topic(admin, topic, routing, "pause").await.map_err(command_error)?;
+        }
+        for topic in &args.topics {
+            report(
+                format!("topic {topic:?}"),
+                pauses::pause_topic(admin, &user::operator(), topic, routing).await.map_err(command_error)?,
+            );
+        }
+        for plugin in &plugins {
+            report(
+                format!("plugin {:?}", plugin.plugin),
+                pauses::pause_plugin(admin, &user::operator(), plugin).await.map_err(command_error)?,
+            );
+        }
+        warn_if_unknown(admin, &args.topics).await;
+        Ok(())
+    };
+    change::for_each_outbox(global, Effect::Reversible, pause).await?;
+    for entry in outbox::discovering_entries(global)? {
+        output::note(&format!(
+            "outboxes that {entry:?} discovers later are not paused; to stop a topic in those too, rename its plugin's files to _NAME.*"
+        ));
+    }
+    Ok(())
+}
+
+/// Warns if a topic that was named on the command line has no message, since it may be misspelt.
+pub async fn warn_if_unknown(admin: &dyn OutboxAdmin, named: &[String]) {
+    // A failure to count is ignored: the command itself is done.
+    if !named.is_empty()
+        && let Ok(topics) = admin.bounded_stats().await
+    {
+        named.iter().filter_map(|topic| unknown_topic(topic, &topics)).for_each(output::line);
+    }
+}
+
+fn unknown_topic(topic: &str, topics: &[TopicStats]) -> Option<String> {
+    let has_messages = |topic: &&TopicStats| topic.live() + topic.dead + topic.delivered > 0;
+    let known: Vec<&str> = topics.iter().filter(has_messages).map(|topic| &*topic.topic).collect();
+    if known.contains(&topic) {
+        return None;
+    }
+    let near = nearest(topic, known.into_iter()).map(|near| format!("; did you mean {near:?}?"));
+    let patterns = if topic.contains('*') { " (name one topic, not a pattern)" } else { "" };
+    Some(format!("topic {topic:?} has no message now{patterns}{}", near.unwrap_or_default()))
+}
+
+pub async fn resume(global: &Global, args: &TopicArgs) -> anyhow::Result<()> {
+    let routing = filters::routing(global)?;
+    let report = |what: String, changed| match changed {
+        Changed::Yes => output::line(format!("{what} is resumed")),
+        Changed::No => output::line(format!("{what} was not paused")),
+    };
+    let resume = async |admin: &dyn OutboxAdmin| {
+        for name in &args.plugin {
+            report(
+                format!("plugin {name:?}"),
+                pauses::resume_plugin(admin, &user::operator(), name, &routing).await.map_err(command_error)?,
+            );
+        }
+        for topic in &args.topics {
+            report(
+                format!("topic {topic:?}"),
+                pauses::resume_topic(admin, &user::operator(), topic, &routing).await.map_err(command_error)?,
+            );
+        }
+        Ok(())
+    };
+    change::for_each_outbox(global, Effect::Reversible, resume).await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_topic_without_messages_gets_a_warning_with_the_nearest_one() {
+        let topic = |name: &str, pending| TopicStats { topic: name.into(), pending, ..TopicStats::default() };
+        let topics = [topic("orders.created", 2), topic("order.created", 0)];
+
+        assert_eq!(unknown_topic("orders.created", &topics), None);
+        let typo = unknown_topic("order.created", &topics).expect("a warning");
+        assert!(typo.contains("has no message now; did you mean \"orders.created\"?"), "{typo}");
+        assert!(unknown_topic("orders.*", &topics).expect("a warning").contains("not a pattern"));
+    }
+}

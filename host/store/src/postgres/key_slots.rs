@@ -1,0 +1,102 @@
+//! Assigns per-key slots on PostgreSQL.
+//!
+//! To *arrange* a key is to give its free slots to its waiting messages, and to hold its other due
+//! messages. One statement reads the keys, [`arrange`] decides their changes, and another statement
+//! writes the changes that still apply.
+//!
+//! There is no transaction around them, so a relay that freezes in between holds no lock. Settles
+//! lock messages first and then keys. `write_key_slots.sql` locks them in the opposite order, and
+//! avoids deadlocks by skipping locked rows. The planner has no useful statistics for the keys
+//! table, so each key is looked up separately, and written by its `ctid` (the field `place`).
+//!
+//! A settle passes on the slot of an ordered key in SQL, so `pass_slot.sql` repeats that rule.
+//! Deciding it in Rust would cost the server 50% more per message.
+
+use std::collections::HashMap;
+
+use outboxd_core::due_bounds::Starts;
+use outboxd_core::failure::Pick;
+use outboxd_core::{Lane, Order};
+use sqlx::AssertSqlSafe;
+
+use super::Postgres;
+use super::outbox::start_columns;
+use crate::StoreError;
+use crate::key_slots::{ArrangeMode, KeyRow, arrange, keys_max, keys_with_hidden_first_attempts, per_key_max, window_size};
+
+impl Postgres {
+    /// Gives free slots to waiting messages and holds the other due ones. Returns how many keys changed.
+    pub(super) async fn arrange_keys(
+        &self,
+        lanes: &[Lane],
+        mode: ArrangeMode,
+        pick: Pick,
+        starts: &Starts,
+    ) -> Result<u64, StoreError> {
+        let mut rows = self.read_key_slots(lanes, mode, pick, starts).await?;
+        let added = rows.iter().filter(|row| row.is_new() && row.head.is_some()).count() as u64;
+        if rows.iter().any(|row| row.is_new() && row.head.is_none()) {
+            // The statement has inserted keys that have no head yet. It can't see its own inserts,
+            // so read again to arrange them.
+            rows = self.read_key_slots(lanes, mode, pick, starts).await?;
+        }
+        rows.extend(self.read_held_first_attempts(keys_with_hidden_first_attempts(&rows, lanes), per_key_max(lanes)).await?);
+        let changes = arrange(rows, lanes, mode, pick, &HashMap::new());
+        if changes.is_empty() {
+            return Ok(added);
+        }
+        let changes = serde_json::json!(changes).to_string();
+        let sql = AssertSqlSafe(self.sql.write_key_slots.clone());
+        let written: i64 = self
+            .claims
+            .run(move |connection| Box::pin(sqlx::query_scalar(sql).bind(changes).fetch_one(connection)))
+            .await?;
+        Ok(added + written.max(0) as u64)
+    }
+
+    async fn read_key_slots(
+        &self,
+        lanes: &[Lane],
+        mode: ArrangeMode,
+        pick: Pick,
+        starts: &Starts,
+    ) -> Result<Vec<KeyRow>, StoreError> {
+        let (topics, due_us, ids) = start_columns(lanes.iter().map(|lane| &lane.topic), starts);
+        let (_, free_us, _) = start_columns(lanes.iter().map(|lane| &lane.topic), &self.claim_state.bounds_of(lanes));
+        let (window, keys, per_key) = (window_size(lanes, mode), keys_max(lanes), per_key_max(lanes));
+        let are_ordered = are_ordered(lanes);
+        let sql = AssertSqlSafe(self.sql.read_key_slots.clone());
+        self.claims
+            .run(move |connection| {
+                let query = sqlx::query_as(sql).bind(topics).bind(window).bind(keys);
+                let query = query.bind(mode == ArrangeMode::Idle).bind(per_key);
+                let query = query.bind(pick == Pick::FirstAttempts).bind(due_us).bind(ids);
+                Box::pin(query.bind(free_us).bind(are_ordered).fetch_all(connection))
+            })
+            .await
+    }
+
+    /// Reads the held messages of these keys that have had no attempt yet, and returns a row for
+    /// each.
+    async fn read_held_first_attempts(&self, keys: Vec<KeyRow>, per_key: i64) -> Result<Vec<KeyRow>, StoreError> {
+        if keys.is_empty() {
+            return Ok(keys);
+        }
+        let (places, are_probed): (Vec<_>, Vec<_>) =
+            keys.iter().map(|key| (key.place.clone(), key.is_circuit_open())).unzip();
+        let query = sqlx::query_as(AssertSqlSafe(self.sql.held_first_attempts.clone()));
+        let query = query.bind(places).bind(are_probed).bind(per_key);
+        let held: Vec<(String, String, Option<i64>)> =
+            self.claims.run(move |connection| Box::pin(query.fetch_all(connection))).await?;
+        let keys: HashMap<&str, &KeyRow> = keys.iter().map(|key| (&*key.place, key)).collect();
+        Ok(held
+            .into_iter()
+            .filter_map(|(place, id, seq)| Some(keys.get(&*place)?.with_first_attempt(id, seq)))
+            .collect())
+    }
+}
+
+/// For each lane, whether its topic is ordered.
+pub(super) fn are_ordered(lanes: &[Lane]) -> Vec<bool> {
+    lanes.iter().map(|lane| matches!(lane.order, Order::ByKey { .. })).collect()
+}

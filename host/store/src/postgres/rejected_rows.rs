@@ -1,0 +1,100 @@
+//! Handles rows that the database rejects, for example because of an application's constraint. One
+//! such row would otherwise fail the claim or the settle of all messages in the same statement.
+
+use std::sync::Arc;
+
+use outboxd_core::Lane;
+use outboxd_core::due_bounds::Starts;
+use sqlx::AssertSqlSafe;
+use sqlx::postgres::PgRow;
+use tracing::warn;
+
+use super::Postgres;
+use crate::change::Change;
+use crate::{ClaimTerms, StoreError};
+
+impl Postgres {
+    /// Runs a statement, and if it is rejected, repairs the table and retries. A row from before the table was adopted
+    /// can violate the check constraint, which would block its topic and every message that is claimed with it.
+    pub(super) async fn with_repair<T, F>(&self, statement: impl Fn() -> F) -> Result<T, StoreError>
+    where
+        F: Future<Output = Result<T, StoreError>>,
+    {
+        match statement().await {
+            Err(StoreError::Refused(error)) => {
+                self.refusals.log(
+                    "the database rejected a claim; repairing messages that violate the table's check constraint",
+                    &error,
+                );
+                let repair = AssertSqlSafe(self.sql.repair_rows.clone());
+                let repairing = self.claims.run(move |connection| Box::pin(sqlx::query(repair).execute(connection)));
+                repairing.await?;
+                statement().await
+            }
+            result => result,
+        }
+    }
+
+    /// Like [`Postgres::claim_lanes`], but if the database rejects the claim, this claims each
+    /// topic separately and quarantines the messages that are rejected.
+    pub(super) async fn claim_skipping_rejected(
+        &self,
+        lanes: &[Lane],
+        sql: &Arc<str>,
+        terms: ClaimTerms,
+        starts: &Starts,
+    ) -> Result<Vec<PgRow>, StoreError> {
+        let all_lanes = self.with_repair(|| self.claim_lanes(lanes, sql, terms, starts)).await;
+        let Err(StoreError::Refused(_)) = all_lanes else { return all_lanes };
+        let mut rows = Vec::new();
+        for lane in lanes {
+            let claimed = match self.claim_lanes(std::slice::from_ref(lane), sql, terms, starts).await {
+                Err(StoreError::Refused(error)) => self.quarantine_unclaimable(lane, &error).await.map(|()| Vec::new()),
+                claimed => claimed,
+            };
+            // An error must not drop messages that are leased already.
+            match claimed {
+                Ok(more) => rows.extend(more),
+                Err(error) if rows.is_empty() => return Err(error),
+                Err(_) => break,
+            }
+        }
+        Ok(rows)
+    }
+
+    /// Dead-letters or delays the messages of a topic that cannot be claimed. The next claim takes the others.
+    async fn quarantine_unclaimable(&self, lane: &Lane, error: &str) -> Result<(), StoreError> {
+        let (topic, sql) = (lane.topic.to_string(), AssertSqlSafe(self.sql.quarantine_unclaimable.clone()));
+        warn!("a message of topic {topic:?} cannot be claimed and is set aside: {error}");
+        let quarantining = self.claims.transact(move |connection| {
+            Box::pin(async move {
+                // The statement is a `do` block, which takes no parameters.
+                let set_topic = sqlx::query("select set_config('outboxd.suspected', $1, true)").bind(topic);
+                set_topic.persistent(false).execute(&mut *connection).await?;
+                sqlx::raw_sql(sql).execute(connection).await?;
+                Ok(())
+            })
+        });
+        match quarantining.await {
+            Err(StoreError::Refused(error)) => {
+                self.refusals.log(
+                    "the database rejects both claiming a message and setting it aside; the message blocks its topic",
+                    &error,
+                );
+                Ok(())
+            }
+            result => result,
+        }
+    }
+
+    /// Rewrites changes after the table has rejected one, so that any table accepts them. Strings
+    /// become ASCII that fits the column, and delivered messages are kept instead of deleted.
+    pub(super) async fn simplify_changes(&self, changes: Vec<Change>, error: &str) -> Result<Vec<Change>, StoreError> {
+        let sql = AssertSqlSafe(self.sql.error_chars_max.clone());
+        let chars_max: Option<i64> =
+            self.settles.run(move |connection| Box::pin(sqlx::query_scalar(sql).fetch_one(connection))).await?;
+        let chars_max = chars_max.and_then(|chars| usize::try_from(chars).ok()).unwrap_or(usize::MAX);
+        self.refusals.log("the database rejected a result; it is saved as ASCII, and its message is kept", &error);
+        Ok(changes.into_iter().map(|change| change.sanitized(chars_max)).collect())
+    }
+}

@@ -1,0 +1,207 @@
+//! Checks for conditions that stop deliveries without causing an error, or that weaken a guarantee,
+//! such as row level security that hides messages. A relay logs them when it starts, and `doctor`
+//! reports them at any time.
+
+use outboxd_core::PostgresUrl;
+use sqlx::postgres::{PgConnection, PgSslMode};
+use sqlx::{AssertSqlSafe, Connection as _};
+use tracing::warn;
+
+use super::objects::OBJECTS;
+use super::{Statements, adopt, citus, exposure, repair, sequence};
+use crate::connector::Driver;
+use crate::doctor::{Finding, Verdict};
+use crate::from_row::from_row;
+use crate::objects::Kind;
+use crate::statement::Names;
+use crate::{StoreError, StoreOptions};
+
+/// Advances the `seq` sequence if it is behind, and logs a warning for each failed check. If the
+/// checks' queries fail, nothing is logged, since the relay's own statements report the error.
+pub(super) async fn run_and_log(connection: &mut PgConnection, options: &StoreOptions) {
+    sequence::advance_if_behind(connection, options).await;
+    for finding in run(connection, options).await.unwrap_or_default() {
+        if finding.verdict != Verdict::Ok {
+            warn!("{}", finding.describe());
+        }
+    }
+}
+
+/// Runs all checks, and returns their findings.
+pub(super) async fn run(connection: &mut PgConnection, options: &StoreOptions) -> Result<Vec<Finding>, StoreError> {
+    let names = Names::postgres(&options.table);
+    // Behind a pooler, only a transaction stays on one server connection.
+    let mut transaction = connection.begin().await?;
+    let hidden_rows = row_security(&mut transaction, &names).await?;
+    let column_problems = adopt::column_problems(&mut transaction, &names).await?;
+    let defects = repair::schema_defects(&mut transaction, &Names::postgres_schema(&options.table)).await?.into_iter();
+    let defects = defects.map(|defect| defect.found).reduce(|all, next| format!("{all}; {next}"));
+    let defects = defects.map(|found| Finding::warn("schema details", found, "run \"outboxd migrate\""));
+    let schema: Option<String> =
+        sqlx::query_scalar("select current_schema()::text").persistent(false).fetch_one(&mut *transaction).await?;
+    let citus = citus::doctor::examine(&mut transaction, options).await?;
+    let exposed = exposure::examine(&mut transaction, &options.table).await?;
+    let unpublished = unpublished_columns(&mut transaction, &names).await?;
+    transaction.rollback().await?;
+    let url = PostgresUrl::parse(&options.url).map_err(StoreError::invalid_url)?;
+    let server = PgConnection::servers(&options.url)?.swap_remove(0);
+    let always = [
+        hidden_rows.unwrap_or_else(|| Finding::ok(ROW_SECURITY, "hides nothing from this role")),
+        columns(&column_problems, &names),
+        search_path(options, url.schema.as_deref().or(schema.as_deref())),
+        encryption(&server.url, &server.options.get_ssl_mode()),
+    ];
+    Ok(always
+        .into_iter()
+        .chain(defects)
+        .chain(citus)
+        .chain(exposed)
+        .chain(unpublished)
+        .chain(ignored_url_parameters(&url))
+        .collect())
+}
+
+/// Reports tables whose updates fail because of how they are published for logical replication.
+async fn unpublished_columns(connection: &mut PgConnection, names: &Names) -> Result<Option<Finding>, StoreError> {
+    let sql = AssertSqlSafe(Statements::new(names).unpublished_columns.clone());
+    let tables: Vec<String> =
+        sqlx::query_scalar(sql).bind(table_names(names)).persistent(false).fetch_all(connection).await?;
+    let found = format!(
+        "updates of {} fail, because \"replica identity full\" includes a generated column that a publication leaves out",
+        tables.join(", ")
+    );
+    let fixes = Vec::from_iter(tables.iter().map(|table| format!("alter table {table} replica identity default")));
+    Ok((!tables.is_empty()).then(|| Finding::fail("publication", found, format!("run: {}", fixes.join("; ")))))
+}
+
+fn table_names(names: &Names) -> Vec<String> {
+    let tables = OBJECTS.iter().filter(|object| object.kind == Kind::Table);
+    tables.map(|table| names.render(&table.name).to_string()).collect()
+}
+
+fn ignored_url_parameters(url: &PostgresUrl) -> Option<Finding> {
+    let found = format!("outboxd ignores these parameters of the database URL: {}", url.unsupported.join(", "));
+    (!url.unsupported.is_empty()).then(|| Finding::warn("url", found, "check their spelling, or remove them"))
+}
+
+const ROW_SECURITY: &str = "row security";
+
+from_row! {
+    /// A table in which row level security applies to this role.
+    struct SecuredTable {
+        name: String,
+        /// Whether a policy lets this role see some or all of the rows.
+        is_shown: bool,
+        role: String,
+    }
+}
+
+/// Checks whether row level security applies to the outbox's tables. Returns `None` if it doesn't.
+pub(super) async fn row_security(connection: &mut PgConnection, names: &Names) -> Result<Option<Finding>, StoreError> {
+    let sql = AssertSqlSafe(Statements::new(names).row_security.clone());
+    let secured: Vec<SecuredTable> = sqlx::query_as(sql).bind(table_names(names)).persistent(false).fetch_all(connection).await?;
+    Ok(row_security_finding(&secured))
+}
+
+fn row_security_finding(secured: &[SecuredTable]) -> Option<Finding> {
+    let role = &secured.first()?.role;
+    let names = |is_shown: bool| {
+        let names = secured.iter().filter(|table| table.is_shown == is_shown).map(|table| table.name.as_str());
+        names.collect::<Vec<_>>()
+    };
+    let policies = |tables: &[&str]| {
+        let each = tables.iter().map(|table| format!("create policy outboxd on {table} to {role} using (true)"));
+        format!("let it see all rows: {}; or \"alter role {role} bypassrls\"", each.collect::<Vec<_>>().join("; "))
+    };
+    let (fully_hidden, filtered) = (names(false), names(true));
+    Some(match fully_hidden.is_empty() {
+        false => Finding::fail(
+            ROW_SECURITY,
+            format!(
+                "row level security hides all rows of {} from role {role}, so messages are not delivered",
+                fully_hidden.join(", ")
+            ),
+            policies(&fully_hidden),
+        ),
+        true => Finding::warn(
+            ROW_SECURITY,
+            format!(
+                "policies choose which rows of {} role {role} sees; a message or an endpoint that it does not see is skipped",
+                filtered.join(", ")
+            ),
+            "make sure that a policy shows it all rows, with \"using (true)\"",
+        ),
+    })
+}
+
+/// Reports problems with the outbox table's columns. A table that was adopted before this check
+/// existed may have some.
+fn columns(column_problems: &[adopt::ColumnProblem], names: &Names) -> Finding {
+    const CHECK: &str = "columns";
+    if column_problems.is_empty() {
+        return Finding::ok(CHECK, "their types and defaults are as expected");
+    }
+    let found: Vec<&str> = column_problems.iter().map(|problem| problem.found.as_str()).collect();
+    let fixes: Vec<String> = column_problems.iter().map(|problem| names.render(&problem.fix).to_string()).collect();
+    Finding::warn(CHECK, found.join("; "), format!("run: {}", fixes.join("; ")))
+}
+
+/// Warns if the search path may mislead an operator. If the configured table name has no schema,
+/// outboxd uses `public`, even if the path begins with another schema.
+fn search_path(options: &StoreOptions, first_schema: Option<&str>) -> Finding {
+    const CHECK: &str = "search path";
+    match first_schema {
+        Some(first_schema) if options.table.schema().is_none() && first_schema != options.table.schema_or_default() => Finding::warn(
+            CHECK,
+            format!(
+                "it begins with {first_schema:?}, but outboxd ignores it: the outbox is {}.{}",
+                options.table.schema_or_default(),
+                options.table
+            ),
+            format!("write table = \"{first_schema}.{}\" if the outbox should be in that schema", options.table),
+        ),
+        _ => Finding::ok(CHECK, "no conflict with the outbox's schema"),
+    }
+}
+
+/// Warns if the URL names a root certificate, but its `sslmode` doesn't verify the server.
+fn encryption(url: &str, mode: &PgSslMode) -> Finding {
+    const CHECK: &str = "encryption";
+    let has_root_certificate = ["sslrootcert=", "ssl-root-cert=", "ssl-ca="].iter().any(|parameter| url.contains(parameter));
+    match mode {
+        PgSslMode::Require | PgSslMode::Prefer | PgSslMode::Allow if has_root_certificate => Finding::warn(
+            CHECK,
+            "the URL names a root certificate, but its sslmode does not have the server's certificate verified",
+            "write sslmode=verify-full",
+        ),
+        _ => Finding::ok(CHECK, "as set by the URL's sslmode"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn table(name: &str, is_shown: bool) -> SecuredTable {
+        SecuredTable { name: name.into(), is_shown, role: "relay".into() }
+    }
+
+    #[test]
+    fn row_security_fails_without_a_policy_for_the_role_and_warns_with_one() {
+        assert_eq!(row_security_finding(&[]), None);
+        assert_eq!(row_security_finding(&[table("outbox", true)]).map(|finding| finding.verdict), Some(Verdict::Warn));
+        let both = row_security_finding(&[table("outbox", false), table("outbox_keys", true)]).unwrap();
+        assert_eq!(both.verdict, Verdict::Fail);
+        let advice = both.advice.unwrap();
+        assert!(advice.contains("create policy outboxd on outbox to relay using (true)"), "{advice}");
+    }
+
+    #[test]
+    fn an_unused_root_certificate_causes_a_warning() {
+        let verdict = |mode| encryption("postgres://db/shop?sslrootcert=/etc/ca.pem", &mode).verdict;
+
+        assert_eq!(verdict(PgSslMode::Require), Verdict::Warn);
+        assert_eq!(verdict(PgSslMode::VerifyFull), Verdict::Ok);
+        assert_eq!(encryption("postgres://db/shop", &PgSslMode::Require).verdict, Verdict::Ok);
+    }
+}

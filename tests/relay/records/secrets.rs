@@ -122,6 +122,17 @@ fn no_fetched_credential_is_kept_and_every_id_of_the_payload_is_readable() {
 }
 
 #[test]
+fn a_password_is_masked_in_a_body_that_equals_the_payload() {
+    let (stage, target) = (Stage::any(), Receiver::start());
+    manifest(&stage, "plugins/orders", &target, &format!("{WEBHOOK}record = 'full'"));
+    let id = stage.publish("orders", r#"{"order":7,"password":"Xk3vQ9mZp2Lw"}"#);
+
+    run(&stage, "run --once");
+
+    assert_eq!(exchanges(&stage, &id)[0]["content"]["body"], r#"{"order":7,"password":"[secret]"}"#);
+}
+
+#[test]
 fn a_compressed_response_is_decoded_and_redacted() {
     let (stage, target) = (Stage::any(), Receiver::start());
     let gzip = "H4sIAAAAAAACA6tWSi0qyi9SslIqyS9JzFHILS0uUUhKVSjIL84sySxLVdJRKkgsLi7PL0oBqskozStJLTKCUkq1AF/OuEc+AAAA";

@@ -33,7 +33,7 @@ pub fn stored_by_plugin(text: &str) -> Cow<'_, str> {
 /// Suspects stay readable, since they are all in the message.
 pub fn sent_payload(text: &str) -> Cow<'_, str> {
     let mut used = Vec::new();
-    uses::find_in_body(text, |kind, value| used.extend((kind == Kind::Credential).then(|| value.to_owned())));
+    uses::find_in_body(text, |kind, value| used.extend((kind == Kind::Field).then(|| value.to_owned())));
     let search = Search { credentials: &[&Values::of(used)], suspects: &[], parameters: &BTreeSet::new() };
     apply_masks(text, &search.find(text, &|_| true))
 }

@@ -91,7 +91,7 @@ pub async fn show(State(admin): State<Admin>, fields: Result<Query<Fields>, Quer
             p.hint { (sentence(&retention_note)) "." }
             @if can_replay {
                 p {
-                    "Each keeps its ID, so a receiver that has seen it may ignore it. A handler publishes its follow-ups again."
+                    "Each keeps its ID, so a receiver that has seen it may ignore it."
                     @if prepared.selection.more { " More messages match; repeat the replay for them." }
                 }
                 @for (name, value) in fields.pairs().filter(|(name, _)| *name != "_") { (hidden(name, value)) }

@@ -53,7 +53,7 @@ const GROUPS: &[(&str, &[Metric])] = &[
         Metric(Counter, "outboxd_failures_total{topic,reason}", "Failed attempts, by failure reason"),
         Metric(Distribution, "outboxd_delivery_seconds{topic}", "Time from publishing a message to saving its delivery"),
         Metric(Counter, "outboxd_key_rests_total{topic,cause}", "Key pauses, by cause: plugin, retry-after or failures"),
-        Metric(Counter, "outboxd_retries_woken_total{topic}", "Retries started early, after a recovery or as a probe"),
+        Metric(Counter, "outboxd_retries_woken_total{topic}", "Retries and held-back messages that were made due early"),
         Metric(Counter, "outboxd_dead_letter_events_dropped_total", "Dead-letter events that the database rejected"),
         Metric(Gauge, "outboxd_locked_results", "Results that wait for a row lock"),
         Metric(Counter, "outboxd_settles_fenced_total", "Results dropped or calls stopped because this relay had lost the lease"),

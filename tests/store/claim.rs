@@ -16,7 +16,6 @@ on_every_store! {
     a_claim_returns_the_message_as_its_producer_wrote_it
     a_claimed_message_is_not_claimed_again_while_its_lease_lasts
     an_expired_lease_is_counted_and_replaced
-    a_claim_leaves_messages_that_would_have_lost_too_many_leases
     a_payload_above_the_limit_is_not_loaded
     a_message_past_its_expiry_is_marked
     a_paused_topic_is_neither_due_nor_claimed
@@ -82,19 +81,6 @@ pub async fn an_expired_lease_is_counted_and_replaced(store: TestStore) {
     assert_eq!(second.message, first.message.clone().with_created_at(&second));
     assert_ne!(second.lease_id, first.lease_id);
     assert_eq!((second.attempt, second.lapses), (Attempt(2), 1));
-}
-
-async fn a_claim_leaves_messages_that_would_have_lost_too_many_leases(store: TestStore) {
-    store.publish_one(draft(TOPIC)).await;
-    store.claim_one().await;
-    store.age(LEASE).await;
-    let fresh = store.publish_one(draft(TOPIC)).await;
-
-    let careful = store.outbox.claim(&[lane(TOPIC, 5)], LEASE, 0).await.unwrap().claims;
-    let bold = store.outbox.claim(&[lane(TOPIC, 5)], LEASE, 1).await.unwrap().claims;
-
-    assert_eq!(ids(&careful), [fresh]);
-    assert_eq!((bold.len(), bold[0].lapses), (1, 1));
 }
 
 async fn a_payload_above_the_limit_is_not_loaded(store: TestStore) {
@@ -249,4 +235,5 @@ async fn a_message_with_more_lease_expiries_than_the_limit_is_not_claimed(store:
     let ids = |claims: &[outboxd_core::Claim]| claims.iter().map(|claim| claim.message.id).collect::<Vec<_>>();
     assert_eq!(ids(&without), [sound]);
     assert_eq!(ids(&with), [poison]);
+    assert_eq!(with[0].lapses, 1);
 }

@@ -222,6 +222,8 @@ async fn a_key_is_not_forgotten_while_its_only_message_is_locked() {
     let locks = "select id from shop.outbox where id = $1 for update";
     sqlx::query(locks).bind(published[0].0).execute(&mut *other).await.unwrap();
 
+    assert!(store.outbox.claim(&lanes, LEASE, LAPSES_MAX).await.expect("claim").claims.is_empty());
+
     other.rollback().await.unwrap();
     store.admin.retry_now(&Selection::Ids(published), 1).await.expect("retry");
     let claims = store.outbox.claim(&lanes, LEASE, LAPSES_MAX).await.expect("claim").claims;

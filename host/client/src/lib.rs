@@ -9,7 +9,8 @@
 //!
 //! let mut transaction = pool.begin().await?;
 //! sqlx::query("insert into orders (id) values (1042)").execute(&mut *transaction).await?;
-//! publish(&mut transaction, &outbox, NewMessage::new("order.created", &serde_json::json!({ "order": 1042 }))).await?;
+//! let message = NewMessage::new("order.created", &serde_json::json!({ "order": 1042 }));
+//! publish(&mut transaction, &outbox, message).await?;
 //! transaction.commit().await?;
 //! # Ok(())
 //! # }
@@ -27,7 +28,8 @@
 //! ```compile_fail,E0308
 //! # async fn example(mut connection: sqlx::PgConnection) {
 //! # use outboxd_client::{NewMessage, Outbox, publish};
-//! publish(&mut connection, &Outbox::default(), NewMessage::from_json("order.created", "{}")).await;
+//! let message = NewMessage::from_json("order.created", "{}");
+//! publish(&mut connection, &Outbox::default(), message).await;
 //! # }
 //! ```
 //!

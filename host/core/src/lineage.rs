@@ -3,11 +3,11 @@
 //! Lineage is stored in the topic and in headers. Only this module knows the format, apart from the
 //! SQL that has to search for it.
 //!
-//! | Message | Topic | Key | Headers |
-//! |---|---|---|---|
-//! | A subscriber's copy | `SUBSCRIBER/TOPIC` | The original's | `outboxd-original`, `-stable-id` |
-//! | An endpoint's copy | `PLUGIN/@endpoints` | The endpoint's ID | `outboxd-original`, `-topic`, `-key`, `-tenant`, `-via` |
-//! | A follow-up with its cause's topic and key | | | `outboxd-series` |
+//! - A subscriber's copy has the topic `SUBSCRIBER/TOPIC`, the original's key, and the headers
+//!   `outboxd-original` and `-stable-id`.
+//! - An endpoint's copy has the topic `PLUGIN/@endpoints`, the endpoint's ID as its key, and the
+//!   headers `outboxd-original`, `-topic`, `-key`, `-tenant` and `-via`.
+//! - A follow-up with its cause's topic and key has the header `outboxd-series`.
 //!
 //! Producers' topics may contain a slash too, so a topic alone never proves that its messages are a subscriber's copies.
 

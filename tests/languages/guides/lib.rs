@@ -1,5 +1,5 @@
-//! Does what its message says: sends two requests, or makes a mistake that must not pass for a delivery. Without a word
-//! it is the template's handler.
+//! Does what its message says: sends two requests, or makes a mistake that must not pass for a
+//! delivery. Without a word it is the template's handler.
 
 mod invoice;
 mod payment;
@@ -28,9 +28,19 @@ fn deliver(message: &Message) -> Result<(), Failure> {
         None => handle(message, template::deliver),
         Some("two") => two(&setting("url")?),
         Some("sign-a-token") => {
-            let token = outboxd_plugin::sign_jwt(&outboxd_plugin::json!({ "iss": "shop" }), "JWT_KEY", "HS256", &[("kid", "7")])?;
-            let (signature, key) = (token.rsplit('.').next().unwrap_or_default(), outboxd_plugin::read_secret("JWT_KEY")?);
-            Err(outboxd_plugin::cancel(format!("{} with a key of {} bytes", &signature[..12], key.len())))
+            let token = outboxd_plugin::sign_jwt(
+                &outboxd_plugin::json!({ "iss": "shop" }),
+                "JWT_KEY",
+                "HS256",
+                &[("kid", "7")],
+            )?;
+            let signature = token.rsplit('.').next().unwrap_or_default();
+            let key = outboxd_plugin::read_secret("JWT_KEY")?;
+            Err(outboxd_plugin::cancel(format!(
+                "{} with a key of {} bytes",
+                &signature[..12],
+                key.len()
+            )))
         }
         Some("invoice") => handle(message, invoice::deliver),
         Some("pay") => payment::deliver(message).and_then(|()| two(&setting("url")?)),
@@ -42,14 +52,17 @@ fn deliver(message: &Message) -> Result<(), Failure> {
             eprintln!("{}\nthe end of the output", "e".repeat(10_000));
             panic!("printed")
         }
-        Some("ping") => Err(cancel(ping(&setting("redis")?).unwrap_or_else(|error| error.to_string()))),
+        Some("ping") => {
+            Err(cancel(ping(&setting("redis")?).unwrap_or_else(|error| error.to_string())))
+        }
         Some("exit") => std::process::exit(0),
         Some(other) => Err(cancel(format!("there is no {other}"))),
     })
 }
 
 fn ping(address: &str) -> std::io::Result<String> {
-    let (mut socket, mut reply) = (std::net::TcpStream::connect(address)?, [0; 5]);
+    let mut socket = std::net::TcpStream::connect(address)?;
+    let mut reply = [0; 5];
     socket.write_all(b"PING\r\n")?;
     socket.read_exact(&mut reply)?;
     Ok(String::from_utf8_lossy(&reply).into())

@@ -16,5 +16,8 @@ pub fn deliver_all(messages: &[Message]) -> Result<Outcomes, Failure> {
     let response = http::post(&format!("{}/rows", setting("api")?)).json(&rows)?.send()?;
     response.accepted()?;
     let Rejected { errors } = response.json()?;
-    Ok(messages.iter().map(|message| errors.get(&message.id).map_or(Ok(()), |why| Err(cancel(why)))).collect())
+    Ok(messages
+        .iter()
+        .map(|message| errors.get(&message.id).map_or(Ok(()), |why| Err(cancel(why))))
+        .collect())
 }

@@ -155,7 +155,9 @@ impl ActionRequest {
     pub async fn prepare(&self, admin: &Admin, action: Action) -> Result<PreparedAction, RequestError> {
         let previewed: Option<Selected> =
             self.selection.as_deref().map(str::parse).transpose().map_err(RequestError::BadRequest)?;
-        let mut plan = self.plan(admin, action, previewed.as_ref().map_or_else(now_ms, |previewed| previewed.at_ms)).await?;
+        // A filter such as `since=2h` must mean the same as in the preview, so it uses that time.
+        let at_ms = previewed.as_ref().map_or_else(now_ms, |previewed| previewed.at_ms);
+        let mut plan = self.plan(admin, action, at_ms).await?;
         let includes_recipients = action != Action::Discard || self.include_recipients;
         if includes_recipients {
             plan = plan.with_recipients(&*admin.store).await?;
@@ -164,6 +166,7 @@ impl ActionRequest {
             Some(previewed) => plan.reselect(&*admin.store, previewed).await?,
             None => plan.select(&*admin.store, MESSAGES_MAX).await?,
         };
+        // After a preview, the client already knows which recipients are left out.
         let left_out = if includes_recipients || previewed.is_some() {
             LeftOut::default()
         } else {
@@ -185,16 +188,18 @@ impl ActionRequest {
         if self.with_selection && !self.dry_run {
             return invalid("with_selection requires dry_run");
         }
-        let mut plan = match (&self.ids[..], self.all || !terms.is_empty()) {
-            ([], false) => return invalid("no messages are selected; pass ids, a filter or all"),
-            ([], true) => {
-                Plan::matching(action, &terms, at_ms, &admin.handlers.routing()).map_err(RequestError::BadRequest)?
-            }
-            (ids, false) => {
-                let ids: Vec<_> = ids.iter().map(|id| parse_id(id)).collect::<Result<_, _>>()?;
-                Plan::of_ids(action, row_ids(&*admin.store, &ids).await?)
-            }
-            (_, true) => return invalid("pass either ids or a filter, not both"),
+        let has_ids = !self.ids.is_empty();
+        let has_filter = self.all || !terms.is_empty();
+        if has_ids && has_filter {
+            return invalid("pass either ids or a filter, not both");
+        }
+        let mut plan = if has_ids {
+            let ids: Vec<_> = self.ids.iter().map(|id| parse_id(id)).collect::<Result<_, _>>()?;
+            Plan::of_ids(action, row_ids(&*admin.store, &ids).await?)
+        } else if has_filter {
+            Plan::matching(action, &terms, at_ms, &admin.handlers.routing()).map_err(RequestError::BadRequest)?
+        } else {
+            return invalid("no messages are selected; pass ids, a filter or all");
         };
         let rate = self.rate.as_deref().unwrap_or(RATE_DEFAULT);
         plan.spacing = spacing(rate).map_err(|why| RequestError::BadRequest(format!("rate {rate:?}: {why}")))?;
@@ -214,7 +219,8 @@ impl ActionRequest {
                 // always send every field rely on this.
                 Some("") if !self.ids.is_empty() => {}
                 Some("") => return empty_error(name),
-                value => pairs.extend(value.map(|value| (name, value.to_owned()))),
+                Some(value) => pairs.push((name, value.to_owned())),
+                None => {}
             }
         }
         for (name, value) in &self.filters {
@@ -235,7 +241,8 @@ impl ActionRequest {
 
 impl PreparedAction {
     pub async fn carry_out(&self, admin: &Admin, operator: &Person) -> Result<ActionResult, RequestError> {
-        let done = self.plan.carry_out(&*admin.store, &self.selected, operator, &|_| {}).await?;
+        let ignore_progress = |_: u64| {};
+        let done = self.plan.carry_out(&*admin.store, &self.selected, operator, &ignore_progress).await?;
         let skipped = (self.previewed_count as u64).saturating_sub(done.changed);
         Ok(ActionResult {
             done,
@@ -247,6 +254,7 @@ impl PreparedAction {
     }
 }
 
+/// Lets a blocked or paused key continue, and records that in the audit log.
 pub async fn act_on_key(
     admin: &Admin,
     operator: &Person,
@@ -254,7 +262,7 @@ pub async fn act_on_key(
     topic: &str,
     key: &str,
 ) -> Result<Done, RequestError> {
-    check_names(topic, key)?;
+    check_topic_and_key(topic, key)?;
     let switch = match action {
         KeyAction::Skip => Switch::Skip(key),
         KeyAction::ResumeKey => Switch::ResumeKey(key),
@@ -266,11 +274,11 @@ pub async fn act_on_key(
 /// change at once.
 pub async fn act_on_topic(admin: &Admin, operator: &Person, action: TopicAction, topic: &str) -> Result<Done, RequestError> {
     let paused = action == TopicAction::Pause;
-    check_names(topic, "")?;
-    let plugins = admin.handlers.routing();
+    check_topic_and_key(topic, "")?;
+    let routing = admin.handlers.routing();
     let changed = match action {
-        TopicAction::Pause => pauses::pause_topic(&*admin.store, operator, topic, &plugins).await?,
-        TopicAction::Resume => pauses::resume_topic(&*admin.store, operator, topic, &plugins).await?,
+        TopicAction::Pause => pauses::pause_topic(&*admin.store, operator, topic, &routing).await?,
+        TopicAction::Resume => pauses::resume_topic(&*admin.store, operator, topic, &routing).await?,
     };
     admin.snapshot.rcu(|last| {
         let mut snapshot = Snapshot { changed_at: Some(Instant::now()), ..Snapshot::clone(last) };
@@ -287,19 +295,19 @@ pub async fn act_on_topic(admin: &Admin, operator: &Person, action: TopicAction,
 /// Pauses or resumes a plugin. It also reads which topics are now paused into the cached snapshot,
 /// so that the next page shows the change at once.
 pub async fn act_on_plugin(admin: &Admin, operator: &Person, action: TopicAction, name: &str) -> Result<Done, RequestError> {
-    let plugins = admin.handlers.routing();
+    let routing = admin.handlers.routing();
     let changed = match action {
         TopicAction::Pause => {
-            pauses::pause_plugin(&*admin.store, operator, find_plugin(name, &plugins).map_err(RequestError::BadRequest)?)
-                .await?
+            let plugin = find_plugin(name, &routing).map_err(RequestError::BadRequest)?;
+            pauses::pause_plugin(&*admin.store, operator, plugin).await?
         }
-        TopicAction::Resume => pauses::resume_plugin(&*admin.store, operator, name, &plugins).await?,
+        TopicAction::Resume => pauses::resume_plugin(&*admin.store, operator, name, &routing).await?,
     };
-    if let Ok(current) = admin.store.bounded_stats().await {
+    if let Ok(fresh_stats) = admin.store.bounded_stats().await {
         admin.snapshot.rcu(|last| {
             let mut snapshot = Snapshot { changed_at: Some(Instant::now()), ..Snapshot::clone(last) };
             for stats in &mut snapshot.topics {
-                stats.paused = current.iter().any(|fresh| fresh.paused && fresh.topic == stats.topic);
+                stats.paused = fresh_stats.iter().any(|fresh| fresh.paused && fresh.topic == stats.topic);
             }
             Arc::new(snapshot)
         });
@@ -307,7 +315,7 @@ pub async fn act_on_plugin(admin: &Admin, operator: &Person, action: TopicAction
     Ok(changed.into())
 }
 
-fn check_names(topic: &str, key: &str) -> Result<(), RequestError> {
+fn check_topic_and_key(topic: &str, key: &str) -> Result<(), RequestError> {
     if topic.is_empty() || topic.contains('\0') || key.contains('\0') {
         return Err(RequestError::BadRequest(
             "the topic must not be empty, and neither it nor the key may contain a NUL".into(),

@@ -14,12 +14,12 @@ const NOT_LIVE_PLUGINS_MAX: usize = 1000;
 /// are computed for each scrape, so that a replaced plugin version leaves no stale series behind.
 pub fn render(metrics: &PrometheusHandle, plugins: &[PluginInfo], problems: &[RelayProblem]) -> String {
     metrics.run_upkeep();
-    let (live, others): (Vec<_>, Vec<_>) = plugins.iter().partition(|plugin| plugin.is_live());
-    let current = render_once(|| {
-        live.into_iter().chain(others.into_iter().take(NOT_LIVE_PLUGINS_MAX)).for_each(set_plugin_gauges);
+    let (live, not_live): (Vec<_>, Vec<_>) = plugins.iter().partition(|plugin| plugin.is_live());
+    let gauges = render_once(|| {
+        live.into_iter().chain(not_live.into_iter().take(NOT_LIVE_PLUGINS_MAX)).for_each(set_plugin_gauges);
         problems.iter().for_each(|problem| gauge!("outboxd_problems", "kind" => problem.kind).increment(1));
     });
-    outboxd_base::escape::metrics(&(metrics.render() + &current)).into_owned()
+    outboxd_base::escape::metrics(&(metrics.render() + &gauges)).into_owned()
 }
 
 fn set_plugin_gauges(plugin: &PluginInfo) {
@@ -28,7 +28,9 @@ fn set_plugin_gauges(plugin: &PluginInfo) {
     {
         gauge!("outboxd_plugin_state", "plugin" => plugin.name.clone(), "state" => state).set(u8::from(applies));
     }
-    if let Some(digest) = plugin.digest.clone().filter(|_| plugin.is_live()) {
+    if plugin.is_live()
+        && let Some(digest) = plugin.digest.clone()
+    {
         gauge!("outboxd_plugin_info", "plugin" => plugin.name.clone(), "digest" => digest).set(1);
     }
 }

@@ -59,11 +59,8 @@ async fn metrics(State(fleet): State<FleetAdmin>) -> String {
 
 async fn ready(State(fleet): State<FleetAdmin>) -> (StatusCode, String) {
     let all_have_errors = fleet.outboxes.select(None).outboxes.iter().all(|outbox| outbox.error().is_some());
-    crate::readiness(
-        all_have_errors.then(|| "no outbox works; see the relay's log".into()),
-        &*fleet.handlers,
-        &(fleet.plugins)(),
-    )
+    let problem = all_have_errors.then(|| "no outbox works; see the relay's log".into());
+    crate::readiness(problem, &*fleet.handlers, &(fleet.plugins)())
 }
 
 /// Passes a request to the router that its `outbox=` parameter selects.
@@ -82,6 +79,7 @@ async fn dispatch(State(routes): State<Arc<Routes>>, mut request: Request) -> Re
 impl Routes {
     /// Moves `outbox=` from the URL of a request to its extensions, and returns the routes for it.
     fn choose(&self, request: &mut Request) -> Result<Router, RequestError> {
+        // If this function fails, the error page is rendered with this empty scope.
         request.extensions_mut().insert(OutboxScope::default());
         let mut names = Query::<Fields>::try_from_uri(request.uri())?.get_all("outbox");
         let name = names.pop();
@@ -89,6 +87,7 @@ impl Routes {
             return Err(RequestError::BadRequest("outbox is given twice; give it once".into()));
         }
         *request.uri_mut() = without_outbox(request.uri());
+        // The single-outbox routes can't list outboxes, so they never get this path.
         let lists_outboxes = request.uri().path() == "/api/outboxes";
         let outbox = name.as_deref().and_then(|name| self.fleet.outboxes.get(name));
         let router = match &outbox {
@@ -102,13 +101,13 @@ impl Routes {
                 self.single_outbox.clone().with_state(admin.clone())
             }
             _ => {
+                // This selects all outboxes, those that an entry has discovered, or one to list.
                 let mut selection = self.fleet.outboxes.select(name.as_deref());
                 if let Some(outbox) = &outbox {
                     selection.outboxes = vec![outbox.clone()];
                 }
-                if let Some(name) =
-                    name.as_ref().filter(|_| selection.outboxes.is_empty() && selection.discovery_errors.is_empty())
-                {
+                let matches_nothing = selection.outboxes.is_empty() && selection.discovery_errors.is_empty();
+                if matches_nothing && let Some(name) = &name {
                     return Err(RequestError::NotFound(format!("there is no outbox {name:?}")));
                 }
                 request.extensions_mut().insert(selection);

@@ -93,7 +93,8 @@ impl Admin {
     /// Rejects a request that could change the outbox, if the outbox belongs to another
     /// environment.
     fn check_environment(&self, method: &Method) -> Result<(), RequestError> {
-        match self.recent.stop_reasons.environment.borrow().clone() {
+        let environment_mismatch = self.recent.stop_reasons.environment.borrow().clone();
+        match environment_mismatch {
             Some(why) if !method.is_safe() => Err(StoreError::Unavailable(why).into()),
             _ => Ok(()),
         }
@@ -108,15 +109,13 @@ impl Admin {
     /// Loads a message with its attempts, its related messages and the name of the plugin that
     /// handles its topic on this relay.
     async fn load_message(&self, id: MessageId) -> Result<Option<FullStory>, StoreError> {
-        // Fan-out is a handler in the host. Its route has a name too, but no plugin has that name.
-        let is_plugin = |name: &String| (self.plugins)().iter().any(|plugin| plugin.name == *name);
-        let Some(story) = Story::load(&*self.store, id, |topic| {
-            Some(self.handlers.route(topic)?.plugin.to_string()).filter(is_plugin)
-        })
-        .await?
-        else {
-            return Ok(None);
+        let plugin_of_topic = |topic: &str| -> Option<String> {
+            let name = self.handlers.route(topic)?.plugin.to_string();
+            // Fan-out is a handler in the host. Its route has a name too, which is no plugin's.
+            let is_plugin = (self.plugins)().iter().any(|plugin| plugin.name == name);
+            is_plugin.then_some(name)
         };
+        let Some(story) = Story::load(&*self.store, id, plugin_of_topic).await? else { return Ok(None) };
         FullStory::load(&*self.store, id, story, &self.event_types()).await.map(Some)
     }
 }
@@ -155,9 +154,13 @@ async fn healthy() -> &'static str {
 }
 
 async fn ready(State(admin): State<Admin>) -> (StatusCode, String) {
-    let unavailable =
-        (!admin.snapshot.load().answers()).then(|| "the database does not respond, or is read-only".into());
-    readiness(unavailable.or_else(|| admin.recent.why_stopped()), &*admin.handlers, &(admin.plugins)())
+    let is_database_available = admin.snapshot.load().answers();
+    let problem = if is_database_available {
+        admin.recent.why_stopped()
+    } else {
+        Some("the database does not respond, or is read-only".into())
+    };
+    readiness(problem, &*admin.handlers, &(admin.plugins)())
 }
 
 /// Builds the response of `/readyz`. `problem` is the reason why the relay cannot deliver from its
@@ -165,11 +168,14 @@ async fn ready(State(admin): State<Admin>) -> (StatusCode, String) {
 fn readiness(problem: Option<String>, handlers: &dyn Handlers, plugins: &[PluginInfo]) -> (StatusCode, String) {
     // A plugin can be loaded without being live, for example while a leftover override in
     // `outboxd.toml` blocks it.
-    let has_no_live_plugin = handlers.plugins() == 0 || (!plugins.is_empty() && !plugins.iter().any(PluginInfo::is_live));
-    match problem.or_else(|| has_no_live_plugin.then(|| "no plugin is loaded, so nothing can be claimed".into())) {
-        Some(why) => (StatusCode::SERVICE_UNAVAILABLE, format!("not ready: {why}\n")),
-        None => (StatusCode::OK, "ready\n".into()),
-    }
+    let are_all_blocked = !plugins.is_empty() && !plugins.iter().any(PluginInfo::is_live);
+    let has_no_live_plugin = handlers.plugins() == 0 || are_all_blocked;
+    let why = match problem {
+        Some(why) => why,
+        None if has_no_live_plugin => "no plugin is loaded, so nothing can be claimed".into(),
+        None => return (StatusCode::OK, "ready\n".into()),
+    };
+    (StatusCode::SERVICE_UNAVAILABLE, format!("not ready: {why}\n"))
 }
 
 async fn enforce_environment(

@@ -23,8 +23,9 @@ impl FromStr for Prefix {
 
     fn from_str(text: &str) -> Result<Prefix, String> {
         let path = text.strip_suffix('/').unwrap_or(text);
-        let is_name = |segment: &str| {
-            !segment.trim_matches('.').is_empty()
+        let is_valid_segment = |segment: &str| {
+            let is_empty_or_dots = segment.trim_matches('.').is_empty();
+            !is_empty_or_dots
                 && segment.chars().all(|char| char.is_ascii_alphanumeric() || "-._~".contains(char))
         };
         match path.strip_prefix('/') {
@@ -32,7 +33,7 @@ impl FromStr for Prefix {
             Some(name) if ROUTES.contains(&name) => {
                 Err(format!("{text:?} is one of outboxd's own paths; choose another"))
             }
-            Some(names) if names.split('/').all(is_name) => Ok(Prefix(path.into())),
+            Some(segments) if segments.split('/').all(is_valid_segment) => Ok(Prefix(path.into())),
             _ => {
                 Err(format!("{text:?} is not a path such as \"/outbox\"; use letters, digits and -._~ between slashes"))
             }
@@ -52,18 +53,20 @@ impl Prefix {
     pub fn mount(&self, router: Router) -> Router {
         let prefix = self.0.clone();
         Router::new().fallback(move |mut request: Request| async move {
-            let target = request.uri().path_and_query().map_or("/", |target| target.as_str());
-            let path = match target.strip_prefix(&prefix) {
-                // Relative links only resolve below the prefix if it ends with a slash.
+            let requested = request.uri().path_and_query().map_or("/", |requested| requested.as_str());
+            let path = match requested.strip_prefix(&prefix) {
+                // Relative links only resolve below the prefix if it ends with a slash, so
+                // `/outbox` redirects to `./outbox/`.
                 Some(rest) if rest.is_empty() || rest.starts_with('?') => {
-                    let name = prefix.rsplit('/').next().unwrap_or_default();
-                    return Redirect::permanent(&format!("./{name}/{rest}")).into_response();
+                    let last_segment = prefix.rsplit('/').next().unwrap_or_default();
+                    return Redirect::permanent(&format!("./{last_segment}/{rest}")).into_response();
                 }
                 Some(rest) if rest.starts_with('/') => rest,
-                _ => target,
+                _ => requested,
             };
             // nginx doubles the slash if `proxy_pass` ends with one and `location` does not.
-            if let Ok(uri) = path.strip_prefix('/').filter(|rest| rest.starts_with('/')).unwrap_or(path).parse() {
+            let path = if path.starts_with("//") { &path[1..] } else { path };
+            if let Ok(uri) = path.parse() {
                 *request.uri_mut() = uri;
             }
             Router::clone(&router).call(request).await.into_response()

@@ -64,13 +64,15 @@ pub struct TopicFacts {
 impl TopicFacts {
     pub(crate) fn of(admin: &Admin, topic: &str) -> Self {
         let route = admin.handlers.route(topic);
+        let has_copies = match (CopyTopic::parse(topic), &route) {
+            (Some(copy_topic), Some(route)) => *route.plugin == *copy_topic.plugin(),
+            _ => false,
+        };
         TopicFacts {
             is_parked: route.as_ref().is_some_and(Route::is_parked),
             is_unrouted: route.is_none(),
             has_failed: admin.recent.waits.has_failed(topic),
-            has_copies: CopyTopic::parse(topic)
-                .zip(route)
-                .is_some_and(|(copies, route)| *route.plugin == *copies.plugin()),
+            has_copies,
         }
     }
 }
@@ -85,7 +87,8 @@ pub(crate) fn of_outbox(admin: &Admin) -> Vec<RelayProblem> {
     let snapshot = admin.snapshot.load();
     let mut problems = Vec::new();
     let mut add = |kind, message: &str| problems.push(RelayProblem::new(kind, message));
-    if snapshot.answers() {
+    let is_database_available = snapshot.answers();
+    if is_database_available {
         if let Some(why) = admin.recent.why_stopped() {
             add("stopped", &format!("This relay delivers nothing: {why}."));
         }
@@ -96,19 +99,21 @@ pub(crate) fn of_outbox(admin: &Admin) -> Vec<RelayProblem> {
             }
             Some(_) => {}
         }
-        // Ask the store too, because the snapshot of an idle outbox is not refreshed when its
-        // listener reconnects.
-        if snapshot.listening == Listening::Lost && admin.store.listening() != Listening::Yes
-            || admin.store.listening() == Listening::Lost
-        {
+        // The snapshot of an idle outbox is not refreshed when its listener is lost or reconnects,
+        // so the store's current status overrides it.
+        let has_not_reconnected = snapshot.listening == Listening::Lost && admin.store.listening() != Listening::Yes;
+        if has_not_reconnected || admin.store.listening() == Listening::Lost {
             add(
                 "notifications",
                 "Notifications do not reach this relay. It polls for new messages, which takes a little longer.",
             );
         }
-        if let Some(holder) = snapshot.current_holder().filter(|holder| holder.age_s > Some(OLD_TRANSACTION_S)) {
-            let slower = "The database cannot remove deleted rows and gets slower.";
-            add("snapshot", &format!("{slower} A transaction has been kept open {}", holder.told()));
+        if let Some(oldest_transaction) = snapshot.current_holder()
+            && oldest_transaction.age_s.is_some_and(|age_s| age_s > OLD_TRANSACTION_S)
+        {
+            let consequence = "The database cannot remove deleted rows and gets slower.";
+            let age_and_holder = oldest_transaction.told();
+            add("snapshot", &format!("{consequence} A transaction has been kept open {age_and_holder}"));
         }
         problems.extend(from_reports(&admin.recent.reports));
     } else {
@@ -166,7 +171,9 @@ pub fn of_topics(all: &[TopicStats], facts: impl Fn(&str) -> TopicFacts) -> Vec<
 
 fn of_topic(stats: &TopicStats, facts: TopicFacts) -> Vec<RelayProblem> {
     let page_link = |path: &str, state| link(path, &[("topic", Some(&stats.topic)), ("state", state)]);
-    let subject = match CopyTopic::parse(&stats.topic).filter(|_| facts.has_copies) {
+    // A producer's topic can look like a fan-out topic, so the name alone doesn't decide.
+    let copy_topic = if facts.has_copies { CopyTopic::parse(&stats.topic) } else { None };
+    let subject = match copy_topic {
         Some(CopyTopic::Endpoints { plugin }) => format!("Plugin {plugin}"),
         Some(CopyTopic::Subscriber { name, original }) => format!("Plugin {name} ({original})"),
         None => stats.topic.clone(),
@@ -176,28 +183,32 @@ fn of_topic(stats: &TopicStats, facts: TopicFacts) -> Vec<RelayProblem> {
         let problem = RelayProblem::new(kind, format!("{subject} {what}.")).with_page(page);
         problems.push(RelayProblem { topic: Some(stats.topic.clone()), ..problem });
     };
+    let unfinished = stats.live();
     if stats.paused {
         add("paused", "is paused", "/#plugins".into());
     } else if facts.is_parked {
         add("parked", "is parked because its plugin keeps failing", "/#plugins".into());
-    } else if facts.is_unrouted && stats.live() > 0 {
+    } else if facts.is_unrouted && unfinished > 0 {
         add(
             "unrouted",
-            &format!("has {} and no plugin on this relay", counted(stats.live(), "message")),
+            &format!("has {} and no plugin on this relay", counted(unfinished, "message")),
             "/#plugins".into(),
         );
-    } else if let Some(ms @ LATE_MS..) = stats.oldest_due_ms {
+    } else if let Some(ms) = stats.oldest_due_ms
+        && ms >= LATE_MS
+    {
         add("late", &format!("is {} late", span(ms)), page_link("/messages", Some("pending")));
     }
     if stats.blocked_keys > 0 {
         let what = format!("has {} blocked by a dead letter", counted(stats.blocked_keys, "key"));
         add("blocked-keys", &what, page_link("/keys", Some("blocked")));
     }
+    // `last_error` may come from a dead message. It is from an unfinished one if such a message is
+    // known to have failed, or if the topic has no dead messages.
+    let has_unfinished_failure = stats.last_error.is_some() && (facts.has_failed || stats.dead == 0);
     if stats.dead_letters() > 0 {
         add("dead-letters", &format!("has {}", counted(stats.dead_letters(), "dead letter")), page_link("/failures", None));
-    } else if stats.live() > 0 && stats.last_error.is_some() && (facts.has_failed || stats.dead == 0) {
-        // `last_error` may come from a dead message. It is from a waiting one if the topic has no
-        // dead messages.
+    } else if unfinished > 0 && has_unfinished_failure {
         add("failing", "has failed messages that are waiting for a retry", page_link("/failures", None));
     }
     problems

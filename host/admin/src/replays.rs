@@ -73,6 +73,7 @@ pub struct PreparedReplay {
     /// truncated, because repeating it would send the same first messages again. That doesn't apply
     /// to a replay of missed messages.
     pub is_too_large: bool,
+    /// The time from which relative filters count back.
     at_ms: i64,
 }
 
@@ -81,6 +82,7 @@ impl ReplayRequest {
     pub async fn prepare(self, admin: &Admin) -> Result<PreparedReplay, RequestError> {
         let previewed: Option<Selected> =
             self.selection.as_deref().map(str::parse).transpose().map_err(RequestError::BadRequest)?;
+        // A filter such as `since=2h` must mean the same as in the preview, so it uses that time.
         let (at_ms, missed) = (previewed.as_ref().map_or_else(now_ms, |previewed| previewed.at_ms), self.missed);
         let includes_recipients = self.include_recipients;
         let mut request = self.into_request()?;
@@ -104,12 +106,18 @@ impl ReplayRequest {
 
     fn into_request(self) -> Result<Request, RequestError> {
         let invalid = |why: &str| Err(RequestError::BadRequest(why.into()));
+        // The filters follow the same rules as those of an action, so that type validates them.
         let terms = ActionRequest { topic: self.topic, filters: self.filters, ..ActionRequest::default() }.terms()?;
-        match (self.ids.is_empty(), self.all || !terms.is_empty()) {
-            (true, false) if !self.missed => return invalid("no messages are selected; pass ids, a filter or all"),
-            (false, true) => return invalid("pass either ids or a filter, not both"),
-            _ if self.with_selection && !self.dry_run => return invalid("with_selection requires dry_run"),
-            _ => {}
+        let has_ids = !self.ids.is_empty();
+        let has_filter = self.all || !terms.is_empty();
+        if !has_ids && !has_filter && !self.missed {
+            return invalid("no messages are selected; pass ids, a filter or all");
+        }
+        if has_ids && has_filter {
+            return invalid("pass either ids or a filter, not both");
+        }
+        if self.with_selection && !self.dry_run {
+            return invalid("with_selection requires dry_run");
         }
         Ok(Request {
             ids: self.ids.iter().map(|id| parse_id(id)).collect::<Result<_, _>>()?,
@@ -135,7 +143,8 @@ impl PreparedReplay {
         if self.is_too_large {
             return Err(RequestError::BadRequest(too_large_error()));
         }
-        Ok(self.replay.carry_out(&*admin.store, &self.selection, operator, &|_| {}).await?)
+        let ignore_progress = |_: u64| {};
+        Ok(self.replay.carry_out(&*admin.store, &self.selection, operator, &ignore_progress).await?)
     }
 }
 

@@ -23,13 +23,15 @@ pub struct ScheduleStatus {
 /// schemas have no table for them.
 pub async fn list(admin: &Admin) -> Result<Vec<ScheduleStatus>, StoreError> {
     let mut schedules = admin.handlers.schedules();
+    // On a relay with several outboxes, keep only the schedules that publish to this one.
     schedules.retain(|schedule| admin.outbox.as_deref().is_none_or(|outbox| schedule.names(outbox)));
     if schedules.is_empty() {
         return Ok(Vec::new());
     }
     let stored = admin.store.schedules().await?;
     let status = |Schedule { name, topic, timetable, .. }| {
-        let last_run_ms = stored.get(&name).and_then(|stored| stored.last_tick_ms);
+        let last_run_ms = stored.get(&name).and_then(|row| row.last_tick_ms);
+        // A tick is published only once, so the next one is after both now and the last one.
         let next_run_ms = timetable.next_after(stored.now_ms.max(last_run_ms.unwrap_or(0)));
         let (cron, timezone) = (timetable.expression().into(), timetable.zone().into());
         ScheduleStatus { name, topic, cron, timezone, last_run_ms, next_run_ms }

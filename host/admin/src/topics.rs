@@ -77,7 +77,8 @@ pub fn by_urgency(admin: &Admin, activity: &Activity) -> Vec<Topic> {
     let mut topics = by_name(admin);
     let build_topic = Topic::builder(admin);
     // Add the topics that only have attempts. If delivered messages are deleted at once, a busy
-    // topic may have no row in the outbox.
+    // topic may have no row in the outbox. The empty name is no topic: it sums those that are too
+    // long or too many to count separately.
     for name in activity.topics.keys().filter(|name| !name.is_empty()) {
         if !topics.iter().any(|topic| topic.stats.topic == *name) {
             topics.push(build_topic(TopicStats { topic: name.clone(), ..TopicStats::default() }));
@@ -88,23 +89,29 @@ pub fn by_urgency(admin: &Admin, activity: &Activity) -> Vec<Topic> {
 }
 
 /// Returns the attempts of all relays over time, or only this relay's if the database doesn't
-/// provide them.
+/// provide them. An empty `topics` means all topics.
 pub async fn traffic(admin: &Admin, period: Period, topics: &[String]) -> Traffic {
     let (rollups, covers_all_relays) = load_rollups(admin, period).await;
     Traffic::new(&rollups, period, topics, covers_all_relays)
 }
 
-/// Returns the aggregated counts of attempts, and whether they cover all relays or only this one.
-async fn load_rollups(admin: &Admin, period: Period) -> (Tallies, bool) {
-    let tallying = &admin.recent.tallying;
-    let is_responding = admin.snapshot.load().answers();
-    if is_responding && let Ok(Some(rollups)) = timeout(READ_TIMEOUT, tallying.of_fleet(&*admin.store, period)).await {
-        return (rollups, true);
-    }
-    (tallying.of_this_relay(period), false)
+/// Like [`traffic`] for all topics, but making a message's copies doesn't count as a delivery.
+pub async fn activity_without_fan_out(admin: &Admin, period: Period) -> Activity {
+    traffic(admin, period, &[]).await.without_routing()
 }
 
-/// Groups the failures of the topics, plugins and causes in `filter`.
+/// Returns the aggregated counts of attempts, and whether they cover all relays or only this one.
+async fn load_rollups(admin: &Admin, period: Period) -> (Tallies, bool) {
+    let recorder = &admin.recent.tallying;
+    let is_responding = admin.snapshot.load().answers();
+    if is_responding && let Ok(Some(rollups)) = timeout(READ_TIMEOUT, recorder.of_fleet(&*admin.store, period)).await {
+        return (rollups, true);
+    }
+    (recorder.of_this_relay(period), false)
+}
+
+/// Groups the failures of the topics, plugins and causes in `filter`. It also returns their
+/// attempts over time.
 pub async fn causes(admin: &Admin, period: Period, filter: &Filter) -> Result<(Causes, Activity), StoreError> {
     let (rollups, covers_all_relays) = load_rollups(admin, period).await;
     let activity = causes::activity_of(filter, rollups, period, covers_all_relays);

@@ -50,9 +50,12 @@ impl ExactJson {
     }
 
     fn parse(raw: &RawValue, depth: usize) -> serde_json::Result<ExactJson> {
+        if depth > DEPTH_MAX {
+            return Err(serde_json::Error::custom("it is nested too deeply"));
+        }
         let (text, parse_child) = (raw.get(), |raw| ExactJson::parse(raw, depth + 1));
+        // A `RawValue` is valid JSON, so its first byte tells its type.
         Ok(match text.as_bytes().first() {
-            _ if depth > DEPTH_MAX => return Err(serde_json::Error::custom("it is nested too deeply")),
             Some(b'{') => {
                 let fields: BTreeMap<String, &RawValue> = serde_json::from_str(text)?;
                 let fields = fields.into_iter().map(|(name, raw)| parse_child(raw).map(|value| (name, value)));

@@ -12,9 +12,11 @@ pub fn usable(
     check: impl Fn(SocketAddr) -> Result<(), String>,
 ) -> Result<Vec<SocketAddr>, String> {
     let (v4, v6): (Vec<_>, Vec<_>) = addresses.iter().partition(|address| address.ip().to_canonical().is_ipv4());
-    let Err(refusal) = v4.iter().chain(&v6).try_for_each(|address| check(*address)) else { return Ok(addresses) };
-    let is_granted = |address: &SocketAddr| !is_public(address.ip().to_canonical()) && check(*address).is_ok();
-    [v4, v6].into_iter().find(|family| !family.is_empty() && family.iter().all(is_granted)).ok_or(refusal)
+    let checked = v4.iter().chain(&v6).try_for_each(|address| check(*address));
+    let Err(refusal) = checked else { return Ok(addresses) };
+    // Try the exception. A private address passes `check` only if its network was granted.
+    let is_granted_private = |address: &SocketAddr| !is_public(address.ip().to_canonical()) && check(*address).is_ok();
+    [v4, v6].into_iter().find(|family| !family.is_empty() && family.iter().all(is_granted_private)).ok_or(refusal)
 }
 
 /// Returns the address itself, and each IPv4 address that a gateway could translate it to. SSRF

@@ -97,22 +97,21 @@ impl Timetable {
         let bundled = TimeZoneDatabase::bundled();
         // Accept only the bundled names. The system's `localtime` could be a different zone on each
         // relay.
-        let Some(fallback) = bundled.get(name).ok().filter(|zone| !zone.is_unknown()) else {
-            let names: Vec<String> = bundled.available().map(|name| name.as_str().to_owned()).collect();
-            let lowercase: Vec<String> = names.iter().map(|name| name.to_lowercase()).collect();
-            let near = nearest(name, lowercase.iter().map(String::as_str));
-            let hint = match near.and_then(|near| names.iter().find(|name| name.eq_ignore_ascii_case(near))) {
-                Some(near) if name.contains('/') => format!("did you mean {near:?}?"),
+        let Some(bundled_zone) = bundled.get(name).ok().filter(|zone| !zone.is_unknown()) else {
+            let hint = match similar_zone(name, &bundled) {
+                // Without a slash it is an abbreviation or a city, for which a guess would mislead.
+                Some(similar) if name.contains('/') => format!("did you mean {similar:?}?"),
                 _ => "use an IANA name such as \"Europe/Berlin\"".into(),
             };
             return Err(format!("{:?} is not a known time zone; {hint}", one_line(name, 80)));
         };
-        Ok(Timetable { zone: TimeZone::get(name).unwrap_or(fallback), ..self })
+        Ok(Timetable { zone: TimeZone::get(name).unwrap_or(bundled_zone), ..self })
     }
 
     /// Returns a warning if a step is longer than its field's range, as in `*/90 * * * *`. Such an
     /// expression is still accepted, as it is in a crontab.
     pub fn warning(&self) -> Option<String> {
+        // Each field's unit, its number of values, and the period after which they repeat.
         let units = [
             ("weekday", 7, "week"),
             ("month", 12, "year"),
@@ -122,11 +121,14 @@ impl Timetable {
             ("second", 60, "minute"),
         ];
         // Pair the fields with their units from the end, because the seconds are optional.
-        self.expression.split(' ').rev().zip(units).find_map(|(field, (unit, count, period))| {
-            let step = field.split(',').filter_map(|part| part.split_once('/')?.1.parse::<u32>().ok()).find(|step| *step > count)?;
-            let expression = &self.expression;
-            Some(format!("{expression:?} does not run every {step} {unit}s, because a step starts again each {period}; list the times instead"))
-        })
+        let expression = &self.expression;
+        for (field, (unit, count, period)) in expression.split(' ').rev().zip(units) {
+            let mut steps = field.split(',').filter_map(|part| part.split_once('/')?.1.parse::<u32>().ok());
+            if let Some(step) = steps.find(|step| *step > count) {
+                return Some(format!("{expression:?} does not run every {step} {unit}s, because a step starts again each {period}; list the times instead"));
+            }
+        }
+        None
     }
 
     pub fn expression(&self) -> &str {
@@ -139,22 +141,24 @@ impl Timetable {
 
     /// Returns the first tick after `ms`.
     pub fn next_after(&self, ms: i64) -> Option<i64> {
-        let next = self.cron.find_next_occurrence(&self.whole_second(ms)?, false).ok()?;
+        let start = self.whole_second(ms)?;
+        let include_start = false;
+        let next = self.cron.find_next_occurrence(&start, include_start).ok()?;
         Some(next.timestamp().as_millisecond())
     }
 
     /// Returns the latest tick that is after `after_ms` and not after `now_ms`.
     pub fn latest(&self, after_ms: i64, now_ms: i64) -> Option<i64> {
-        let due_after = |ms| self.next_after(ms).filter(|tick| *tick <= now_ms);
+        let first_due_after = |ms| self.next_after(ms).filter(|tick| *tick <= now_ms);
         // This is a binary search between `latest`, which is a due tick, and `upper_bound`, after
         // which none is due. It only searches forward, so it agrees with `next_after` even when the
         // clocks change.
-        let (mut latest, mut upper_bound) = (due_after(after_ms)?, now_ms);
-        while let Some(later) = due_after(latest) {
-            let middle = later + (upper_bound - later) / 2;
-            match due_after(middle) {
+        let (mut latest, mut upper_bound) = (first_due_after(after_ms)?, now_ms);
+        while let Some(next_tick) = first_due_after(latest) {
+            let middle = next_tick + (upper_bound - next_tick) / 2;
+            match first_due_after(middle) {
                 Some(tick) => latest = tick,
-                None => (latest, upper_bound) = (later, middle),
+                None => (latest, upper_bound) = (next_tick, middle),
             }
         }
         Some(latest)
@@ -166,9 +170,18 @@ impl Timetable {
         at.display_with_offset(self.zone.to_offset(at)).to_string()
     }
 
+    /// Rounds a time down to a whole second, in this zone.
     fn whole_second(&self, ms: i64) -> Option<ZonedDateTime> {
         Some(Timestamp::from_millisecond(ms - ms.rem_euclid(1000)).ok()?.to_zoned_datetime(self.zone.clone()))
     }
+}
+
+/// Finds the name of the zone that is most like `name`, ignoring case.
+fn similar_zone(name: &str, database: &TimeZoneDatabase) -> Option<String> {
+    let zones: Vec<String> = database.available().map(|zone| zone.as_str().to_owned()).collect();
+    let lowercase: Vec<String> = zones.iter().map(|zone| zone.to_lowercase()).collect();
+    let similar = nearest(name, lowercase.iter().map(String::as_str))?;
+    zones.into_iter().find(|zone| zone.eq_ignore_ascii_case(similar))
 }
 
 /// Shown as `0 3 * * * (Europe/Berlin)`. The outbox stores this to detect a change of the schedule.

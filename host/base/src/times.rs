@@ -20,7 +20,11 @@ pub fn parse_moment(text: &str, now_ms: i64) -> Option<i64> {
     if let Ok(ago) = humantime::parse_duration(text) {
         return Some(now_ms.saturating_sub(i64::try_from(ago.as_millis()).unwrap_or(i64::MAX)));
     }
-    parse_date(text).or_else(|| Some(now_ms - (now_ms - parse_time_of_day(text)?).rem_euclid(DAY_MS)))
+    if let Some(date) = parse_date(text) {
+        return Some(date);
+    }
+    let since_last_occurrence_ms = (now_ms - parse_time_of_day(text)?).rem_euclid(DAY_MS);
+    Some(now_ms - since_last_occurrence_ms)
 }
 
 /// Parses the end of a range that starts at `since`.
@@ -30,18 +34,20 @@ pub fn parse_moment(text: &str, now_ms: i64) -> Option<i64> {
 /// yesterday.
 pub fn parse_range_end(text: &str, since: Option<&str>, now_ms: i64) -> Option<i64> {
     let latest = parse_moment(text, now_ms)?;
+    let is_time_of_day = parse_time_of_day(text).is_some();
+    if !is_time_of_day {
+        return Some(latest);
+    }
     let next = latest.saturating_add(DAY_MS);
-    let start = since.and_then(|since| parse_moment(since, now_ms));
-    let use_next = parse_time_of_day(text).is_some()
-        && match start {
-            // The latest occurrence would end the range before it starts. Use the next one if that
-            // is today, or within 12 hours of the start. Otherwise the times are probably swapped,
-            // which must stay an error instead of becoming almost a whole day.
-            Some(start) if start >= latest => next / DAY_MS == now_ms / DAY_MS || next - start <= DAY_MS / 2,
-            // Use the next occurrence if it is within an hour. But if the start is a time of day
-            // too, the two already form a valid range.
-            _ => since.and_then(parse_time_of_day).is_none() && next - now_ms <= HOUR_MS,
-        };
+    let use_next = match since.and_then(|since| parse_moment(since, now_ms)) {
+        // The latest occurrence would end the range before it starts. Use the next one if that
+        // is today, or within 12 hours of the start. Otherwise the times are probably swapped,
+        // which must stay an error instead of becoming almost a whole day.
+        Some(start) if start >= latest => next / DAY_MS == now_ms / DAY_MS || next - start <= DAY_MS / 2,
+        // Use the next occurrence if it is within an hour. But if the start is a time of day
+        // too, the two already form a valid range.
+        _ => since.and_then(parse_time_of_day).is_none() && next - now_ms <= HOUR_MS,
+    };
     Some(if use_next { next } else { latest })
 }
 

@@ -99,11 +99,14 @@ impl Broker {
     pub async fn send_all(&self, messages: &[&Outgoing]) -> Vec<Result<(), SendError>> {
         let started = Instant::now();
         let mut results: Vec<_> = messages.iter().map(|message| self.check_message(message)).collect();
+        // Send only the messages that passed the check, and replace their results with the broker's.
         let (admitted_results, admitted): (Vec<_>, Vec<_>) =
             results.iter_mut().zip(messages.iter().copied()).filter(|(result, _)| result.is_ok()).unzip();
         self.connect();
         let sent = self.link.send_all(&admitted).await;
-        admitted_results.into_iter().zip(sent).for_each(|(result, sent)| *result = sent);
+        for (result, sent) in admitted_results.into_iter().zip(sent) {
+            *result = sent;
+        }
         let took = started.elapsed();
         results.into_iter().map(|sent| self.record_result(sent, took)).collect()
     }
@@ -151,7 +154,11 @@ impl Broker {
     pub fn info(&self) -> BrokerInfo {
         let (state, error) = match self.link.state() {
             State::Connecting => ("connecting", None),
-            State::Up(session) => session.connection.obstacle().map_or(("up", None), |error| ("down", Some(error))),
+            // A broker can be connected and still accept nothing, as during a memory alarm.
+            State::Up(session) => match session.connection.obstacle() {
+                Some(error) => ("down", Some(error)),
+                None => ("up", None),
+            },
             State::Down(error) | State::Rejected(error, _) => ("down", Some(error)),
         };
         BrokerInfo {

@@ -26,13 +26,15 @@ const NUMERIC_PROPERTIES: [(&str, RangeInclusive<i64>); 13] = [
 /// Checks one entry of `properties`, for a broker with this `timeout`.
 pub fn check_kafka_property(name: &str, value: &str, timeout: Duration) -> Result<(), String> {
     if name == ADDRESS_FAMILY {
-        let is_known = matches!(value, "any" | "v4" | "v6");
-        return is_known.then_some(()).ok_or_else(|| format!(r#"{value:?} is not one of "any", "v4", "v6""#));
+        return match value {
+            "any" | "v4" | "v6" => Ok(()),
+            _ => Err(format!(r#"{value:?} is not one of "any", "v4", "v6""#)),
+        };
     }
     let Some((_, range)) = NUMERIC_PROPERTIES.iter().find(|(known, _)| *known == name) else {
         return Err(format!("cannot be set; {}", advice(name)));
     };
-    // librdkafka would read a leading zero as octal.
+    // The number must be written in its plain form: librdkafka would read a leading zero as octal.
     let number = value.parse::<i64>().ok().filter(|number| range.contains(number) && number.to_string() == value);
     let Some(number) = number else {
         return Err(format!("expected a whole number from {} to {}, found {value:?}", range.start(), range.end()));

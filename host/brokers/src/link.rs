@@ -66,14 +66,15 @@ impl Link {
     /// of an attempt.
     pub(crate) async fn send(&self, message: &Outgoing) -> Result<(), SendError> {
         let deadline = Instant::now() + CONNECTION_WAIT_MIN + self.send_timeout();
-        let first = match self.send_once(message).await {
+        let first_error = match self.send_once(message).await {
             Err(failed) if self.may_resend(&failed) => failed.error,
             sent => return sent.map_err(|failed| failed.error),
         };
         match tokio::time::timeout_at(deadline, self.send_once(message)).await {
             Ok(Ok(())) => Ok(()),
-            Ok(Err(SendFailure { error, .. })) => Err(combine_errors(first, error)),
-            Err(_) => Err(SendError::Unknown(first.to_string())),
+            Ok(Err(SendFailure { error, .. })) => Err(combine_errors(first_error, error)),
+            // The deadline interrupted the second send, which may have arrived.
+            Err(_) => Err(SendError::Unknown(first_error.to_string())),
         }
     }
 
@@ -81,7 +82,8 @@ impl Link {
     /// left to the plugin's retry policy, because a mail server doesn't detect duplicates.
     fn may_resend(&self, failed: &SendFailure) -> bool {
         let may_have_arrived = matches!(failed.error, SendError::Unknown(_));
-        failed.connection_was_dead && !(may_have_arrived && self.route.options.protocol == Protocol::Smtp)
+        let may_duplicate_email = may_have_arrived && self.route.options.protocol == Protocol::Smtp;
+        failed.connection_was_dead && !may_duplicate_email
     }
 
     async fn send_once(&self, message: &Outgoing) -> Result<(), SendFailure> {
@@ -98,20 +100,24 @@ impl Link {
     /// once more.
     pub(crate) async fn send_all(&self, messages: &[&Outgoing]) -> Vec<Result<(), SendError>> {
         let deadline = Instant::now() + CONNECTION_WAIT_MIN + self.send_timeout();
-        let first = self.send_all_once(messages).await;
-        let needs_resend = |sent: &Result<(), SendFailure>| sent.as_ref().is_err_and(|failed| self.may_resend(failed));
-        let to_resend: Vec<&Outgoing> =
-            messages.iter().zip(&first).filter(|(_, sent)| needs_resend(sent)).map(|(message, _)| *message).collect();
-        let mut second =
-            tokio::time::timeout_at(deadline, self.send_all_once(&to_resend)).await.unwrap_or_default().into_iter();
-        let result = |sent: Result<(), SendFailure>| match sent {
-            Err(first) if self.may_resend(&first) => match second.next() {
+        let first_results = self.send_all_once(messages).await;
+        let mut to_resend: Vec<&Outgoing> = Vec::new();
+        for (message, sent) in messages.iter().zip(&first_results) {
+            if sent.as_ref().is_err_and(|failed| self.may_resend(failed)) {
+                to_resend.push(*message);
+            }
+        }
+        let resent = tokio::time::timeout_at(deadline, self.send_all_once(&to_resend)).await;
+        // There is one for each resent message, in the same order, or none if the deadline passed.
+        let mut second_results = resent.unwrap_or_default().into_iter();
+        let final_result = |sent: Result<(), SendFailure>| match sent {
+            Err(first) if self.may_resend(&first) => match second_results.next() {
                 Some(sent) => sent.map_err(|failed| combine_errors(first.error, failed.error)),
                 None => Err(SendError::Unknown(first.error.to_string())),
             },
             sent => sent.map_err(|failed| failed.error),
         };
-        first.into_iter().map(result).collect()
+        first_results.into_iter().map(final_result).collect()
     }
 
     async fn send_all_once(&self, messages: &[&Outgoing]) -> Vec<Result<(), SendFailure>> {
@@ -146,7 +152,13 @@ impl Link {
             State::Connecting => {}
         }
         let wait = CONNECTION_WAIT_MIN.max(self.route.options.timeout * 3 / 4);
-        let attempt_finished = async { while changes.changed().await.is_ok() && matches!(self.state(), State::Connecting) {} };
+        let attempt_finished = async {
+            while changes.changed().await.is_ok() {
+                if !matches!(self.state(), State::Connecting) {
+                    break;
+                }
+            }
+        };
         timeout(wait, attempt_finished).await.ok();
         match self.state() {
             State::Up(session) if !session.is_lost() => Ok(session),

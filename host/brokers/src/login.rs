@@ -20,11 +20,13 @@ impl BrokerOptions {
         if self.login.load().files.is_empty() {
             return self.login.load_full();
         }
+        // `rcu` replaces the stored login with the updated copy that the closure returns.
         self.login.rcu(|previous| {
             let mut login = Login::clone(previous);
             for file in &previous.files {
                 self.read_into(&mut login, file);
             }
+            // A secret that has changed must be redacted too.
             redact::configure(login.secrets().map(|secret| secret.expose_secret()));
             login
         });
@@ -35,19 +37,26 @@ impl BrokerOptions {
     /// has no usable value.
     fn read_into(&self, login: &mut Login, file: &LoginFile) -> Option<()> {
         let text = read_regular_file(&file.path)?;
-        let text = Some(text.trim_end_matches(['\r', '\n'])).filter(|text| !text.is_empty())?;
+        let text = text.trim_end_matches(['\r', '\n']);
+        if text.is_empty() {
+            return None;
+        }
         if !file.is_url {
-            *login.secret_mut(file.part)? = Some(text.into());
+            let secret = login.secret_mut(file.part)?;
+            *secret = Some(text.into());
             return Some(());
         }
         // The file holds a whole URL. If that names other servers, its credentials must not be sent
         // to the configured ones.
-        let url = BrokerOptions::from_url(text).ok();
-        let url = url.filter(|url| url.protocol == self.protocol && url.servers == self.servers)?;
-        let mut in_url = Login::clone(&url.login.load());
+        let url = BrokerOptions::from_url(text).ok()?;
+        if url.protocol != self.protocol || url.servers != self.servers {
+            return None;
+        }
+        let mut url_login = Login::clone(&url.login.load());
         match login.secret_mut(file.part) {
-            Some(secret) => *secret = in_url.secret_mut(file.part)?.take(),
-            None => login.user = in_url.user,
+            Some(secret) => *secret = url_login.secret_mut(file.part)?.take(),
+            // The only part that is not a secret is the user's name.
+            None => login.user = url_login.user,
         }
         Some(())
     }
@@ -67,7 +76,7 @@ impl BrokerOptions {
 
 /// Reads only regular files: opening a named pipe again would block until somebody writes to it.
 fn read_regular_file(path: &Path) -> Option<String> {
-    path.is_file().then(|| input::text_file(path, SETTINGS_BYTES_MAX).ok()).flatten()
+    if path.is_file() { input::text_file(path, SETTINGS_BYTES_MAX).ok() } else { None }
 }
 
 impl Login {

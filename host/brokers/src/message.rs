@@ -86,16 +86,13 @@ impl Outgoing {
 
     /// The part of [`Outgoing::check`] that looks at destination, ID and headers.
     pub(crate) fn check_envelope(&self, protocol: Protocol) -> Result<(), SendError> {
-        let refuse = |what: &str, text: &str, rule: &str| {
-            Err(SendError::Refused(format!("{what} {:?} {rule}", safe_text(text, 100))))
-        };
         if self.headers.len() > HEADERS_MAX || self.header_bytes() > HEADER_BYTES_MAX {
             let kib = HEADER_BYTES_MAX >> 10;
             let why = format!("a message has at most {HEADERS_MAX} headers, and {kib} KiB of key and headers");
             return Err(SendError::Refused(why));
         }
-        let headers = self.headers.iter().map(|(name, _)| ("header name", name));
-        for (what, name) in [("destination", &self.destination), ("id", &self.id)].into_iter().chain(headers) {
+        let header_names = self.headers.iter().map(|(name, _)| ("header name", name));
+        for (what, name) in [("destination", &self.destination), ("id", &self.id)].into_iter().chain(header_names) {
             if name.is_empty() || name.len() > NAME_BYTES_MAX || name.contains(char::is_control) {
                 return refuse(what, name, &format!("must have 1 to {NAME_BYTES_MAX} bytes and no control character"));
             }
@@ -107,21 +104,31 @@ impl Outgoing {
             if protocol != Protocol::Kafka {
                 return refuse("option", &name[OPTION_PREFIX.len()..], "is only for Kafka");
             }
+            // Building the record checks its options.
             Record::of(self)?;
         }
-        if protocol == Protocol::Amqp {
-            for (name, value) in &self.headers {
-                if let Some(rule) = AmqpProperty::of_header(name).and_then(|property| property.broken_rule(value)) {
-                    return refuse(&format!("property {}", &name[AMQP_PREFIX.len()..]), value, rule);
-                }
+        match protocol {
+            Protocol::Amqp => self.check_amqp_properties(),
+            Protocol::Nats => self.check_nats_headers(),
+            Protocol::Kafka | Protocol::Redis | Protocol::Smtp => Ok(()),
+        }
+    }
+
+    fn check_amqp_properties(&self) -> Result<(), SendError> {
+        for (name, value) in &self.headers {
+            if let Some(rule) = AmqpProperty::of_header(name).and_then(|property| property.broken_rule(value)) {
+                return refuse(&format!("property {}", &name[AMQP_PREFIX.len()..]), value, rule);
             }
         }
-        if protocol == Protocol::Nats {
-            for (name, value) in self.wire_headers(protocol) {
-                if !name.bytes().all(|byte| byte.is_ascii_graphic() && byte != b':') || value.contains(['\r', '\n']) {
-                    let rule = "needs an ASCII name without space or colon, and a value without a line break, for NATS";
-                    return refuse("header", &name, rule);
-                }
+        Ok(())
+    }
+
+    fn check_nats_headers(&self) -> Result<(), SendError> {
+        for (name, value) in self.wire_headers(Protocol::Nats) {
+            let is_valid_name = name.bytes().all(|byte| byte.is_ascii_graphic() && byte != b':');
+            if !is_valid_name || value.contains(['\r', '\n']) {
+                let rule = "needs an ASCII name without space or colon, and a value without a line break, for NATS";
+                return refuse("header", &name, rule);
             }
         }
         Ok(())
@@ -134,7 +141,7 @@ impl Outgoing {
     /// two, or if it would command the broker. Otherwise a producer's `Nats-Rollup` would purge a
     /// stream, and its `CC` would reach queues beyond the grant.
     pub fn wire_headers(&self, protocol: Protocol) -> impl Iterator<Item = (Cow<'_, str>, &str)> {
-        let (id, key) = match protocol {
+        let (id_name, key_name) = match protocol {
             Protocol::Kafka => (Some("outboxd-id"), None),
             Protocol::Amqp => (None, Some("outboxd-key")),
             Protocol::Nats => (Some(NATS_ID), Some("outboxd-key")),
@@ -143,23 +150,30 @@ impl Outgoing {
             Protocol::Smtp => (None, None),
         };
         let is_reserved = move |name: &str| match protocol {
-            Protocol::Kafka => Some(name) == id,
-            Protocol::Amqp => Some(name) == key || matches!(name, "CC" | "BCC"),
+            Protocol::Kafka => Some(name) == id_name,
+            Protocol::Amqp => Some(name) == key_name || matches!(name, "CC" | "BCC"),
             Protocol::Nats => {
-                Some(name) == key || name.get(..5).is_some_and(|start| start.eq_ignore_ascii_case("nats-"))
+                Some(name) == key_name || name.get(..5).is_some_and(|start| start.eq_ignore_ascii_case("nats-"))
             }
-            Protocol::Redis => matches!(name, "id" | "payload") || (Some(name) == key && self.key.is_some()),
+            Protocol::Redis if Some(name) == key_name => self.key.is_some(),
+            Protocol::Redis => matches!(name, "id" | "payload"),
             Protocol::Smtp => false,
         };
-        let headers = self.headers.iter().filter(|(name, _)| !name.starts_with(OPTION_PREFIX));
-        let headers = headers.map(move |(name, value)| {
+        // The options of a Kafka record only travel as headers, and are not sent.
+        let own_headers = self.headers.iter().filter(|(name, _)| !name.starts_with(OPTION_PREFIX));
+        let own_headers = own_headers.map(move |(name, value)| {
             let name = if is_reserved(name) { Cow::from(format!("header-{name}")) } else { Cow::from(name) };
             (name, value.as_str())
         });
-        let (id, key) =
-            (id.map(|name| (Cow::from(name), self.id.as_str())), key.map(Cow::from).zip(self.key.as_deref()));
-        id.into_iter().chain(headers).chain(key)
+        let id_header = id_name.map(|name| (Cow::from(name), self.id.as_str()));
+        let key_header = key_name.map(Cow::from).zip(self.key.as_deref());
+        id_header.into_iter().chain(own_headers).chain(key_header)
     }
+}
+
+/// Fails with an error such as `destination "a b" is not a valid Kafka topic`.
+fn refuse(what: &str, text: &str, rule: &str) -> Result<(), SendError> {
+    Err(SendError::Refused(format!("{what} {:?} {rule}", safe_text(text, 100))))
 }
 
 /// A message property of RabbitMQ. The plugin contract has no field for it, so it travels as the header `amqp:NAME`.
@@ -202,8 +216,8 @@ fn broken_destination_rule(protocol: Protocol, destination: &str) -> Option<&'st
     match protocol {
         Protocol::Kafka => {
             let is_plain = destination.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._".contains(&byte));
-            (!is_plain || destination.len() > KAFKA_TOPIC_BYTES_MAX || matches!(destination, "." | ".."))
-                .then_some("is not a valid Kafka topic; use at most 249 letters, digits, dots, hyphens and underscores")
+            let is_invalid = !is_plain || destination.len() > KAFKA_TOPIC_BYTES_MAX || matches!(destination, "." | "..");
+            is_invalid.then_some("is not a valid Kafka topic; use at most 249 letters, digits, dots, hyphens and underscores")
         }
         // NATS would execute a message to a subject such as `$JS.API.STREAM.DELETE.NAME` as a
         // command.

@@ -55,7 +55,9 @@ impl LoginRejections {
             _ if route.options.credential.as_ref().is_some_and(|source| source.is_rejected()) => NO_TOKEN_DELAY_MAX,
             _ => return None,
         };
-        if self.secrets.replace(secrets) != Some(secrets) {
+        // New secrets start again with the shortest delay.
+        if self.secrets != Some(secrets) {
+            self.secrets = Some(secrets);
             self.backoff = LoginBackoff::default();
         }
         Some(self.backoff.record_with_max(delay_max, Instant::now()))

@@ -46,22 +46,28 @@ struct RejectedLogin {
 
 impl RejectedLogin {
     /// Whether it is too early to log in with `secrets`. Rejected secrets are tried again only
-    /// after their delay, and only if the connection has been used since.
+    /// after their delay, and only if the connection has been used since, so that an idle relay
+    /// doesn't get the account locked.
     fn blocks_login(&self, secrets: SecretsVersion, old: &Session) -> bool {
-        self.secrets == secrets && (Instant::now() < self.until || self.send_count == old.send_count())
+        if self.secrets != secrets {
+            return false;
+        }
+        let is_in_backoff = Instant::now() < self.until;
+        let is_unused_since = self.send_count == old.send_count();
+        is_in_backoff || is_unused_since
     }
 }
 
 /// Waits until `old` has been replaced in the link, and returns its successor.
 pub(crate) async fn renew(link: &Link, old: &Session, name: &str) -> Arc<Session> {
     let mut outage = Outage::new(format!("renewing the connection to broker {name:?}"));
-    let mut histories: Vec<DnsHistory> = look_up(&link.route).await.into_iter().map(DnsHistory::new).collect();
-    let (mut rejections, mut rejected) = (LoginRejections::default(), None::<RejectedLogin>);
+    let mut dns_histories: Vec<DnsHistory> = look_up(&link.route).await.into_iter().map(DnsHistory::new).collect();
+    let (mut rejections, mut last_rejected) = (LoginRejections::default(), None::<RejectedLogin>);
     loop {
         sleep(INTERVAL).await;
         let reason = if link.route.options.fingerprint() != old.credentials {
             Reason::Credentials
-        } else if any_has_moved(&mut histories, &look_up(&link.route).await) {
+        } else if any_has_moved(&mut dns_histories, &look_up(&link.route).await) {
             Reason::Address
         } else if old.opened.elapsed() >= BROKER_AGE_MAX {
             Reason::Age
@@ -69,15 +75,16 @@ pub(crate) async fn renew(link: &Link, old: &Session, name: &str) -> Arc<Session
             continue;
         };
         let (secrets, send_count) = (SecretsVersion::of(&link.route), old.send_count());
-        if !may_replace(old, reason) || rejected.as_ref().is_some_and(|rejected| rejected.blocks_login(secrets, old)) {
+        if !may_replace(old, reason) || last_rejected.as_ref().is_some_and(|login| login.blocks_login(secrets, old)) {
             continue;
         }
         let new = match catch_panic(Session::open(link.route.clone())).await {
             Ok(new) => new,
             Err(error) => {
                 outage.note(&error);
-                let until = rejections.record(&link.route, secrets, &error);
-                rejected = until.map(|until| RejectedLogin { secrets, until, send_count });
+                // This is `None` unless the login was rejected or deferred, or the credential got no token.
+                let next_login_at = rejections.record(&link.route, secrets, &error);
+                last_rejected = next_login_at.map(|until| RejectedLogin { secrets, until, send_count });
                 continue;
             }
         };
@@ -95,34 +102,40 @@ fn may_replace(old: &Session, reason: Reason) -> bool {
     match reason {
         Reason::Credentials => true,
         Reason::Address => !old.must_fence_late_write(),
-        // A new connection to the same server would hide the obstacle until the next message runs into it.
+        // An obstacle, such as RabbitMQ's memory alarm, is known only to this connection. A new one
+        // to the same server would hide it until the next message runs into it.
         Reason::Age => !old.must_fence_late_write() && old.connection.obstacle().is_none(),
     }
 }
 
 /// Makes `new` the link's session. Returns false if that isn't safe yet.
 async fn hand_over(link: &Link, old: &Session, new: &Arc<Session>, reason: Reason) -> bool {
-    // A send that is in flight now could time out later, and would then be retried on the new connection.
+    // On Kafka, a send that is in flight could still time out and become a late write. So wait
+    // until none is in flight. New sends are blocked meanwhile, which is why the wait is short.
     let must_drain = old.connection.fences_late_writes();
-    // New sends wait meanwhile, so the renewal is postponed if this takes too long.
     let drain_limit = link.route.options.timeout / 2;
-    let drained = if must_drain { timeout(drain_limit, link.in_flight.write()).await.ok() } else { None };
-    let is_safe = (!must_drain || drained.is_some() || reason == Reason::Credentials) && may_replace(old, reason);
-    if is_safe {
-        link.state.send_replace(State::Up(new.clone()));
+    let drained_guard = if must_drain { timeout(drain_limit, link.in_flight.write()).await.ok() } else { None };
+    let has_failed_to_drain = must_drain && drained_guard.is_none();
+    if has_failed_to_drain && reason != Reason::Credentials {
+        return false;
     }
-    is_safe
+    // Check again, because a send may have timed out since `renew` checked.
+    if !may_replace(old, reason) {
+        return false;
+    }
+    link.state.send_replace(State::Up(new.clone()));
+    true
 }
 
 async fn look_up(route: &Route) -> Addresses {
     let found = join_all(route.options.servers.iter().map(|server| route.limited(route.addresses(server)))).await;
-    found.into_iter().map(|addresses| addresses.into_iter().flatten().collect()).collect()
+    found.into_iter().map(|lookup| lookup.unwrap_or_default().into_iter().collect()).collect()
 }
 
 /// Records the latest lookups, and returns whether any server has moved.
-fn any_has_moved(histories: &mut [DnsHistory], found: &Addresses) -> bool {
-    histories.iter_mut().zip(found).for_each(|(history, found)| history.record(found));
-    histories.iter().any(|history| history.has_moved)
+fn any_has_moved(dns_histories: &mut [DnsHistory], found: &Addresses) -> bool {
+    dns_histories.iter_mut().zip(found).for_each(|(history, found)| history.record(found));
+    dns_histories.iter().any(|history| history.has_moved)
 }
 
 /// Tracks the lookups of one server's name, to detect that it has moved.
@@ -141,13 +154,17 @@ impl DnsHistory {
 
     /// An address counts as gone after two lookups in a row, since some name servers return a changing subset.
     fn record(&mut self, found: &BTreeSet<SocketAddr>) {
+        let has_lookup_failed = found.is_empty();
+        if has_lookup_failed {
+            return;
+        }
         if self.first.is_empty() {
             self.first.clone_from(found);
-        } else if !found.is_empty() {
-            let missing = &self.first - found;
-            self.has_moved = !missing.is_disjoint(&self.missing);
-            self.missing = missing;
+            return;
         }
+        let missing_now = &self.first - found;
+        self.has_moved = missing_now.iter().any(|address| self.missing.contains(address));
+        self.missing = missing_now;
     }
 }
 

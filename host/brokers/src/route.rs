@@ -67,6 +67,8 @@ impl Route {
     where
         F: Future<Output = Result<T, SendError>>,
     {
+        // There are two races: one among the servers, and for each server one among its addresses.
+        // A race that fails returns the errors of all its attempts.
         let open = &open;
         let try_server = |server: Server| async move {
             let addresses = self.limited(self.addresses(&server)).await.map_err(|error| vec![error.at(&server)])?;
@@ -83,11 +85,11 @@ impl Route {
             Err(errors) => errors,
         };
         errors.dedup();
+        if let Some(denial) = errors.iter().find(|error| matches!(error, SendError::Denied(_))) {
+            return Err(denial.clone());
+        }
         let all = errors.iter().map(SendError::to_string).collect::<Vec<_>>().join("; ");
-        Err(errors
-            .into_iter()
-            .find(|error| matches!(error, SendError::Denied(_)))
-            .unwrap_or(SendError::Unavailable(reword_certificate_errors(&all))))
+        Err(SendError::Unavailable(reword_certificate_errors(&all)))
     }
 
     /// A current token of the broker's credential, if it has one.
@@ -98,7 +100,10 @@ impl Route {
 
     /// If `error` is a rejected login, tells the credential to replace `token`.
     pub(crate) fn report_rejected_token(&self, error: &SendError, token: Option<&SecretString>) {
-        if let (true, Some(source), Some(token)) = (error.is_rejected_login(), &self.options.credential, token) {
+        if error.is_rejected_login()
+            && let Some(source) = &self.options.credential
+            && let Some(token) = token
+        {
             source.reject(token);
         }
     }
@@ -121,11 +126,15 @@ async fn with_timeout<T>(limit: Duration, response: impl Future<Output = Result<
 async fn race_staggered<T>(attempts: Vec<impl Future<Output = Result<T, Vec<SendError>>>>) -> Result<T, Vec<SendError>> {
     let (mut waiting, mut running, mut errors) = (attempts.into_iter(), FuturesUnordered::new(), vec![]);
     loop {
-        running.extend(waiting.next());
+        if let Some(attempt) = waiting.next() {
+            running.push(attempt);
+        }
         match timeout(HEAD_START, running.next()).await {
             Ok(Some(Ok(opened))) => return Ok(opened),
             Ok(Some(Err(failed))) => errors.extend(failed),
+            // Every attempt has failed.
             Ok(None) => return Err(errors),
+            // The head start is over.
             Err(_) => {}
         }
     }

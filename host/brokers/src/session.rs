@@ -72,9 +72,13 @@ impl Session {
         let (started, confirmed_before, guard) = (Instant::now(), self.confirmed.load(Ordering::Relaxed), UnconfirmedGuard(self));
         let sent = match timeout(limit, self.connection.send(message)).await {
             Ok(sent) => sent,
-            Err(_) => Err(self.handle_timeout(limit, self.confirmed.load(Ordering::Relaxed) == confirmed_before)),
+            Err(_) => {
+                let is_silent = self.confirmed.load(Ordering::Relaxed) == confirmed_before;
+                Err(self.handle_timeout(limit, is_silent))
+            }
         };
-        if !matches!(sent, Err(SendError::Unknown(_))) {
+        let is_unconfirmed = matches!(sent, Err(SendError::Unknown(_)));
+        if !is_unconfirmed {
             std::mem::forget(guard);
         }
         self.record_result(sent, started)
@@ -89,7 +93,8 @@ impl Session {
             && !batch.iter().any(|pending| pending.result == Some(Ok(())));
         let timeout_error = || Err(self.handle_timeout(limit, is_silent));
         let sent: Vec<_> = batch.into_iter().map(|pending| pending.result.unwrap_or_else(timeout_error)).collect();
-        if !sent.iter().any(|result| matches!(result, Err(SendError::Unknown(_)))) {
+        let any_is_unconfirmed = sent.iter().any(|result| matches!(result, Err(SendError::Unknown(_))));
+        if !any_is_unconfirmed {
             std::mem::forget(guard);
         }
         sent.into_iter().map(|result| self.record_result(result, started)).collect()
@@ -108,8 +113,8 @@ impl Session {
     }
 
     /// Returns the error for a send that timed out. `is_silent` means that no other send was
-    /// confirmed meanwhile. The session is then abandoned, unless the broker has given a reason or
-    /// the client reconnects by itself.
+    /// confirmed meanwhile. The session is then abandoned, unless the broker has reported an
+    /// obstacle that explains the silence, or the client reconnects by itself.
     fn handle_timeout(&self, limit: Duration, is_silent: bool) -> SendError {
         let why = format!("no confirmation in {}", humantime::format_duration(limit));
         if let Some(obstacle) = self.connection.obstacle() {

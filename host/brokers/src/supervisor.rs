@@ -47,13 +47,15 @@ pub(crate) async fn supervise(link: Arc<Link>, name: String) {
                 health.report_up();
                 rejections = LoginRejections::default();
                 link.state.send_replace(State::Up(session.clone()));
+                // Monitor the session until it ends. A renewal replaces it without an outage.
                 let ended = loop {
                     session = tokio::select! {
                         ended = monitor(&link, &session, &mut health) => break ended,
                         next = renew(&link, &session, &name) => next,
                     };
                 };
-                resumable = matches!(ended, Err(SendError::Unavailable(_))).then_some(session);
+                let was_interrupted = matches!(ended, Err(SendError::Unavailable(_)));
+                resumable = was_interrupted.then_some(session);
                 if let Err(error) = ended {
                     health.report_down(&error);
                 }
@@ -62,9 +64,11 @@ pub(crate) async fn supervise(link: Arc<Link>, name: String) {
             Err(error) => {
                 let delay = health.report_down(&error);
                 // A client that was denied must not keep connecting by itself.
-                resumable = resumable.filter(|_| !matches!(error, SendError::Denied(_)));
-                if let Some(until) = rejections.record(&link.route, secrets, &error) {
-                    wait_after_rejection(&link, error, secrets, until).await;
+                if matches!(error, SendError::Denied(_)) {
+                    resumable = None;
+                }
+                if let Some(next_login_at) = rejections.record(&link.route, secrets, &error) {
+                    wait_after_rejection(&link, error, secrets, next_login_at).await;
                 } else {
                     link.state.send_replace(State::Down(error));
                     wait_or_wake(&link, delay, delay * IDLE_FACTOR).await;
@@ -93,6 +97,8 @@ async fn monitor(link: &Link, session: &Session, health: &mut Health) -> Result<
             let connection = session.connection.clone();
             link.route.limited(catch_panic(async move { connection.check().await })).await?;
             interval = match session.connection.obstacle() {
+                // The connection works, but the broker accepts no messages. Keep the connection, and
+                // check again after the outage's backoff delay.
                 Some(obstacle) => health.report_down(&obstacle).max(CHECK_INTERVAL_MIN),
                 None if session.should_be_replaced() => return Ok(()),
                 None => {
@@ -102,6 +108,7 @@ async fn monitor(link: &Link, session: &Session, health: &mut Health) -> Result<
             };
         }
     };
+    // A send abandons a connection that has fallen silent. That alone is not reported as an outage.
     session.abandoned.run_until_cancelled(checks).await.unwrap_or(Ok(()))
 }
 

@@ -14,7 +14,7 @@ const MARK: &str = "(throttled) ";
 impl SendError {
     /// Marks the error if `is_throttled`.
     pub(crate) fn throttled_if(mut self, is_throttled: bool) -> SendError {
-        if let (true, SendError::Unavailable(why) | SendError::Unknown(why)) = (is_throttled, &mut self) {
+        if is_throttled && let SendError::Unavailable(why) | SendError::Unknown(why) = &mut self {
             why.insert_str(0, MARK);
         }
         self
@@ -36,8 +36,12 @@ impl Outgoing {
     /// or the first recipient of an email, because a mail server may defer only some recipients.
     #[doc(hidden)]
     pub fn paced_as(&self, protocol: Protocol) -> Cow<'_, str> {
-        let mail = (protocol == Protocol::Smtp).then(|| Mail::of(self).ok()).flatten();
-        let recipient = mail.and_then(|mail| Some(mail.recipients.first()?.to_string()));
-        recipient.map_or(Cow::Borrowed(&self.destination), Cow::Owned)
+        if protocol == Protocol::Smtp
+            && let Ok(mail) = Mail::of(self)
+            && let Some(recipient) = mail.recipients.first()
+        {
+            return Cow::Owned(recipient.to_string());
+        }
+        Cow::Borrowed(&self.destination)
     }
 }

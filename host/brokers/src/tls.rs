@@ -40,6 +40,7 @@ impl TlsFiles {
             None => rustls_native_certs::load_native_certs().certs,
         };
         let mut roots = RootCertStore::empty();
+        // Add each authority to `roots`. One that rustls rejects is left out of the PEM form too.
         authorities.retain(|authority| roots.add(authority.clone()).is_ok());
         if roots.is_empty() {
             return Err("found no certificate authority; install ca-certificates, or name a PEM file in ca".into());
@@ -90,6 +91,7 @@ fn read_certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, String
 }
 
 fn to_pem(certificates: &[CertificateDer<'_>]) -> String {
+    // A line of PEM has 64 characters, which encode 48 bytes.
     const LINE_BYTES: usize = 48;
     let block = |certificate: &CertificateDer<'_>| {
         let lines: Vec<String> = certificate.chunks(LINE_BYTES).map(|line| STANDARD.encode(line)).collect();

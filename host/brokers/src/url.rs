@@ -27,7 +27,7 @@ impl BrokerOptions {
     /// Reads a URL. Everything that it does not name has its default.
     pub fn from_url(url: &str) -> Result<BrokerOptions, String> {
         let (scheme, rest) = url.split_once("://").unwrap_or_default();
-        let Some((_, protocol, tls, port)) = SCHEMES.into_iter().find(|(known, ..)| *known == scheme) else {
+        let Some((_, protocol, is_tls_scheme, port)) = SCHEMES.into_iter().find(|(known, ..)| *known == scheme) else {
             return Err(format!("must begin with one of {}://", SCHEMES.map(|(scheme, ..)| scheme).join("://, ")));
         };
         let rest = &*merge_url_list(scheme, rest)?;
@@ -42,9 +42,9 @@ impl BrokerOptions {
         let servers: Option<_> = servers.split(',').map(|text| parse_server(text.trim(), port)).collect();
         let servers = servers.ok_or_else(|| format!("must name its servers as in {scheme}://a:{port},b:{port}"))?;
         let mut options = BrokerOptions::new(protocol, servers, login);
-        // `smtp://` requires STARTTLS.
-        options.tls = (tls || protocol == Protocol::Smtp).then(TlsFiles::default);
-        options.smtp.tls_first = tls && protocol == Protocol::Smtp;
+        // `smtp://` uses TLS too, but starts it later, with STARTTLS.
+        options.tls = (is_tls_scheme || protocol == Protocol::Smtp).then(TlsFiles::default);
+        options.smtp.tls_first = is_tls_scheme && protocol == Protocol::Smtp;
         match protocol {
             _ if path.is_empty() => {}
             Protocol::Amqp if percent_decode(path)?.len() > 255 => {
@@ -65,10 +65,11 @@ impl BrokerOptions {
     /// The URL without its login.
     pub fn url(&self) -> String {
         let is_tls = if self.protocol == Protocol::Smtp { self.smtp.tls_first } else { self.tls.is_some() };
-        // Choose the protocol's TLS scheme if TLS is on and there is one, and otherwise its plain
-        // scheme.
-        let fits = |(_, protocol, tls, _): &(_, _, bool, _)| self.protocol == *protocol && *tls <= is_tls;
-        let (scheme, ..) = SCHEMES.into_iter().rfind(fits).expect("each protocol has a scheme without TLS");
+        let find_scheme = |wants_tls: bool| {
+            SCHEMES.into_iter().find(|&(_, protocol, tls, _)| protocol == self.protocol && tls == wants_tls)
+        };
+        // Kafka has no TLS scheme, so it falls back to its plain one.
+        let (scheme, ..) = find_scheme(is_tls).or_else(|| find_scheme(false)).expect("each protocol has a scheme without TLS");
         let path = match self.protocol {
             Protocol::Amqp if self.vhost != "/" => format!("/{}", utf8_percent_encode(&self.vhost, ESCAPED_IN_VHOST)),
             Protocol::Redis if self.redis.database != 0 => format!("/{}", self.redis.database),
@@ -86,19 +87,24 @@ fn merge_url_list(scheme: &str, rest: &str) -> Result<String, String> {
         (format!(",{scheme}://"), rest.replace(&format!(", {scheme}://"), &format!(",{scheme}://")));
     let mut urls = rest.split(&separator);
     let first = urls.next().unwrap_or_default();
-    let login = first.rsplit_once('@').map(|(login, _)| login);
-    urls.try_fold(first.to_owned(), |all, url| match url.rsplit_once('@') {
-        Some((other, _)) if Some(other) != login => {
-            Err("has different logins; use the same one for all servers".into())
-        }
-        found => Ok(format!("{all},{}", found.map_or(url, |(_, server)| server))),
-    })
+    let first_login = first.rsplit_once('@').map(|(login, _)| login);
+    let mut merged = first.to_owned();
+    for url in urls {
+        let server = match url.rsplit_once('@') {
+            Some((login, server)) if Some(login) == first_login => server,
+            Some(_) => return Err("has different logins; use the same one for all servers".into()),
+            None => url,
+        };
+        merged.push(',');
+        merged.push_str(server);
+    }
+    Ok(merged)
 }
 
 fn parse_login(text: &str, protocol: Protocol) -> Result<Login, String> {
-    let part = |text: &str| (!text.is_empty()).then(|| percent_decode(text)).transpose();
+    let decode = |part: &str| if part.is_empty() { Ok(None) } else { percent_decode(part).map(Some) };
     let (user, password) = text.split_once(':').unwrap_or((text, ""));
-    Ok(match (protocol, part(user)?, part(password)?) {
+    Ok(match (protocol, decode(user)?, decode(password)?) {
         // The tools of NATS and Redis read a login without a colon as the secret. Taking it for a
         // user's name would expose it, because names are not redacted.
         (Protocol::Nats, token, None) => Login { token: token.map(Into::into), ..Login::default() },
@@ -108,9 +114,10 @@ fn parse_login(text: &str, protocol: Protocol) -> Result<Login, String> {
 }
 
 fn parse_server(text: &str, usual_port: u16) -> Option<Server> {
-    let (host, port) = match text.rsplit_once(':').filter(|_| !text.ends_with(']')) {
-        Some((host, port)) => (host, port.parse().ok().filter(|port| *port != 0)?),
-        None => (text, usual_port),
+    // In `[::1]`, the last colon is part of the address and does not start a port.
+    let (host, port) = match text.rsplit_once(':') {
+        Some((host, port)) if !text.ends_with(']') => (host, port.parse().ok().filter(|port| *port != 0)?),
+        _ => (text, usual_port),
     };
     if let Some(address) = host.strip_prefix('[') {
         return Some(Server { host: address.strip_suffix(']')?.parse::<Ipv6Addr>().ok()?.to_string(), port });
@@ -124,8 +131,10 @@ fn percent_decode(text: &str) -> Result<String, String> {
     // The decoder would pass a stray % through.
     let is_escape =
         |rest: &str| rest.get(..2).is_some_and(|digits| digits.bytes().all(|byte| byte.is_ascii_hexdigit()));
-    let decoded = percent_decode_str(text).decode_utf8().ok().filter(|_| text.split('%').skip(1).all(is_escape));
-    decoded.map(String::from).ok_or_else(|| BAD_ESCAPE.into())
+    if !text.split('%').skip(1).all(is_escape) {
+        return Err(BAD_ESCAPE.into());
+    }
+    percent_decode_str(text).decode_utf8().map(String::from).map_err(|_| BAD_ESCAPE.into())
 }
 
 #[cfg(test)]

@@ -27,10 +27,11 @@ pub(crate) async fn insert(
 ) -> Result<HashMap<Uuid, Published>, PublishError> {
     let messages = Value::from_iter(rows.iter().map(as_json)).to_string();
     let select =
-        format!("select id from {}($1::text::json) as id {IN_TRANSACTION}", outbox.in_postgres("publish_citus"));
+        format!("select id from {}($1::text::json) as id {IN_TRANSACTION}", outbox.postgres_name("publish_citus"));
     mark_transaction(&mut *connection).await?;
     let query = sqlx::query_scalar(AssertSqlSafe(select)).bind(messages).persistent(outbox.prepared);
     let ids: Vec<String> = query.fetch_all(connection).await?;
+    // `IN_TRANSACTION` leaves no rows if the transaction has ended.
     if ids.len() != rows.len() {
         return Err(PublishError::outside_transaction());
     }

@@ -43,7 +43,7 @@ pub trait ChecksFeatures: Database {
 
 impl ChecksFeatures for Postgres {
     async fn has_features(transaction: &mut Transaction<'_, Self>, outbox: &Outbox) -> sqlx::Result<bool> {
-        let select = format!("select {}('publishing binary payloads')", outbox.in_postgres("require_features"));
+        let select = format!("select {}('publishing binary payloads')", outbox.postgres_name("require_features"));
         match sqlx::raw_sql(AssertSqlSafe(select)).execute(&mut **transaction).await {
             Err(sqlx::Error::Database(error))
                 if error.code().is_some_and(|code| NOT_ENABLED_CODES.contains(&&*code)) =>
@@ -59,7 +59,7 @@ impl ChecksFeatures for MySql {
     async fn has_features(transaction: &mut Transaction<'_, Self>, outbox: &Outbox) -> sqlx::Result<bool> {
         let select = format!(
             "select 1 from {} where version > 0 having coalesce(max(works_with), 6) >= 6",
-            outbox.in_mysql("versions")
+            outbox.mysql_name("versions")
         );
         Ok(!sqlx::query(AssertSqlSafe(select)).fetch_all(&mut **transaction).await?.is_empty())
     }
@@ -70,7 +70,7 @@ impl ChecksFeatures for Sqlite {
     /// its insert would fail at once instead of waiting for another writer.
     async fn has_features(transaction: &mut Transaction<'_, Self>, outbox: &Outbox) -> sqlx::Result<bool> {
         let update =
-            format!("update {} set works_with = works_with returning works_with", outbox.in_sqlite("versions"));
+            format!("update {} set works_with = works_with returning works_with", outbox.sqlite_name("versions"));
         let rows: Vec<i64> = sqlx::query_scalar(AssertSqlSafe(update)).fetch_all(&mut **transaction).await?;
         Ok(rows.into_iter().max().is_none_or(|works_with| works_with >= 6))
     }

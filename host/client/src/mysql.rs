@@ -37,14 +37,15 @@ impl Inserts for MySql {
                 "the {field} has {bytes} bytes; MySQL and MariaDB take at most {NAME_BYTES_MAX}"
             )));
         }
-        let Some(bytes) = messages.iter().map(wire_size).max().filter(|bytes| *bytes > INSERT_BYTES_MAX) else {
+        let largest_bytes = messages.iter().map(wire_size).max().unwrap_or(0);
+        if largest_bytes <= INSERT_BYTES_MAX {
             return Ok(());
-        };
+        }
         // The server ends the connection if a packet is too large.
         let allowed: u64 = sqlx::query_scalar("select @@max_allowed_packet").fetch_one(&mut **transaction).await?;
-        if bytes as u64 > allowed {
+        if largest_bytes as u64 > allowed {
             return Err(PublishError::Invalid(format!(
-                "the message takes {bytes} bytes to send, more than the server's max_allowed_packet of {allowed}; raise that"
+                "the message takes {largest_bytes} bytes to send, more than the server's max_allowed_packet of {allowed}; raise that"
             )));
         }
         Ok(())
@@ -59,10 +60,12 @@ impl Inserts for MySql {
         let callers_insert_id = require_transaction(transaction).await?;
         let published = insert_unless_duplicate(transaction, outbox, rows).await;
         // Each insert generated a `seq`, which changed `LAST_INSERT_ID()`. Restore the caller's
-        // value.
+        // value, even if an insert has failed.
         let restore = AssertSqlSafe(format!("do last_insert_id({callers_insert_id})"));
         let restored = sqlx::raw_sql(restore).execute(&mut **transaction).await;
-        Ok(published.and_then(|published| restored.map(|_| published))?)
+        let published = published?;
+        restored?;
+        Ok(published)
     }
 
     async fn duplicate_of(
@@ -77,6 +80,9 @@ impl Inserts for MySql {
 }
 
 /// Fails if no transaction is open. Returns the session's `LAST_INSERT_ID()`.
+///
+/// `begin.sql` sets a savepoint and releases it. Outside a transaction, the savepoint is already
+/// gone by then.
 pub(crate) async fn require_transaction(connection: &mut MySqlConnection) -> Result<u64, PublishError> {
     match sqlx::raw_sql(include_str!("sql/mysql/begin.sql")).fetch_all(connection).await {
         Ok(rows) => Ok(rows.last().ok_or(sqlx::Error::RowNotFound)?.try_get(0)?),
@@ -101,14 +107,16 @@ async fn insert_unless_duplicate(
     while let Some(Row { id, message }) = rows.first() {
         let (batch, remaining) = rows.split_at(next_batch_size(rows));
         rows = remaining;
+        // A message with a dedup key is alone in its batch, so only the first one is looked up.
         if let Some(dedup_key) = &message.dedup_key
-            && let Some(first) = find_holder(connection, outbox, &message.topic, dedup_key).await?
+            && let Some(holder_id) = find_holder(connection, outbox, &message.topic, dedup_key).await?
         {
-            published.insert(*id, Published { id: first, insertion: Insertion::Duplicate });
+            published.insert(*id, Published { id: holder_id, insertion: Insertion::Duplicate });
             continue;
         }
         match insert_batch(connection, outbox, batch).await {
             Ok(()) => published.extend(batch.iter().map(|row| inserted(row.id))),
+            // Another transaction has taken the dedup key. The caller looks up its holder.
             Err(sqlx::Error::Database(error)) if error.is_unique_violation() && message.dedup_key.is_some() => {}
             Err(error) => return Err(error),
         }
@@ -123,14 +131,17 @@ fn wire_size(message: &NewMessage) -> usize {
 }
 
 /// Returns the number of rows for the next INSERT, at least one. It is a power of two, because each
-/// different number needs its own prepared statement.
+/// different number needs its own prepared statement. A batch ends before a message that has a
+/// dedup key or makes it too large. If that is the first message, it is inserted alone.
 fn next_batch_size(rows: &[Row<'_>]) -> usize {
     let mut bytes = 0;
     let fitting = rows.iter().take_while(|row| {
         bytes += wire_size(row.message);
         row.message.dedup_key.is_none() && bytes <= INSERT_BYTES_MAX
     });
-    1 << fitting.count().max(1).ilog2()
+    let count = fitting.count().max(1);
+    // Round down to a power of two.
+    1 << count.ilog2()
 }
 
 /// Finds the message that holds a dedup key in the caller's snapshot, unless it has been deleted since.
@@ -144,7 +155,9 @@ async fn find_holder(
     let find = sqlx::query_as(AssertSqlSafe(sql.holder.clone())).bind(topic.as_bytes()).bind(dedup_key.as_bytes());
     let found: Option<(Uuid, Option<i64>)> = find.fetch_optional(&mut *connection).await?;
     let Some((id, seq)) = found else { return Ok(None) };
-    // Only a locking read sees past the snapshot.
+    // Check that the holder still exists, with a locking read, because only that sees past the
+    // snapshot. `holder.sql` has chosen the index whose lock delays others least: it returns a
+    // `seq` only if the row should be locked by that.
     let lock = match seq {
         Some(seq) => sqlx::query(AssertSqlSafe(sql.lock_by_seq.clone())).bind(seq),
         None => sqlx::query(AssertSqlSafe(sql.lock_by_id.clone())).bind(id),
@@ -159,10 +172,11 @@ async fn insert_batch(
     outbox: &Outbox,
     rows: &[Row<'_>],
 ) -> Result<(), sqlx::Error> {
-    let first = &outbox.mysql.publish;
+    let insert_one = &outbox.mysql.publish;
     // The statement's last line has the placeholders of one row.
-    let more_rows = format!(",{}", first.lines().next_back().unwrap_or_default()).repeat(rows.len() - 1);
-    let mut query = sqlx::query(AssertSqlSafe(format!("{first}{more_rows}")));
+    let placeholders = insert_one.lines().next_back().unwrap_or_default();
+    let more_rows = format!(",{placeholders}").repeat(rows.len() - 1);
+    let mut query = sqlx::query(AssertSqlSafe(format!("{insert_one}{more_rows}")));
     for Row { id, message } in rows {
         query = query
             .bind(id)

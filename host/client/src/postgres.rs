@@ -20,6 +20,7 @@ impl Inserts for Postgres {
         rows: &[Row<'_>],
     ) -> Result<HashMap<Uuid, Published>, PublishError> {
         let messages = || rows.iter().map(|row| row.message);
+        // Only messages for an outbox on Citus have a tenant.
         if messages().any(|message| message.tenant.is_some()) {
             return crate::citus::insert(transaction, outbox, rows).await;
         }

@@ -22,15 +22,15 @@ pub(crate) async fn mark_transaction(connection: &mut PgConnection) -> sqlx::Res
 /// The quoted, qualified name of an object that belongs to the table, such as `outbox_cancel` for
 /// the suffix `cancel`.
 impl Outbox {
-    pub(crate) fn in_postgres(&self, suffix: &str) -> String {
+    pub(crate) fn postgres_name(&self, suffix: &str) -> String {
         format!("{}.{}", quoted(self.table.schema_or_default()), quoted(&self.table.derived(suffix)))
     }
 
-    pub(crate) fn in_mysql(&self, suffix: &str) -> String {
+    pub(crate) fn mysql_name(&self, suffix: &str) -> String {
         self.table.in_mysql(&self.table.derived(suffix))
     }
 
-    pub(crate) fn in_sqlite(&self, suffix: &str) -> String {
+    pub(crate) fn sqlite_name(&self, suffix: &str) -> String {
         format!("main.{}", quoted(&self.table.derived(suffix)))
     }
 }

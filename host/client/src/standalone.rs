@@ -30,6 +30,7 @@ pub async fn publish(
         published = more;
         Ok(())
     };
+    // All messages form a single batch.
     publish_batches(url, table, payload_max, || Ok(messages.take()), on_published).await?;
     Ok(published)
 }
@@ -51,9 +52,11 @@ pub async fn publish_batches(
         DatabaseKind::Postgres => {
             // Called only for its check, which rejects a list of hosts.
             postgres_url(url).map_err(unusable)?;
-            let default_mode = std::env::var("PGSSLMODE").ok();
-            let url = PostgresUrl::parse_with(url, default_mode.as_deref()).map_err(unusable)?.servers.swap_remove(0);
+            let default_ssl_mode = std::env::var("PGSSLMODE").ok();
+            let mut parsed = PostgresUrl::parse_with(url, default_ssl_mode.as_deref()).map_err(unusable)?;
+            let url = parsed.servers.swap_remove(0);
             let options = PgConnectOptions::from_str(&url)?.application_name("outboxd publish");
+            // A pooler could refuse this startup parameter, which sqlx sends by default.
             let options = options.extra_float_digits(None);
             in_transaction(options.connect().await?, "begin", &outbox, next, on_published).await
         }

@@ -60,17 +60,25 @@ fn read_broker(reader: &Reader, context: &Context<'_>) -> Option<BrokerOptions> 
         reader.keys().iter().for_each(|key| reader.skip(key));
         return None;
     };
+    // The login from the URL is replaced with one that includes the other keys.
     options.login.store(Arc::new(read_login(reader, &options, context)));
     if matches!(options.protocol, Protocol::Kafka | Protocol::Smtp) {
         options.credential = context.credentials.of_broker(reader, &options);
     }
+    // This comes before the TLS settings, because `tls_first` affects them.
     if options.protocol == Protocol::Nats {
         read_nats(reader, &mut options);
     }
+    // So far, `options.tls` is what the URL's scheme asks for. `smtp://` asks for STARTTLS, which
+    // is only a default and may be turned off.
     let is_starttls = options.protocol == Protocol::Smtp && !options.smtp.tls_first;
-    let requires_tls = (options.tls.is_some() && !is_starttls) || options.nats.tls_first;
+    let url_requires_tls = options.tls.is_some() && !is_starttls;
+    let requires_tls = url_requires_tls || options.nats.tls_first;
     options.tls = read_tls(reader, requires_tls, is_starttls);
-    if let Some(Err(why)) = options.tls.as_ref().filter(|_| context.needs_files).map(TlsFiles::read) {
+    if context.needs_files
+        && let Some(tls_files) = &options.tls
+        && let Err(why) = tls_files.read()
+    {
         reader.error("tls", why);
     }
     read_limits(reader, &mut options, context);
@@ -113,7 +121,9 @@ fn read_kafka(reader: &Reader, options: &mut BrokerOptions) {
 fn kafka_properties(reader: &Reader, timeout: Duration) -> Option<BTreeMap<String, String>> {
     let table = reader.table("properties")?;
     let names = table.keys();
+    // `check_kafka_property` reports unknown names, so the reader must not report them too.
     names.iter().for_each(|name| table.skip(name));
+    // TOML reads an unquoted `linger.ms` as a table named `linger`.
     if let Some(name) = names.iter().find(|name| table.is_table(name)) {
         table.error(name, r#"is a table; put the whole name of a property in quotes, as in "linger.ms" = 5"#);
         return None;
@@ -156,7 +166,9 @@ fn read_url(reader: &Reader, context: &Context<'_>) -> Option<BrokerOptions> {
     if !reader.has("url") {
         reader.error("url", "is required; write one such as \"kafka://HOST:9092\"");
     }
-    let url = if reader.is_table("url") { (context.secret)(reader, "url")? } else { reader.string("url")?.into() };
+    // A secret is written as a table: `{ env = "NAME" }` or `{ file = "PATH" }`.
+    let is_secret = reader.is_table("url");
+    let url = if is_secret { (context.secret)(reader, "url")? } else { reader.string("url")?.into() };
     let options = BrokerOptions::from_url(url.expose_secret()).map_err(|why| reader.error("url", why)).ok()?;
     if let Some(feature) = options.protocol.missing_feature() {
         reader.error("url", format!("needs an outboxd that was built with its feature {feature:?}"));
@@ -171,8 +183,10 @@ fn read_login(reader: &Reader, options: &BrokerOptions, context: &Context<'_>) -
     let mut login = Login::clone(&options.login.load());
     login.user = reader.string("user").or(login.user);
     login.password = secret("password").or(login.password);
+    // A password that could not be read still counts as given.
     let has_password = login.password.is_some() || reader.has("password");
     match (&login.user, has_password) {
+        // A named credential's tokens replace the password.
         _ if reader.has("credential") => {}
         (Some(_), false) => reader.error("password", r#"is required beside a user; write { env = "NAME" }"#),
         (None, true) if options.protocol != Protocol::Redis => reader.error("user", "is required beside a password"),
@@ -182,7 +196,8 @@ fn read_login(reader: &Reader, options: &BrokerOptions, context: &Context<'_>) -
         Protocol::Nats => {
             login.token = secret("token").or(login.token);
             (login.nkey, login.credentials) = (secret("nkey"), secret("credentials"));
-            if [&login.password, &login.token, &login.nkey, &login.credentials].into_iter().flatten().count() > 1 {
+            let alternatives = [&login.password, &login.token, &login.nkey, &login.credentials];
+            if alternatives.iter().filter(|secret| secret.is_some()).count() > 1 {
                 reader.error("url", "has several credentials; keep one of password, token, nkey and credentials");
             }
         }
@@ -203,7 +218,8 @@ fn read_login(reader: &Reader, options: &BrokerOptions, context: &Context<'_>) -
 /// comes from the file that its own key names. If it has no key, it comes from the file that
 /// contains the URL.
 fn login_files(reader: &Reader, login: &Login) -> Vec<LoginFile> {
-    let file = |key| reader.is_table(key).then(|| reader.table(key)?.string("file")).flatten();
+    // Returns the path in `key = { file = "PATH" }`.
+    let file_of = |key: &str| if reader.is_table(key) { reader.table(key)?.string("file") } else { None };
     let parts = [
         ("user", LoginPart::User, login.user.is_some()),
         ("password", LoginPart::Password, login.password.is_some()),
@@ -212,11 +228,15 @@ fn login_files(reader: &Reader, login: &Login) -> Vec<LoginFile> {
         ("credentials", LoginPart::Credentials, login.credentials.is_some()),
         ("sentinel_password", LoginPart::SentinelPassword, login.sentinel_password.is_some()),
     ];
-    let files = parts.into_iter().filter(|(_, _, is_set)| *is_set).filter_map(|(key, part, _)| {
+    let mut files = Vec::new();
+    for (key, part, is_set) in parts {
         let is_url = !reader.has(key);
-        Some(LoginFile { part, path: file(if is_url { "url" } else { key })?.into(), is_url })
-    });
-    files.collect()
+        let source_key = if is_url { "url" } else { key };
+        if is_set && let Some(path) = file_of(source_key) {
+            files.push(LoginFile { part, path: path.into(), is_url });
+        }
+    }
+    files
 }
 
 /// Reads the TLS settings, and returns `None` if TLS is off. If it `is_required`, `tls = false` is

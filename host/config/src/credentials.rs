@@ -39,7 +39,8 @@ pub(super) fn credentials(reader: &Reader, context: Context<'_>) -> BTreeMap<Str
         }
         let entry = Entry { reader: reader.table(&name)?, context };
         let kinds: Vec<&str> = KINDS.into_iter().filter(|kind| entry.reader.has(kind)).collect();
-        if kinds.len() > 1 || (kinds.is_empty() && !entry.reader.has("certificate")) {
+        let has_nothing = kinds.is_empty() && !entry.reader.has("certificate");
+        if kinds.len() > 1 || has_nothing {
             entry.skip_all();
             reader.error(&name, format!("must have exactly one of {}, or a certificate", KINDS.join(", ")));
             return None;
@@ -84,14 +85,19 @@ impl Entry<'_> {
             self.reader.error("certificate", "and key go together; write both");
         }
         let (certificate, key) = (self.optional_secret("certificate"), self.optional_secret("key"));
-        Some(certificate?.zip(key?).map(|(certificate, key)| Identity { certificate, key }))
+        match (certificate?, key?) {
+            (Some(certificate), Some(key)) => Some(Some(Identity { certificate, key })),
+            _ => Some(None),
+        }
     }
 
     /// Reads basic authentication. The user may be a secret too, because some services take their
     /// API key as the user, without a password.
     fn basic(&self) -> Option<Method> {
         let password = self.optional_secret("password");
-        if self.reader.is_table("basic") {
+        // A secret is written as a table: `{ env = "NAME" }` or `{ file = "PATH" }`.
+        let is_user_secret = self.reader.is_table("basic");
+        if is_user_secret {
             return Some(Method::Basic { user: self.secret("basic")?, password: password? });
         }
         let user = self.reader.string("basic")?;
@@ -105,14 +111,17 @@ impl Entry<'_> {
     }
 
     fn oauth2(&self) -> Option<OAuth2> {
-        let (endpoint, client_id) = (self.endpoint("oauth2"), self.reader.string("client_id"));
+        let (endpoint, client_id) = (self.optional_endpoint("oauth2"), self.reader.string("client_id"));
         self.require("client_id");
         let mut params = self.reader.map("params").unwrap_or_default();
-        params.extend(self.reader.string("scope").map(|scope| ("scope".into(), scope)));
+        if let Some(scope) = self.reader.string("scope") {
+            params.insert("scope".into(), scope);
+        }
         if let Some(name) = SECRET_PARAMS.iter().find(|name| params.contains_key(**name)) {
             self.reader.error("params", format!("must not contain the secret {name:?}"));
         }
         let client_auth = self.client_auth()?;
+        // The key `oauth2` names this kind, so the endpoint can be invalid but is never absent.
         Some(OAuth2 { endpoint: endpoint??, client_id: client_id?, client_auth, params })
     }
 
@@ -142,9 +151,11 @@ impl Entry<'_> {
 
     fn google(&self) -> Option<Google> {
         let (scope, audience) = (self.reader.string("scope"), self.reader.string("audience"));
-        let (endpoint, has_key_file) = (self.endpoint("endpoint"), self.reader.is_table("google"));
+        let (endpoint, has_key_file) = (self.optional_endpoint("endpoint"), self.reader.is_table("google"));
         // A key file needs exactly one of the two. The instance's account may also have neither.
-        if scope.is_some() == audience.is_some() && (has_key_file || scope.is_some()) {
+        let has_both = scope.is_some() && audience.is_some();
+        let has_neither = scope.is_none() && audience.is_none();
+        if has_both || (has_key_file && has_neither) {
             self.reader.error("google", "requires either scope, for an access token, or audience, for an ID token");
         }
         let account = if has_key_file {
@@ -159,15 +170,17 @@ impl Entry<'_> {
         Some(Google { account, scope, audience })
     }
 
+    /// Reads AWS access keys, or where to get a role's temporary ones.
     fn aws(&self) -> Option<Method> {
         let role = match self.reader.word("aws", &["keys", "web-identity", "container", "instance"]) {
             Some("keys") => return self.aws_keys(),
             Some("web-identity") => self.web_identity(),
             Some("container") => self.container(),
+            // The remaining word is "instance", which uses the metadata service of EC2.
             Some(_) => {
-                let address = self.variable("AWS_EC2_METADATA_SERVICE_ENDPOINT");
+                let address = self.env_var("AWS_EC2_METADATA_SERVICE_ENDPOINT");
                 let fallback = || self.default_endpoint(address.as_deref().unwrap_or("http://169.254.169.254"));
-                self.endpoint("endpoint")?.or_else(fallback).map(AwsRole::Instance)
+                self.optional_endpoint("endpoint")?.or_else(fallback).map(AwsRole::Instance)
             }
             None => {
                 self.skip_all();
@@ -184,39 +197,46 @@ impl Entry<'_> {
     }
 
     fn web_identity(&self) -> Option<AwsRole> {
-        let setting = |key, variable| self.reader.string(key).or_else(|| self.variable(variable));
+        let setting = |key, variable| self.reader.string(key).or_else(|| self.env_var(variable));
         let role_arn = setting("role_arn", "AWS_ROLE_ARN").or_else(|| self.missing("role_arn", "AWS_ROLE_ARN"));
         let session_name = setting("session_name", "AWS_ROLE_SESSION_NAME").unwrap_or_else(|| "outboxd".into());
         let sts = match setting("region", "AWS_REGION") {
             Some(region) => format!("https://sts.{region}.{}", outboxd_egress::aws_domain_of(&region)),
             None => "https://sts.amazonaws.com".into(),
         };
-        let token = self.token("AWS_WEB_IDENTITY_TOKEN_FILE");
-        let endpoint = self.endpoint("endpoint")?.or_else(|| self.default_endpoint(&sts))?;
+        let token = self.optional_token("AWS_WEB_IDENTITY_TOKEN_FILE");
+        let endpoint = self.optional_endpoint("endpoint")?.or_else(|| self.default_endpoint(&sts))?;
         let token = token?.or_else(|| self.missing("token", "AWS_WEB_IDENTITY_TOKEN_FILE"))?;
         Some(AwsRole::WebIdentity { endpoint, role_arn: role_arn?, session_name, token })
     }
 
     fn container(&self) -> Option<AwsRole> {
+        let token = self.optional_token("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE");
+        let endpoint = self.optional_endpoint("endpoint")?.or_else(|| self.default_container_endpoint())?;
+        let token = token?;
+        let token_from_variable = self
+            .env_var("AWS_CONTAINER_AUTHORIZATION_TOKEN")
+            .map(|value| register_for_redaction(SecretValue { value: value.into(), file: None }));
+        Some(AwsRole::Container { endpoint, token: token.or(token_from_variable) })
+    }
+
+    /// Returns the endpoint that the container platform names in an environment variable.
+    fn default_container_endpoint(&self) -> Option<Endpoint> {
         const FULL_URI: &str = "AWS_CONTAINER_CREDENTIALS_FULL_URI";
-        let token = self.token("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE");
-        let endpoint = self.endpoint("endpoint")?.or_else(|| {
-            let relative = self.variable("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI");
-            let relative = relative.map(|path| format!("http://169.254.170.2/{}", path.trim_start_matches('/')));
-            self.default_endpoint(
-                &relative.or_else(|| self.variable(FULL_URI)).or_else(|| self.missing("endpoint", FULL_URI))?,
-            )
-        })?;
-        let token_from_variable = self.variable("AWS_CONTAINER_AUTHORIZATION_TOKEN");
-        let token = token?.or(token_from_variable.map(|token| register_for_redaction(SecretValue { value: token.into(), file: None })));
-        Some(AwsRole::Container { endpoint, token })
+        let url = match self.env_var("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI") {
+            // This is the fixed address at which ECS serves credentials.
+            Some(path) => format!("http://169.254.170.2/{}", path.trim_start_matches('/')),
+            None => self.env_var(FULL_URI).or_else(|| self.missing("endpoint", FULL_URI))?,
+        };
+        self.default_endpoint(&url)
     }
 
     /// Reads the key `token`. Without that key, it reads the file whose path is in the environment
     /// variable `variable`, which the cloud platform sets.
-    fn token(&self, variable: &str) -> Option<Option<SecretValue>> {
-        let Some(path) = self.variable(variable).filter(|_| !self.reader.has("token")) else {
-            return self.optional_secret("token");
+    fn optional_token(&self, variable: &str) -> Option<Option<SecretValue>> {
+        let path = match self.env_var(variable) {
+            Some(path) if !self.reader.has("token") => path,
+            _ => return self.optional_secret("token"),
         };
         match input::text_file(&path, SETTINGS_BYTES_MAX) {
             Ok(text) => {
@@ -238,26 +258,30 @@ impl Entry<'_> {
         let value = (self.context.read_secret)(&self.reader, key, self.context.environment);
         match value {
             Some(value) => Some(Some(register_for_redaction(with_file(&self.reader, key, value)))),
-            None => (!self.reader.has(key)).then_some(None),
+            None if self.reader.has(key) => None,
+            None => Some(None),
         }
     }
 
     /// Returns `Some(None)` if the key is absent. An invalid URL never falls back to a default address.
-    fn endpoint(&self, key: &str) -> Option<Option<Endpoint>> {
+    fn optional_endpoint(&self, key: &str) -> Option<Option<Endpoint>> {
         match self.reader.string(key) {
             Some(text) => Endpoint::parse(&text).map_err(|why| self.reader.error(key, why)).ok().map(Some),
-            None => (!self.reader.has(key)).then_some(None),
+            None if self.reader.has(key) => None,
+            None => Some(None),
         }
     }
 
     /// Parses the URL that is used when the key `endpoint` is absent.
     fn default_endpoint(&self, url: &str) -> Option<Endpoint> {
-        Endpoint::parse(url)
-            .map_or_else(|why| self.incomplete("endpoint", format!("its default is invalid: {why}")), Some)
+        match Endpoint::parse(url) {
+            Ok(endpoint) => Some(endpoint),
+            Err(why) => self.incomplete("endpoint", format!("its default is invalid: {why}")),
+        }
     }
 
     /// Returns an environment variable, unless it is empty.
-    fn variable(&self, name: &str) -> Option<String> {
+    fn env_var(&self, name: &str) -> Option<String> {
         self.context.environment.get(name).filter(|value| !value.is_empty())
     }
 

@@ -18,6 +18,7 @@ pub use self::canonical_name as whole_name;
 pub fn without_password(url: &str) -> String {
     let (mut shown, mut copied_to) = (String::new(), 0);
     for password in passwords(url) {
+        // Two ranges can overlap, and are then replaced by a single `…`.
         if password.start >= copied_to {
             shown.extend([&url[copied_to..password.start], "…"]);
         }
@@ -33,9 +34,11 @@ pub(crate) fn path_of(url: &str) -> Option<Range<usize>> {
     if url.starts_with("sqlite:") {
         return Some("sqlite:".len()..find_end(0, &['?']));
     }
-    let start = find_end(url.find("://")? + 3, &['/', '?', '#']);
+    let after_scheme = url.find("://")? + "://".len();
+    let start = find_end(after_scheme, &['/', '?', '#']);
     let path = start..find_end(start, &['?', '#']);
-    (!url[path.clone()].contains('@')).then_some(path)
+    // An `@` after the first slash may mean that the slash was part of a password.
+    if url[path.clone()].contains('@') { None } else { Some(path) }
 }
 
 /// Finds the passwords in a database URL, in order. Also reads the connection strings of other drivers, such as
@@ -47,23 +50,29 @@ pub fn passwords(url: &str) -> Vec<Range<usize>> {
     if url.starts_with("sqlite:") {
         return Vec::new();
     }
-    // This is 0 if the string is not a URL.
-    let start = url.find("://").map_or(0, |at| at + 3);
-    // The last `@` counts, since an unescaped password may contain any other character, even `/` and `?`.
-    let in_userinfo = url[start..].rfind('@').and_then(|length| {
-        let end = start + length;
-        let colon = start + url[start..end].find(':')?;
-        Some(colon + 1..end)
-    });
-    let is_password = |(at, _): &(usize, &str)| {
-        url[..*at].rsplit(['?', '&', ';', ' ']).next().is_some_and(outboxd_core::is_credential_parameter)
-    };
-    let in_parameters = url.match_indices('=').filter(is_password).map(|(at, _)| {
-        // In a URL, a value ends at the next `&`. In other connection strings that depends on
-        // quoting, so the whole rest of the string is hidden.
-        at + 1..url[at..].find('&').filter(|_| start > 0).map_or(url.len(), |end| at + end)
-    });
-    let mut found: Vec<_> = in_userinfo.into_iter().chain(in_parameters).collect();
+    let mut found = Vec::new();
+    let is_url = url.contains("://");
+    let after_scheme = url.find("://").map_or(0, |at| at + "://".len());
+    // Find `user:password@`. The last `@` counts, since an unescaped password may contain any other
+    // character, even `/` and `?`.
+    if let Some((userinfo, _)) = url[after_scheme..].rsplit_once('@')
+        && let Some(colon) = userinfo.find(':')
+    {
+        found.push(after_scheme + colon + 1..after_scheme + userinfo.len());
+    }
+    // Find parameters such as `password=…`.
+    for (equals, _) in url.match_indices('=') {
+        let name = url[..equals].rsplit(['?', '&', ';', ' ']).next();
+        if name.is_some_and(outboxd_core::is_credential_parameter) {
+            // In a URL, a value ends at the next `&`. In other connection strings that depends on
+            // quoting, so the whole rest of the string is hidden.
+            let end = match url[equals..].find('&') {
+                Some(offset) if is_url => equals + offset,
+                _ => url.len(),
+            };
+            found.push(equals + 1..end);
+        }
+    }
     found.sort_by_key(|password| password.start);
     found
 }

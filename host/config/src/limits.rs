@@ -24,8 +24,8 @@ pub struct LimitConfig {
 
 /// Reads all limits. `served` are the entries of `[outboxes]` that `--outbox` selects.
 ///
-/// A limit may be stored in another entry. A relay then reads that entry too. Other commands leave
-/// the limit out, so they don't need that entry's URL.
+/// A limit may be stored in an entry that is not selected. A relay then reads that entry too. Other
+/// commands leave the limit out, so they don't need that entry's URL.
 pub(crate) fn read(
     root: &Reader,
     context: &Context<'_>,
@@ -65,11 +65,13 @@ fn read_limit(section: &Reader, name: &str, storage: &Storage<'_>) -> Option<Lim
         None if reader.has("outbox") => return None,
         None => Err("is required with [outboxes]; name the outbox that stores this limit".into()),
     };
-    Some(LimitConfig { rate, concurrency, outbox: outbox.map_err(|why| reader.error("outbox", why)).ok()? })
+    let outbox = outbox.map_err(|why| reader.error("outbox", why)).ok()?;
+    Some(LimitConfig { rate, concurrency, outbox })
 }
 
 /// The outboxes that can store a limit.
 struct Storage<'a> {
+    /// The table `[outboxes]`.
     entries: &'a Reader,
     context: &'a Context<'a>,
     served: &'a [OutboxSource],
@@ -78,9 +80,13 @@ struct Storage<'a> {
 
 impl Storage<'_> {
     /// Finds the outbox named `ENTRY` or `ENTRY/NAME`. Returns `None` if this command doesn't need
-    /// the entry, or if the entry has errors of its own.
+    /// the entry, or if the entry has errors of its own. Returns `Some(Err(..))` if the name is
+    /// wrong.
     fn find(&self, outbox: &str) -> Option<Result<OutboxConfig, String>> {
-        let (entry, discovered) = outbox.split_once('/').map_or((outbox, None), |(entry, name)| (entry, Some(name)));
+        let (entry, discovered_name) = match outbox.split_once('/') {
+            Some((entry, name)) => (entry, Some(name)),
+            None => (outbox, None),
+        };
         if !self.entries.has(entry) {
             let names = self.entries.keys();
             let hint = nearest(entry, names.iter().map(String::as_str)).map(|near| format!("did you mean {near:?}?"));
@@ -91,12 +97,13 @@ impl Storage<'_> {
         }
         let source = match self.served.iter().find(|source| source.name() == entry) {
             Some(source) => source.clone(),
+            // `--outbox` left this entry out, so it has not been read yet.
             None if self.is_relay && self.context.selected.is_some() => {
                 outboxes::source(self.entries, entry, None, self.context)?
             }
             None => return None,
         };
-        Some(match (source, discovered) {
+        Some(match (source, discovered_name) {
             (OutboxSource::Discovered(discovery), Some(name)) => discovery.outbox(name),
             (OutboxSource::Discovered(_), None) => {
                 Err(format!("{entry:?} discovers several outboxes; name one of them, as in \"{entry}/NAME\""))

@@ -14,6 +14,7 @@ use outboxd_store::{Notify, Pooler, SqliteSynchronous};
 use super::database_name::without_password;
 use super::{Config, LimitConfig, MigrateMode, OutboxConfig, OutboxSource};
 
+/// Formats all settings: those of [`configuration`], then `[retention.topics]` and `[limits]`.
 #[doc(hidden)]
 pub fn settings(settings: &super::Settings) -> String {
     let mut lines = vec![configuration(&settings.config) + &super::topic_retention::to_toml(&settings.topic_retention)];
@@ -21,8 +22,10 @@ pub fn settings(settings: &super::Settings) -> String {
     lines.join("\n")
 }
 
+/// Formats the top-level keys and the sections that [`Config`] holds.
 pub fn configuration(config: &Config) -> String {
     let Config { relay, retry, retention, ceiling, roots, trust, .. } = config;
+    // With `[outboxes]`, the database's keys are printed in each entry instead of at the top.
     let has_outboxes = !config.outboxes.is_empty();
     let mut lines = if has_outboxes { vec![] } else { location_lines(&config.single_outbox()) };
     lines.extend([
@@ -70,7 +73,9 @@ pub fn configuration(config: &Config) -> String {
         format!("max_lapses = {}", relay.max_lapses),
         format!("# statement timeout: {}", quoted_duration(config.statement_timeout())),
     ]);
-    lines.extend(has_outboxes.then(|| format!("connections_per_server = {}", config.connections_per_server)));
+    if has_outboxes {
+        lines.push(format!("connections_per_server = {}", config.connections_per_server));
+    }
     lines.extend([
         String::new(),
         "[retry]".into(),
@@ -94,8 +99,9 @@ pub fn configuration(config: &Config) -> String {
         format!("tls_roots = {}", quoted(if roots.base == RootsBase::Webpki { "webpki" } else { "native" })),
         format!("extra_ca = {}", list(roots.extra_ca.iter().map(|path| path.display()))),
     ]);
-    let allowed = ceiling.credentials.iter();
-    lines.extend(allowed.map(|(name, origins)| format!("credentials.{} = {}", quoted(name), list(origins))));
+    for (name, origins) in ceiling.credentials.iter() {
+        lines.push(format!("credentials.{} = {}", quoted(name), list(origins)));
+    }
     lines.extend(proxy_lines(&config.proxies));
     lines.extend([String::new(), "[trust]".into(), format!("require_pins = {}", trust.require_pins)]);
     lines.extend(trust.minisign_key.iter().map(|key| format!("minisign_key = {}", quoted(key))));
@@ -173,12 +179,12 @@ fn proxy_lines(proxies: &Proxies) -> Vec<String> {
     let Some(first_proxy) = proxies.https.as_ref().or(proxies.http.as_ref()) else { return vec![] };
     let [http, https] = [&proxies.http, &proxies.https].map(|proxy| proxy.as_ref().map_or("none".into(), quoted));
     // Only environment variables can set different proxies for the two schemes.
-    let source = if http == https {
+    let url_line = if http == https {
         format!("url = {https}")
     } else {
         format!("from_environment = true # http: {http}, https: {https}")
     };
-    let mut lines = vec![String::new(), "[proxy]".into(), source];
+    let mut lines = vec![String::new(), "[proxy]".into(), url_line];
     lines.extend(first_proxy.user.iter().map(|user| format!("# user: {user:?}")));
     lines.push(format!("except = {}", list(&proxies.except)));
     lines.push(format!("resolve = {}", quoted(if proxies.resolves_names { "proxy" } else { "relay" })));
@@ -197,8 +203,8 @@ fn broker_lines(name: &str, options: &BrokerOptions) -> Vec<String> {
         format!("tls = {}", options.tls.is_some()),
     ];
     let tls = options.tls.clone().unwrap_or_default();
-    let (certificate, key) = tls.identity.unzip();
-    for (key, path) in [("ca", tls.ca), ("certificate", certificate), ("certificate_key", key)] {
+    let (certificate, private_key) = tls.identity.unzip();
+    for (key, path) in [("ca", tls.ca), ("certificate", certificate), ("certificate_key", private_key)] {
         lines.extend(path.map(|path| format!("{key} = {}", quoted(path.display()))));
     }
     lines.extend(options.login.load().user.iter().map(|user| format!("# user: {user:?}")));
@@ -209,7 +215,9 @@ fn broker_lines(name: &str, options: &BrokerOptions) -> Vec<String> {
     match options.protocol {
         Protocol::Kafka => {
             let kafka = &options.kafka;
-            lines.extend(options.credential.is_none().then(|| format!("mechanism = {}", quoted(options.mechanism))));
+            if options.credential.is_none() {
+                lines.push(format!("mechanism = {}", quoted(options.mechanism)));
+            }
             lines.extend([
                 format!("client_id = {}", quoted(&kafka.client_id)),
                 format!("compression = {}", quoted(kafka.compression)),

@@ -57,19 +57,23 @@ pub fn resolve_settings(
         Some((path, text)) => Reader::parse(&path.display().to_string(), text)?,
         None => Reader::empty("outboxd"),
     };
-    // A key that a flag overrides is read too, or it would be reported as unknown.
+
+    // Read the keys that flags can override. They are read even if a flag is given, or they would be
+    // reported as unknown.
     let (file_table, file_admin) = (reader.string("table"), reader.string("admin"));
     let file_plugins = reader.string("plugins").map(PathBuf::from);
-    let from = |key: &str, given: Option<&str>| Source::of(key, given, &reader, environment);
-    let table_from = from("table", overrides.table.as_deref());
-    let plugins_from = from("plugins", overrides.plugins.as_ref().and_then(|path| path.to_str()));
-    let admin_from = from("admin", overrides.admin.as_deref());
+    let source_of = |key: &str, given: Option<&str>| Source::of(key, given, &reader, environment);
+    let table_from = source_of("table", overrides.table.as_deref());
+    let plugins_from = source_of("plugins", overrides.plugins.as_ref().and_then(|path| path.to_str()));
+    let admin_from = source_of("admin", overrides.admin.as_deref());
     let has_database_override = overrides.database.is_some();
     // If `--database` overrides the file's URL, that URL's variable or file may be missing.
     let read_url: ReadSecret = if has_database_override { secret_if_available } else { secret };
     let (database, database_from, database_file) = resolve_database(&reader, overrides.database, environment, read_url);
-    let admin = overrides.admin.or(file_admin);
-    let admin = admin_address(&reader, &admin_from, admin.as_deref().unwrap_or("127.0.0.1:8787"));
+    let admin_text = overrides.admin.or(file_admin);
+    let admin = admin_address(&reader, &admin_from, admin_text.as_deref().unwrap_or("127.0.0.1:8787"));
+
+    // Read the admin tokens. From here on, the purpose decides whether a missing secret is an error.
     let read_secret: ReadSecret = match purpose {
         Purpose::Plugins => secret,
         Purpose::Outbox => secret_if_available,
@@ -84,6 +88,7 @@ pub fn resolve_settings(
         );
     }
 
+    // Read the sections that others depend on.
     let relay_section = reader.section("relay");
     let sandbox_section = reader.section("sandbox");
     let ceiling = sandbox::ceiling(&sandbox_section);
@@ -93,23 +98,26 @@ pub fn resolve_settings(
     let secrets = secrets.with_readable(sandbox_section.strings("read_secrets").unwrap_or_default());
     let secrets = plugin_overrides::add(secrets, &reader.section("plugin"), environment, read_secret);
     let secret_files = SecretFiles::of(&reader, &secrets, admin_token.clone(), admin_read_only_token.clone());
-    let context = credentials::Context { environment, read_secret, must_be_complete: purpose == Purpose::Plugins };
+    let runs_plugins = purpose == Purpose::Plugins;
+    let credentials_context = credentials::Context { environment, read_secret, must_be_complete: runs_plugins };
     let credentials_section = reader.section("credentials");
-    let credentials = credentials::credentials(&credentials_section, context);
-    let credentials = Credentials::new(credentials, roots.clone(), proxies.clone());
-    let defined = DefinedCredentials { section: &credentials_section, usable: &credentials };
-    let context = brokers::Context {
-        credentials: &defined,
+    let credential_options = credentials::credentials(&credentials_section, credentials_context);
+    let credentials = Credentials::new(credential_options, roots.clone(), proxies.clone());
+    let defined_credentials = DefinedCredentials { section: &credentials_section, usable: &credentials };
+    let brokers_context = brokers::Context {
+        credentials: &defined_credentials,
         secret: &|reader, key| read_secret(reader, key, environment),
-        needs_files: purpose == Purpose::Plugins,
+        needs_files: runs_plugins,
         private_networks: &ceiling.private_networks,
     };
+
+    // Read the remaining keys.
     let has_outboxes = reader.is_table("outboxes") && !reader.section("outboxes").keys().is_empty();
     let mut config = Config {
         outboxes: Vec::new(),
         ignores_outboxes: has_database_override && has_outboxes,
         connections_per_server: integer(&relay_section, "connections_per_server", 4..=10_000).unwrap_or(20),
-        database_credential: defined.of_database(&reader, &database),
+        database_credential: defined_credentials.of_database(&reader, &database),
         database,
         database_from,
         database_file,
@@ -152,7 +160,7 @@ pub fn resolve_settings(
         notify: if relay_section.bool("notify").unwrap_or(true) { Notify::Listen } else { Notify::PollOnly },
         retry: retry(&reader.section("retry")),
         retention: retention(&reader.section("retention")),
-        brokers: brokers::brokers(&reader.section("brokers"), &context),
+        brokers: brokers::brokers(&reader.section("brokers"), &brokers_context),
         ceiling,
         roots,
         proxies,
@@ -165,11 +173,13 @@ pub fn resolve_settings(
             .or(reader.string("environment")),
         traces: super::traces::collector(&reader, environment),
     };
+
+    // Read the sections that take defaults or limits from `config`.
     let (top_level, selected) = (&config.single_outbox(), overrides.outbox.as_deref());
-    let context = outboxes::Context { environment, credentials: &defined, top_level, has_database_override, selected };
-    config.outboxes = outboxes::outboxes(&reader, &context);
+    let outboxes_context = outboxes::Context { environment, credentials: &defined_credentials, top_level, has_database_override, selected };
+    config.outboxes = outboxes::outboxes(&reader, &outboxes_context);
     let topic_retention = topic_retention::read(&reader.section("retention").section("topics"), config.retention);
-    let limits = limits::read(&reader, &context, &config.outboxes, purpose == Purpose::Plugins);
+    let limits = limits::read(&reader, &outboxes_context, &config.outboxes, runs_plugins);
     reader.finish()?;
     Ok(Settings { config, limits, topic_retention })
 }
@@ -183,14 +193,17 @@ fn resolve_database(
     environment: &Environment,
     read: ReadSecret,
 ) -> (String, Source, Option<PathBuf>) {
-    let file = read_url_with(read, reader, "database", environment);
-    let variable = environment.get("DATABASE_URL").filter(|url| !url.is_empty());
-    if let (None, Some(url)) = (&given, variable) {
+    let configured_url = read_url_with(read, reader, "database", environment);
+    let variable_url = environment.get("DATABASE_URL").filter(|url| !url.is_empty());
+    if let (None, Some(url)) = (&given, variable_url) {
         return (url, Source::variable("DATABASE_URL"), None);
     }
-    let from = Source::of("database", given.as_deref(), reader, environment);
-    let path = secret_file(reader, "database").filter(|_| given.is_none());
-    (given.or(file).unwrap_or_else(|| DATABASE_DEFAULT.into()), from, path)
+    let source = Source::of("database", given.as_deref(), reader, environment);
+    let url_file = secret_file(reader, "database");
+    match given {
+        Some(url) => (url, source, None),
+        None => (configured_url.unwrap_or_else(|| DATABASE_DEFAULT.into()), source, url_file),
+    }
 }
 
 fn admin_address(reader: &Reader, from: &Source, text: &str) -> Option<SocketAddr> {

@@ -54,6 +54,7 @@ pub(super) fn secret(reader: &Reader, key: &str, environment: &Environment) -> O
 /// Like [`secret`], but it is not an error if the variable or the file is missing or empty.
 pub(super) fn secret_if_available(reader: &Reader, key: &str, environment: &Environment) -> Option<SecretString> {
     if !reader.is_table(key) {
+        // The key is absent or malformed, and `secret` reports the latter.
         return secret(reader, key, environment);
     }
     let table = reader.table(key)?;
@@ -66,11 +67,18 @@ pub(super) fn secret_if_available(reader: &Reader, key: &str, environment: &Envi
     value.filter(|value| !value.is_empty()).map(SecretString::from)
 }
 
-/// Returns the path in `key = { file = "…" }` if the file can be read again. A pipe can be read
+/// Returns the path in `key = { file = "…" }`, or `None` if the key has another form.
+pub(super) fn file_path(reader: &Reader, key: &str) -> Option<PathBuf> {
+    if !reader.is_table(key) {
+        return None;
+    }
+    reader.table(key)?.string("file").map(PathBuf::from)
+}
+
+/// Like [`file_path`], but only for a regular file, which can be read again. A pipe can be read
 /// only once.
 pub(super) fn secret_file(reader: &Reader, key: &str) -> Option<PathBuf> {
-    let table = reader.is_table(key).then(|| reader.table(key))??;
-    table.string("file").map(PathBuf::from).filter(|path| path.is_file())
+    file_path(reader, key).filter(|path| path.is_file())
 }
 
 /// Reads a URL as a string, or, since it may hold a password, from `{ env = "…" }` or `{ file = "…" }`.
@@ -89,7 +97,7 @@ pub(super) fn read_url_with(read: ReadSecret, reader: &Reader, key: &str, enviro
 /// Either [`secret`] or [`secret_if_available`].
 pub(super) type ReadSecret = fn(&Reader, &str, &Environment) -> Option<SecretString>;
 
-/// Reads every secret of the `[secrets]` table.
+/// Reads every secret of the `[secrets]` table. One that has no value is still declared by name.
 pub(super) fn secrets(reader: &Reader, environment: &Environment, read: ReadSecret) -> Secrets {
     let value = |name: String| {
         let secret = read(reader, &name, environment)?;
@@ -100,8 +108,7 @@ pub(super) fn secrets(reader: &Reader, environment: &Environment, read: ReadSecr
 
 /// Adds the path of `key = { file = "…" }` to a secret that was read from `key`.
 pub(super) fn with_file(reader: &Reader, key: &str, value: SecretString) -> SecretValue {
-    let file = reader.is_table(key).then(|| reader.table(key)?.string("file")).flatten();
-    SecretValue { value, file: file.map(PathBuf::from) }
+    SecretValue { value, file: file_path(reader, key) }
 }
 
 /// The secrets that come from files, which a running relay reads again. Credentials and brokers track their own.
@@ -123,10 +130,14 @@ impl SecretFiles {
         let if_from_file = |reader: &Reader, key: &str, value: Option<SecretString>| {
             Some(with_file(reader, key, value?)).filter(|secret| secret.file.is_some())
         };
-        let secret =
-            |name: String| Some((name.clone(), if_from_file(&reader.section("secrets"), &name, secrets.get(&name))?));
+        let mut from_files = BTreeMap::new();
+        for name in secrets.names() {
+            if let Some(secret) = if_from_file(&reader.section("secrets"), &name, secrets.get(&name)) {
+                from_files.insert(name, secret);
+            }
+        }
         SecretFiles {
-            secrets: secrets.names().into_iter().filter_map(secret).collect(),
+            secrets: from_files,
             admin_token: if_from_file(reader, "admin_token", admin_token),
             admin_read_only_token: if_from_file(reader, "admin_read_only_token", admin_read_only_token),
         }

@@ -35,10 +35,11 @@ impl DefinedCredentials<'_> {
     /// Reads the name of a credential from `key`, and looks up its kind.
     fn read(&self, reader: &Reader, key: &str) -> Option<(String, Kind)> {
         let name = reader.string(key)?;
-        let Some(entry) = self.section.is_table(&name).then(|| self.section.table(&name)).flatten() else {
+        if !self.section.is_table(&name) {
             reader.error(key, format!("{name:?} is not defined; add it to [credentials]"));
             return None;
-        };
+        }
+        let entry = self.section.section(&name);
         let is_bearer = ["oauth2", "google", "bearer"].into_iter().any(|kind| entry.has(kind));
         let kind = if is_bearer {
             Kind::Bearer
@@ -53,16 +54,16 @@ impl DefinedCredentials<'_> {
     /// Reads `credential` of a Kafka cluster or an SMTP server.
     pub(super) fn of_broker(&self, reader: &Reader, options: &BrokerOptions) -> Option<Arc<dyn TokenSource>> {
         let is_kafka = options.protocol == Protocol::Kafka;
-        let (credential, region) =
-            (self.read(reader, "credential"), is_kafka.then(|| region(reader, "region")).flatten());
+        let credential = self.read(reader, "credential");
+        let configured_region = if is_kafka { region(reader, "region") } else { None };
         // MSK is Amazon's managed Kafka, which accepts AWS credentials.
         let is_msk = is_kafka && matches!(credential, Some((_, Kind::Aws)));
-        if region.is_some() && !is_msk {
+        if configured_region.is_some() && !is_msk {
             reader.error("region", "is only for an AWS credential; remove it");
         }
         let (name, kind) = credential?;
-        let region =
-            region.or_else(|| aws_region_of(&options.servers.first()?.host).map(str::to_owned)).filter(|_| is_msk);
+        let region_in_host_name = || aws_region_of(&options.servers.first()?.host).map(str::to_owned);
+        let region = if is_msk { configured_region.or_else(region_in_host_name) } else { None };
         let (login, is_google) = (options.login.load(), self.section.section(&name).has("google"));
         if kind != Kind::Bearer && !is_msk {
             let kinds = if is_kafka { "an OAuth2, Google, bearer or AWS" } else { "an OAuth2, Google or bearer" };
@@ -76,7 +77,8 @@ impl DefinedCredentials<'_> {
         } else if !is_kafka && login.user.is_none() {
             reader.error("user", "is required with a credential; write the address of the mailbox");
         }
-        let google_account = login.user.clone().filter(|_| is_kafka);
+        // Of Kafka clusters, only Google's takes a user with a credential. That user is the service account.
+        let google_account = if is_kafka { login.user.clone() } else { None };
         Some(Arc::new(BrokerCredential::new(self.usable.clone(), name, region).for_google_kafka(google_account)))
     }
 

@@ -18,16 +18,21 @@ pub(super) fn read(topics: &Reader, global: Retention) -> TopicRetention {
         if CopyTopic::is_for_endpoints(&topic) {
             topics.error(&topic, "copies follow the rule of their original; name its topic");
         }
-        for (state, periods, global) in
+        for (state, periods, global_period) in
             [("delivered", &mut rules.delivered, global.delivered), ("dead", &mut rules.dead, global.dead)]
         {
             let Some(period) = rule.duration_or_never(state) else { continue };
             // A period of `None` means "never", which is longer than any other.
-            if let Some(max) = global.filter(|max| period.is_none_or(|period| period > *max)).map(quoted_duration) {
+            if let Some(max) = global_period
+                && period.is_none_or(|period| period > max)
+            {
+                let max = quoted_duration(max);
                 let advice = "raise that, and shorten the other topics with a rule for \"*\"";
                 rule.error(state, format!("must not be longer than retention.{state}, {max}; {advice}"));
             }
-            periods.0.extend(pattern.clone().map(|pattern| (pattern, period)));
+            if let Some(pattern) = &pattern {
+                periods.0.insert(pattern.clone(), period);
+            }
         }
     }
     rules

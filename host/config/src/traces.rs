@@ -15,8 +15,9 @@ pub(crate) fn collector(reader: &Reader, environment: &Environment) -> Option<St
     let variable = |name| environment.get(name).filter(|value| !value.is_empty());
     let is_set_to = |name, word: &str| variable(name).is_some_and(|value| value.trim().eq_ignore_ascii_case(word));
     let is_disabled = is_set_to("OTEL_SDK_DISABLED", "true") || is_set_to("OTEL_TRACES_EXPORTER", "none");
-    // `source` is the prefix for an error, which names the variable if the address came from one.
-    let (source, address) = if reader.is_string("traces") {
+    // The key is either the address, or `true` to take it from a variable. An error then names
+    // that variable in its prefix.
+    let (error_prefix, address) = if reader.is_string("traces") {
         (String::new(), reader.string("traces")?)
     } else if reader.bool("traces")? && !is_disabled {
         let found = ENDPOINT_VARIABLES.into_iter().find_map(|name| Some((format!("{name}: "), variable(name)?)));
@@ -24,7 +25,10 @@ pub(crate) fn collector(reader: &Reader, environment: &Environment) -> Option<St
     } else {
         return None;
     };
-    check_address(&address).map_err(|why| reader.error("traces", source + &why)).ok()?;
+    if let Err(why) = check_address(&address) {
+        reader.error("traces", error_prefix + &why);
+        return None;
+    }
     if !cfg!(feature = "otel") {
         reader.error("traces", "needs an outboxd that was built with its feature \"otel\"; remove the key");
     }

@@ -41,10 +41,12 @@ impl Jitter {
 impl Backoff {
     /// Returns the delay after `attempt` failed. It never overflows and never exceeds `max`.
     pub fn delay(&self, attempt: Attempt, jitter: Jitter) -> Duration {
+        // More than 31 doublings would overflow the shift below.
         let doublings = attempt.0.saturating_sub(1).min(31);
         let full = self.base.saturating_mul(1 << doublings).min(self.max);
-        let share = self.jitter.clamp(0.0, 1.0);
-        full.mul_f64(1.0 - share * (1.0 - jitter.0)).min(self.max)
+        let random_fraction = self.jitter.clamp(0.0, 1.0);
+        let taken_off = random_fraction * (1.0 - jitter.0);
+        full.mul_f64(1.0 - taken_off).min(self.max)
     }
 }
 

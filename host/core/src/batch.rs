@@ -45,7 +45,9 @@ impl BatchLimits {
         let count_for_attempt = if attempt.0 <= 1 {
             usize::MAX
         } else {
-            SHRINK_FACTOR.saturating_pow(max_attempts.saturating_sub(attempt.0))
+            // 1 in the final attempt, 8 in the one before it, then 64, and so on.
+            let attempts_left = max_attempts.saturating_sub(attempt.0);
+            SHRINK_FACTOR.saturating_pow(attempts_left)
         };
         self.count.min(count_for_attempt).min(batch_max.unwrap_or(usize::MAX))
     }
@@ -77,11 +79,11 @@ impl<T> Bisection<T> {
 
     /// Returns the messages of the next call, or `None` if the search is over.
     pub fn next_part(&mut self) -> Option<Vec<T>> {
-        match std::mem::take(&mut self.takes_largest) {
-            _ if self.failed_alone >= FAILED_ALONE_MAX => None,
-            true => self.parts.pop_back(),
-            false => self.parts.pop_front(),
+        let takes_largest = std::mem::take(&mut self.takes_largest);
+        if self.failed_alone >= FAILED_ALONE_MAX {
+            return None;
         }
+        if takes_largest { self.parts.pop_back() } else { self.parts.pop_front() }
     }
 
     /// Schedules each half of these messages for a call of its own.

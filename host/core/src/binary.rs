@@ -65,7 +65,9 @@ pub fn decode(stored: Vec<u8>) -> Vec<u8> {
 /// Estimates the decoded size of a payload from the size of its stored JSON, for a payload that was
 /// too large to read. Bytes.
 pub fn estimated_bytes(stored_bytes: u64) -> u64 {
-    stored_bytes.saturating_sub(encode(b"").len() as u64) / 4 * 3
+    let quotes_and_prefix_bytes = encode(b"").len() as u64;
+    // Four base64 digits hold three bytes.
+    stored_bytes.saturating_sub(quotes_and_prefix_bytes) / 4 * 3
 }
 
 pub fn to_base64(bytes: &[u8]) -> String {
@@ -96,7 +98,9 @@ pub fn hex_dump(bytes: &[u8], bytes_max: usize) -> String {
         }
         lines.push(format!("{:06x}  {hex:<48} |{text}|", index * 16));
     }
-    lines.extend((shown.len() < bytes.len()).then(|| format!("and {} more bytes", bytes.len() - shown.len())));
+    if shown.len() < bytes.len() {
+        lines.push(format!("and {} more bytes", bytes.len() - shown.len()));
+    }
     lines.join("\n")
 }
 

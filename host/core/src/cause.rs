@@ -2,8 +2,10 @@
 
 use crate::{Reason, one_line};
 
-/// The longest cause. Characters.
+/// A cause is cut off after this many characters.
 const CAUSE_CHARS_MAX: usize = 100;
+/// Only this many characters at the start of an error affect its cause.
+pub const CAUSE_ERROR_CHARS: usize = 200;
 
 /// Details that are recorded only for an attempt that failed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -28,7 +30,8 @@ pub fn cause(reason: &str, error: &str, status: Option<u16>, clues: &Clues) -> S
     let cause = match status {
         _ if may_be_caused_by_target && clues.unanswered => format!("no answer from {host}"),
         Some(status @ 300..) if may_be_caused_by_target => format!("{status} from {host}"),
-        // The error names the tenant, which must not split the group.
+        // This error starts with the tenant's name, which masking doesn't remove. Replace it with a
+        // fixed sentence, so that the failures of all tenants form one group.
         None if reason == Reason::EndpointDisabled.as_str() && error.starts_with("tenant ") => {
             format!("{reason}: endpoint # is disabled; enable it, and resend what it missed")
         }
@@ -41,27 +44,34 @@ pub fn cause(reason: &str, error: &str, status: Option<u16>, clues: &Clues) -> S
     one_line(cause.trim_end_matches([':', ' ']), CAUSE_CHARS_MAX)
 }
 
-/// If a cause has the form `reason: error`, returns the reason. Such a cause quotes an error, and
-/// so may contain data from a message.
+/// Returns the `reason` of a cause of the form `reason: error`, or `None` for other causes. The
+/// error in such a cause may contain data from a message, whereas the reason never does.
 pub fn reason_of_quoting_cause(cause: &str) -> Option<&str> {
     cause.split_once(": ").map(|(reason, _)| reason)
 }
 
-/// Replaces each part of a word that contains a digit or is an email address by `#`. Masking the
-/// whole word would lose too much: compact JSON and Chinese have no spaces, so one word can be the
-/// whole error.
+/// Replaces each *value* in a word by `#` if it contains a digit or is an email address. A value is
+/// a run of letters, digits and the punctuation that occurs in IDs.
+///
+/// Masking the whole word would lose too much: compact JSON and Chinese have no spaces, so one word
+/// can be the whole error.
 fn mask_values(word: &str) -> String {
     /// The start of Thai in Unicode. The scripts before it separate their words by spaces.
     const UNSPACED_SCRIPTS_START: char = '\u{e00}';
-    let is_in_value = |char: char| char.is_alphanumeric() && char < UNSPACED_SCRIPTS_START || "-_./+@%".contains(char);
+    let is_spaced_alphanumeric = |char: char| char.is_alphanumeric() && char < UNSPACED_SCRIPTS_START;
+    let is_separator = |char: char| !is_spaced_alphanumeric(char) && !"-_./+@%".contains(char);
     let has_digit = |text: &str| text.contains(|char: char| char.is_ascii_digit());
     let mut masked = String::new();
-    for part in word.split_inclusive(|char| !is_in_value(char)) {
-        let value = part.trim_end_matches(|char| !is_in_value(char));
+    for value_and_separator in word.split_inclusive(is_separator) {
+        let value = value_and_separator.trim_end_matches(is_separator);
+        let separator = &value_and_separator[value.len()..];
         let is_address = value.split_once('@').is_some_and(|(user, host)| !user.is_empty() && host.contains('.'));
-        masked.extend([if is_address || has_digit(value) { "#" } else { value }, &part[value.len()..]]);
+        masked.push_str(if is_address || has_digit(value) { "#" } else { value });
+        masked.push_str(separator);
     }
-    if has_digit(word) && !masked.contains(char::is_alphabetic) { "#".into() } else { masked }
+    // A time or an IP address with a port is left as `#:#:#` or `(#:#)`. Shorten that to one `#`.
+    let has_letters_left = masked.contains(char::is_alphabetic);
+    if has_digit(word) && !has_letters_left { "#".into() } else { masked }
 }
 
 /// Decodes JSON's `\uXXXX` escapes. They contain digits, so an error that is written in escapes
@@ -77,9 +87,6 @@ fn unescape(text: &str) -> String {
     }
     plain
 }
-
-/// Only this many characters at the start of an error affect its cause.
-pub const CAUSE_ERROR_CHARS: usize = 200;
 
 #[cfg(test)]
 mod tests {

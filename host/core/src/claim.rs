@@ -109,7 +109,8 @@ impl Settlement {
     /// leaves in `response_excerpt`.
     #[doc(hidden)]
     pub fn routed_copies(&self) -> Option<usize> {
-        let is_by_host = self.transition == Transition::Delivered && self.record.digest.is_none();
+        let has_called_plugin = self.record.digest.is_some();
+        let is_by_host = self.transition == Transition::Delivered && !has_called_plugin;
         let copies = self.follow_ups.iter().filter(|follow_up| !matches!(follow_up, FollowUp::New(_))).count();
         let is_explained = self.record.http_status.is_none() && self.record.response_excerpt.is_some();
         (is_by_host && (copies > 0 || is_explained)).then_some(copies)

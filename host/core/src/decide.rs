@@ -15,6 +15,7 @@ pub fn admit(claim: &Claim, policy: &RetryPolicy, max_lapses: u32) -> Result<(),
     if claim.expired {
         return refused(Reason::Expired, "expired before it could be delivered".into());
     }
+    // A size of zero stands for `HEADERS_TOO_LARGE`, which is checked next.
     if let Payload::TooLarge { bytes: bytes @ 1.. } = claim.message.payload {
         return refused(Reason::TooLarge, format!("the payload has {bytes} bytes, more than payload_max"));
     }
@@ -50,6 +51,7 @@ pub fn decide(
         Outcome::Fault { reason: Reason::Interrupted, error, blame: Blame::Host } => {
             return Transition::Released { after: Duration::ZERO, reason: Reason::Interrupted, error };
         }
+        // The message is not to blame, so it keeps its attempt.
         Outcome::Fault { reason, error, blame: Blame::Plugin | Blame::Host } => {
             return Transition::Released { after: policy.pause, reason, error };
         }

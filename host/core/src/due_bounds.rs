@@ -46,6 +46,7 @@ const OWN_POLL_SAVING_MIN: Duration = Duration::from_millis(10);
 /// proportionally sooner if sweeps are slower. That helps a relay that starts when dead entries
 /// have already piled up.
 const CLAIMS_FOR_BOUND: u32 = 1000;
+/// The most topics that are tracked.
 const TOPICS_MAX: usize = 1024;
 
 /// The position at which each topic is read. A topic without one is read from its start.
@@ -117,7 +118,7 @@ pub struct DueBounds {
     swept_at: Option<Instant>,
     /// If a poll has timed out, how long that took. It is cleared once a sweep takes less than half
     /// as long.
-    timeout: Option<Duration>,
+    timed_out_after: Option<Duration>,
     /// When a task that doesn't claim last started a sweep.
     background_sweep_at: Option<Instant>,
     next_far_poll_at: Option<Instant>,
@@ -129,26 +130,31 @@ pub struct DueBounds {
 struct TopicState {
     /// How many messages were claimed, which estimates the dead entries. It stops at
     /// [`CLAIMS_FOR_BOUND`].
-    claimed: u32,
-    /// The topic's bound.
-    start: Position,
-    /// The database's time at the last poll of any depth, and at the last far poll or sweep.
+    claimed_messages: u32,
+    /// It is only used once [`TopicState::is_bounded`] is true.
+    bound: Position,
+    /// The database's time at the last poll that was at least as deep as a near and a far poll.
+    /// Indexed by [`Depth`].
     polled_at_us: [i64; 2],
-    /// A claim has had the chance to take the message at `start`.
+    /// A claim has had the chance to take the message at `bound`.
     was_offered_to_claim: bool,
 }
 
 impl DueBounds {
     /// Returns the next poll.
     pub fn plan(&self, now: Instant) -> Poll {
-        let saved = self.time_saved_by_bounds();
-        let is_swept_in_background = saved >= SLOW_SWEEP
-            && self.background_sweep_at.is_some_and(|at| now < at + saved + SWEEP_EVERY_MAX + BACKGROUND_GRACE);
-        let is_sweep_due = self.swept_at.is_none_or(|at| now >= at + (INTERVAL_FACTOR * saved).min(SWEEP_EVERY_MAX));
+        // The time that bounds save is the time that a sweep costs in addition to a near poll.
+        let sweep_cost = self.time_saved_by_bounds();
+        let sweep_interval = (INTERVAL_FACTOR * sweep_cost).min(SWEEP_EVERY_MAX);
+        let is_sweep_due = self.swept_at.is_none_or(|at| now >= at + sweep_interval);
+        let background_overdue_after = sweep_cost + SWEEP_EVERY_MAX + BACKGROUND_GRACE;
+        let is_swept_in_background =
+            sweep_cost >= SLOW_SWEEP && self.background_sweep_at.is_some_and(|at| now < at + background_overdue_after);
         if is_sweep_due && !is_swept_in_background {
             return self.sweep();
         }
-        self.poll_at(if self.next_far_poll_at.is_none_or(|at| now >= at) { Depth::Far } else { Depth::Near })
+        let is_far_poll_due = self.next_far_poll_at.is_none_or(|at| now >= at);
+        self.poll_at(if is_far_poll_due { Depth::Far } else { Depth::Near })
     }
 
     /// Returns a sweep for a background task, which doesn't delay claims. As long as this is called
@@ -159,14 +165,14 @@ impl DueBounds {
     }
 
     fn sweep(&self) -> Poll {
-        Poll { is_long: self.timeout.is_some(), ..Poll::sweep() }
+        Poll { is_long: self.timed_out_after.is_some(), ..Poll::sweep() }
     }
 
     /// Notes that a poll hit the statement timeout `after` this time.
     #[doc(hidden)]
     pub fn timed_out(&mut self, poll: &Poll, after: Duration) {
         if !poll.is_long {
-            self.timeout = Some(after);
+            self.timed_out_after = Some(after);
         }
     }
 
@@ -175,15 +181,17 @@ impl DueBounds {
         self.poll_at(Depth::Near)
     }
 
+    /// Returns a near or a far poll, or a sweep if bounds wouldn't help.
     fn poll_at(&self, depth: Depth) -> Poll {
         if self.time_saved_by_bounds() < SAVING_MIN || self.bounded_topics().next().is_none() {
             return self.sweep();
         }
         let start = |topic: &TopicState| {
             let look_back_to_us = topic.polled_at_us[depth as usize] - LOOK_BACK_US[depth as usize];
-            topic.start.min(position_at(look_back_to_us))
+            let earlier = topic.bound.min(position_at(look_back_to_us));
+            earlier.max(Starts::FIRST)
         };
-        let starts = self.bounded_topics().map(|(name, topic)| (name.clone(), start(topic).max(Starts::FIRST)));
+        let starts = self.bounded_topics().map(|(name, topic)| (name.clone(), start(topic)));
         Poll { depth, is_long: false, starts: Starts(starts.collect()) }
     }
 
@@ -208,29 +216,28 @@ impl DueBounds {
         }
         self.count_changed_topics(oldest);
         for (name, topic) in &mut self.topics {
-            // Keep the bound if this poll didn't read from it. Another poll may have found an older
-            // message meanwhile.
-            if !poll.is_sweep() && poll.starts.0.get(name).is_none_or(|start| topic.start < *start) {
-                continue;
+            // Another poll may have moved the bound back to an older message meanwhile. If this one
+            // started after the bound, it can't have seen that message, so the bound must stay.
+            let has_read_bound = poll.is_sweep() || poll.starts.0.get(name).is_some_and(|start| *start <= topic.bound);
+            if has_read_bound {
+                topic.move_bound(oldest.0.get(name).copied(), poll.depth, now_us);
             }
-            let found = oldest.0.get(name).map_or(position_at(now_us), |found| position_at(now_us).min(*found));
-            // If a claim could have taken the oldest message and it is still there, claims skip it,
-            // as they do a locked row. Move the bound past it, and leave it to the deeper polls.
-            let is_skipped = std::mem::take(&mut topic.was_offered_to_claim) && found == topic.start;
-            let next = Position { id: MessageId(Uuid::from_u128(found.id.0.as_u128().saturating_add(1))), ..found };
-            topic.start = if is_skipped { next } else { found };
-            topic.polled_at_us.iter_mut().take(poll.depth as usize + 1).for_each(|polled_at| *polled_at = now_us);
         }
     }
 
     /// Handles a sweep that ran with the long timeout. If it was slow too, all topics get bounds
     /// immediately, because a claim without a bound would also time out.
     fn swept_after_timeout(&mut self, oldest: &Starts, began: Instant, took: Duration) {
-        self.timeout = self.timeout.filter(|timeout| took >= *timeout / 2);
-        if self.timeout.is_some() {
-            self.sweep_durations.fill(took);
-            self.background_sweep_at = Some(began);
-            oldest.0.keys().for_each(|name| self.claimed(name, CLAIMS_FOR_BOUND, false));
+        let is_still_slow = self.timed_out_after.is_some_and(|timeout| took >= timeout / 2);
+        if !is_still_slow {
+            self.timed_out_after = None;
+            return;
+        }
+        self.sweep_durations.fill(took);
+        // Count it as a background sweep, so that `plan` leaves the next one to that task.
+        self.background_sweep_at = Some(began);
+        for name in oldest.0.keys() {
+            self.add_claimed_messages(name, CLAIMS_FOR_BOUND);
         }
     }
 
@@ -238,41 +245,56 @@ impl DueBounds {
     /// poll. Other relays' claims leave dead entries too, and a relay without bounds may be too
     /// slow to ever claim a message before they do.
     fn count_changed_topics(&mut self, oldest: &Starts) {
-        let current = (shortest(&self.sweep_durations) >= SAVING_MIN).then(|| oldest.clone());
-        let Some(last) = std::mem::replace(&mut self.last_oldest, current) else { return };
-        for (name, first) in &oldest.0 {
-            if last.0.get(name) != Some(first) && !self.topics.get(name).is_some_and(|topic| self.is_bounded(topic)) {
-                self.claimed(name, 1, false);
+        let are_sweeps_cheap = shortest(&self.sweep_durations) < SAVING_MIN;
+        let to_remember = if are_sweeps_cheap { None } else { Some(oldest.clone()) };
+        let Some(last_oldest) = std::mem::replace(&mut self.last_oldest, to_remember) else { return };
+        for (name, position) in &oldest.0 {
+            let has_changed = last_oldest.0.get(name) != Some(position);
+            if has_changed && self.bound_of(name).is_none() {
+                self.add_claimed_messages(name, 1);
             }
         }
     }
 
     /// Returns where claims of these topics start.
     pub fn starts<'a>(&self, topics: impl Iterator<Item = &'a Arc<str>>) -> Starts {
-        let start =
-            |name: &Arc<str>| Some((name.clone(), self.topics.get(name).filter(|topic| self.is_bounded(topic))?.start));
-        Starts(topics.filter_map(start).collect())
+        Starts(topics.filter_map(|name| self.bound_of(name).map(|bound| (name.clone(), bound))).collect())
+    }
+
+    fn bound_of(&self, name: &str) -> Option<Position> {
+        self.topics.get(name).filter(|topic| self.is_bounded(topic)).map(|topic| topic.bound)
     }
 
     /// Counts a topic's claimed messages. `takes_any` is true if the claim would have taken any due
     /// message, and false if it was restricted, for example to first attempts.
     pub fn claimed(&mut self, name: &Arc<str>, count: u32, takes_any: bool) {
-        if !self.topics.contains_key(name) {
-            if self.topics.len() >= TOPICS_MAX {
-                let sweep = shortest(&self.sweep_durations).max(SAVING_MIN);
-                self.topics.retain(|_, topic| topic.is_bounded(sweep));
-            }
-            if count > 0 && self.topics.len() < TOPICS_MAX {
-                self.topics.insert(
-                    name.clone(),
-                    TopicState { claimed: 0, start: Starts::FIRST, polled_at_us: [0; 2], was_offered_to_claim: false },
-                );
-            }
-        }
-        if let Some(topic) = self.topics.get_mut(name) {
-            topic.claimed = CLAIMS_FOR_BOUND.min(topic.claimed.saturating_add(count));
+        if let Some(topic) = self.add_claimed_messages(name, count) {
             topic.was_offered_to_claim |= takes_any;
         }
+    }
+
+    /// Starts to track the topic if there is room for it, and returns its state if it is tracked.
+    fn add_claimed_messages(&mut self, name: &Arc<str>, count: u32) -> Option<&mut TopicState> {
+        if !self.topics.contains_key(name) {
+            if self.topics.len() >= TOPICS_MAX {
+                // Make room. Keep the topics that have a bound, or that will have one as soon as
+                // sweeps are no longer cheap.
+                let sweep_duration = shortest(&self.sweep_durations).max(SAVING_MIN);
+                self.topics.retain(|_, topic| topic.is_bounded(sweep_duration));
+            }
+            if count > 0 && self.topics.len() < TOPICS_MAX {
+                let new = TopicState {
+                    claimed_messages: 0,
+                    bound: Starts::FIRST,
+                    polled_at_us: [0; 2],
+                    was_offered_to_claim: false,
+                };
+                self.topics.insert(name.clone(), new);
+            }
+        }
+        let topic = self.topics.get_mut(name)?;
+        topic.claimed_messages = topic.claimed_messages.saturating_add(count).min(CLAIMS_FOR_BOUND);
+        Some(topic)
     }
 
     /// Returns whether this outbox should poll by itself. A poll that several outboxes share uses
@@ -295,8 +317,26 @@ impl DueBounds {
 }
 
 impl TopicState {
+    /// Returns whether the topic has had enough claims to get a bound. See [`CLAIMS_FOR_BOUND`].
     fn is_bounded(&self, sweep_duration: Duration) -> bool {
-        sweep_duration * self.claimed >= SAVING_MIN * CLAIMS_FOR_BOUND
+        sweep_duration * self.claimed_messages >= SAVING_MIN * CLAIMS_FOR_BOUND
+    }
+
+    /// Moves the bound to the `oldest` message that a poll has found, but not into the future.
+    fn move_bound(&mut self, oldest: Option<Position>, depth: Depth, now_us: i64) {
+        let present = position_at(now_us);
+        let found = oldest.unwrap_or(present).min(present);
+        // If a claim could have taken the oldest message and it is still there, claims skip it, as
+        // they do a locked row. Move the bound past it, and leave it to the deeper polls.
+        let is_skipped = self.was_offered_to_claim && found == self.bound;
+        let next_id = MessageId(Uuid::from_u128(found.id.0.as_u128().saturating_add(1)));
+        let next = Position { id: next_id, ..found };
+        self.bound = if is_skipped { next } else { found };
+        self.was_offered_to_claim = false;
+        self.polled_at_us[Depth::Near as usize] = now_us;
+        if depth >= Depth::Far {
+            self.polled_at_us[Depth::Far as usize] = now_us;
+        }
     }
 }
 

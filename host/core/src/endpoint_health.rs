@@ -29,7 +29,8 @@ const PERSISTENT_ATTEMPTS_MAX: u32 = 12;
 /// An endpoint's failure is also persistent if its calls have kept failing for this long.
 const PERSISTENT_AFTER: Duration = Duration::from_secs(600);
 
-/// A plugin counts as busy for this long after half of its slots were in use.
+/// A plugin counts as busy for this long after a call to a healthy endpoint found half of its slots
+/// in use.
 const BUSY_FOR: Duration = Duration::from_secs(10);
 
 /// The result of a call's last request to its endpoint.
@@ -113,23 +114,25 @@ impl EndpointAttempt<'_> {
         max_attempts: u32,
     ) -> Option<HealthChange> {
         match (self.outcome, self.contact) {
+            // Neither case says anything about the endpoint.
             (_, Contact::None) | (Outcome::Success, Contact::Unanswered) => return None,
             (Outcome::Success, _) | (_, Contact::Status(200..=299)) => {
-                return self.failing_for.map(|_| HealthChange::Recovers);
+                let was_failing = self.failing_for.is_some();
+                return was_failing.then_some(HealthChange::Recovers);
             }
             (Outcome::Fault { blame: Blame::Host | Blame::Plugin, .. }, _) => return None,
             (_, Contact::Status(410)) => return Some(HealthChange::Disable(DisableCause::Gone)),
             _ => {}
         }
         let Some(failing_for) = self.failing_for else { return Some(HealthChange::StartsFailing) };
+        let disable_after = disable_after?;
         // `failing_for` alone is not enough. An endpoint that failed once weeks ago, and has had no
         // message since, must survive a short outage now. So the failure must also be persistent.
-        let disable_after = disable_after?;
+        let has_kept_failing = seen_failing >= disable_after.min(PERSISTENT_AFTER);
         // Backoff delays double, so the attempts that span `disable_after` grow with its logarithm.
-        let attempts_needed =
-            disable_after.as_secs().max(1).ilog2().clamp(PERSISTENT_ATTEMPTS_MIN, PERSISTENT_ATTEMPTS_MAX);
-        let is_persistent = seen_failing >= disable_after.min(PERSISTENT_AFTER)
-            || self.claim.attempt.0 >= attempts_needed.min(max_attempts);
+        let attempts_in_span = disable_after.as_secs().max(1).ilog2();
+        let attempts_needed = attempts_in_span.clamp(PERSISTENT_ATTEMPTS_MIN, PERSISTENT_ATTEMPTS_MAX).min(max_attempts);
+        let is_persistent = has_kept_failing || self.claim.attempt.0 >= attempts_needed;
         (is_persistent && failing_for >= disable_after).then_some(HealthChange::Disable(DisableCause::Failing))
     }
 }
@@ -139,9 +142,16 @@ impl EndpointAttempt<'_> {
 /// that failed once, weeks ago.
 #[derive(Debug, Default)]
 pub struct FailingEndpoints {
-    /// By endpoint ID: the times of the first and the last call, and a hash of the last error.
-    calls: BTreeMap<String, (Instant, Instant, u64)>,
+    /// By endpoint ID.
+    calls: BTreeMap<String, FailingCalls>,
     next_cleanup: Option<Instant>,
+}
+
+#[derive(Debug)]
+struct FailingCalls {
+    first_at: Instant,
+    last_at: Instant,
+    last_error_hash: u64,
 }
 
 impl FailingEndpoints {
@@ -151,22 +161,26 @@ impl FailingEndpoints {
     pub fn called(&mut self, id: &str, failing_for: Option<Duration>, now: Instant) -> Duration {
         const GAP_MAX: Duration = Duration::from_secs(2 * 3600);
         if self.next_cleanup.is_none_or(|next| now >= next) {
-            self.calls.retain(|_, (_, last, _)| now < *last + GAP_MAX);
+            self.calls.retain(|_, calls| now < calls.last_at + GAP_MAX);
             self.next_cleanup = Some(now + PERSISTENT_AFTER);
         }
         let Some(failing_for) = failing_for else {
             self.calls.remove(id);
             return Duration::ZERO;
         };
-        let (first, last, _) = self.calls.entry(id.to_owned()).or_insert((now, now, 0));
-        *last = now;
-        now.saturating_duration_since(*first).min(failing_for)
+        let new = FailingCalls { first_at: now, last_at: now, last_error_hash: 0 };
+        let calls = self.calls.entry(id.to_owned()).or_insert(new);
+        calls.last_at = now;
+        // If the row shows a shorter time, the endpoint has recovered and failed again since `first_at`.
+        now.saturating_duration_since(calls.first_at).min(failing_for)
     }
 
     /// Notes the error of a failing endpoint that was just called, and returns whether it differs from its last one.
     pub fn has_new_error(&mut self, id: &str, error: &str) -> bool {
         let hash = BuildHasherDefault::<DefaultHasher>::default().hash_one(error);
-        self.calls.get_mut(id).is_some_and(|(.., last)| std::mem::replace(last, hash) != hash)
+        let Some(calls) = self.calls.get_mut(id) else { return false };
+        let previous_hash = std::mem::replace(&mut calls.last_error_hash, hash);
+        previous_hash != hash
     }
 }
 
@@ -183,7 +197,8 @@ pub enum EndpointStanding {
 impl EndpointStanding {
     /// Like [`EndpointStanding::after`], but an endpoint that is failing in any way is not healthy.
     pub fn of(key_failures: u32, failing_for: Option<Duration>) -> EndpointStanding {
-        EndpointStanding::after(key_failures.max(u32::from(failing_for.is_some())))
+        let is_failing = failing_for.is_some();
+        EndpointStanding::after(if is_failing { key_failures.max(1) } else { key_failures })
     }
 
     /// Derives the standing from the failures in a row of the endpoint's key. Those don't include
@@ -224,15 +239,17 @@ impl EndpointCalls {
             EndpointStanding::Failing => unhealthy < half,
             EndpointStanding::Probing => unhealthy < half && (self.probing < eighth || !is_busy),
         };
-        *self.count(standing) += usize::from(may_start);
+        if may_start {
+            *self.counter_mut(standing) += 1;
+        }
         may_start
     }
 
     pub fn end(&mut self, standing: EndpointStanding) {
-        *self.count(standing) -= 1;
+        *self.counter_mut(standing) -= 1;
     }
 
-    fn count(&mut self, standing: EndpointStanding) -> &mut usize {
+    fn counter_mut(&mut self, standing: EndpointStanding) -> &mut usize {
         match standing {
             EndpointStanding::Healthy => &mut self.healthy,
             EndpointStanding::Failing => &mut self.failing,

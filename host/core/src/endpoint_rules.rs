@@ -53,7 +53,7 @@ pub const TEST_WHILE_DISABLED: &str = "the endpoint is disabled; enable it befor
 
 /// Makes a secret of 24 bytes from two version 4 UUIDs, which come from the operating system's random source.
 pub fn secret_from(random: [Uuid; 2]) -> String {
-    // Bytes 6 and 8 hold the version and the variant.
+    // Skip bytes 6 to 9 of each UUID, because they include its version and variant, which aren't random.
     let key = random.map(|uuid| [&uuid.as_bytes()[..6], &uuid.as_bytes()[10..]].concat()).concat();
     format!("{SECRET_PREFIX}{}", binary::to_base64(&key))
 }

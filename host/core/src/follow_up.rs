@@ -82,7 +82,9 @@ impl Draft {
         if let Some((name, _)) = self.headers.iter().find(|(name, value)| name.contains('\0') || value.contains('\0')) {
             return Err(format!("the header {:?} contains a NUL", one_line(name, 80)));
         }
-        self.content_type().map_or(Ok(()), binary::check_content_type)?;
+        if let Some(content_type) = self.content_type() {
+            binary::check_content_type(content_type)?;
+        }
         let bytes = self.payload_bytes().len();
         if bytes as u64 > payload_bytes_max {
             return Err(format!("the payload has {bytes} bytes, more than the {payload_bytes_max} of payload_max"));
@@ -101,16 +103,23 @@ impl Draft {
                 "this message follows {hops} others in a chain, which may be a loop; end the loop, or raise limits.hops"
             ));
         }
-        self.headers.remove(ORIGINAL_HEADER);
-        self.headers.remove(STABLE_ID_HEADER);
-        self.headers.remove(SERIES_HEADER);
-        self.headers.extend(series(cause, &self.topic, self.key.as_deref()).map(|first| (SERIES_HEADER.into(), first)));
-        // A handler that passes its headers on would restrict the follow-up to the current endpoint.
-        self.headers.remove(ENDPOINT_HEADER);
-        self.headers.remove(DEAD_LETTER_HEADER);
+
+        // A handler may pass its own message's headers on. Remove those that describe only that
+        // message. `ENDPOINT_HEADER`, for example, would restrict the follow-up to one endpoint.
+        for name in [ORIGINAL_HEADER, STABLE_ID_HEADER, SERIES_HEADER, ENDPOINT_HEADER, DEAD_LETTER_HEADER] {
+            self.headers.remove(name);
+        }
+
+        // A follow-up with its cause's topic and key continues a series, which can be cancelled as
+        // a whole.
+        if let Some(series_id) = series(cause, &self.topic, self.key.as_deref()) {
+            self.headers.insert(SERIES_HEADER.into(), series_id);
+        }
+        // The descendants of a dead-letter event inherit its mark.
         self.headers.extend(cause.headers.iter().find(|(name, _)| name == DEAD_LETTER_HEADER).cloned());
         self.headers.insert(Draft::CAUSE_HEADER.into(), cause.shown_id().to_string());
         self.headers.insert(HOPS_HEADER.into(), (hops + 1).to_string());
+        // Continue the cause's trace, unless the handler has set its own.
         let is_trace = |name: &String| name.eq_ignore_ascii_case(TRACE_HEADER);
         if !self.headers.keys().any(is_trace) {
             self.headers.extend(cause.headers.iter().find(|(name, _)| is_trace(name)).cloned());

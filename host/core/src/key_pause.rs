@@ -108,20 +108,29 @@ pub fn decide_key_pause(
     let failures = new_failure_count(called);
     // If the target or the plugin asks for a specific pause, it replaces the circuit breaker's.
     let has_explicit_delay = target_pause.is_some() || plugin_pause.is_some();
-    let failures_over_threshold = failures.filter(|_| !has_explicit_delay).unwrap_or(0).checked_sub(KEY_FAILURES_MAX);
-    let backoff = Backoff { jitter: 0.5, max: policy.backoff.max.min(BREAKER_PAUSE_MAX), ..policy.backoff };
-    let breaker_pause = failures_over_threshold.map(|count| backoff.delay(Attempt(count.saturating_add(1)), jitter));
-    let rate_pause = Some(spacing.saturating_sub(called.took));
-    // Of two equally long pauses, the later in this list wins, since it is more informative.
-    let causes = [
+    let breaker_pause = match failures {
+        Some(failures) if failures >= KEY_FAILURES_MAX && !has_explicit_delay => {
+            // It backs off like a retry, with the failure that opened the breaker as attempt 1.
+            let backoff = Backoff { jitter: 0.5, max: policy.backoff.max.min(BREAKER_PAUSE_MAX), ..policy.backoff };
+            backoff.delay(Attempt(failures - KEY_FAILURES_MAX + 1), jitter)
+        }
+        _ => Duration::ZERO,
+    };
+    let rate_pause = spacing.saturating_sub(called.took);
+    // The longest pause wins. Of two equally long ones, the later in this list does, since it is
+    // more informative.
+    let candidates = [
         (rate_pause, KeyPauseCause::Rate),
         (breaker_pause, KeyPauseCause::Failures),
-        (plugin_pause, KeyPauseCause::Plugin),
-        (target_pause, KeyPauseCause::RetryAfter),
+        (plugin_pause.unwrap_or_default(), KeyPauseCause::Plugin),
+        (target_pause.unwrap_or_default(), KeyPauseCause::RetryAfter),
     ];
-    let longest = causes.into_iter().filter_map(|(time, cause)| Some((time?, cause))).max_by_key(|(time, _)| *time);
-    let (time, cause) = longest.filter(|(time, _)| !time.is_zero()).unzip();
-    KeyPause { time: ceil_to_milliseconds(time.unwrap_or_default()), cause, failures }
+    match candidates.into_iter().max_by_key(|(time, _)| *time) {
+        Some((time, cause)) if !time.is_zero() => {
+            KeyPause { time: ceil_to_milliseconds(time), cause: Some(cause), failures }
+        }
+        _ => KeyPause { time: Duration::ZERO, cause: None, failures },
+    }
 }
 
 /// Rounds up, because the table stores milliseconds and would otherwise shorten the pause.

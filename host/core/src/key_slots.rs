@@ -1,6 +1,6 @@
 //! Assigns a key's slots to its messages, in topics that are ordered or limited by key. A message
 //! needs one of its key's slots to be claimed. The schema and the released names call a slot a
-//! "turn".
+//! "turn". The messages that have a slot are the key's *occupants*.
 //!
 //! - An *ordered* key has one slot. The head of its queue holds that slot until the message is
 //!   finished. A message that waits for a retry keeps it, and so does a blocking dead letter.
@@ -64,67 +64,79 @@ impl<Id: Clone + PartialEq> Key<Id> {
     /// cannot keep a limited key's first attempts waiting.
     pub fn arrange_with(&self, holds_all: bool, retries: &[Id], pick: Pick) -> Arranged<Id> {
         let is_ordered = matches!(self.order, Order::ByKey { .. });
+        let is_paused = self.rests;
 
         // Find the messages that keep their slot, and how many slots that leaves free.
-        let mut holders = if is_ordered { self.head.iter().cloned().collect() } else { self.remaining_holders() };
-        let is_blocked = !is_ordered && holders.is_empty() && self.has_dead_head();
+        let mut occupants = if is_ordered { self.head.iter().cloned().collect() } else { self.remaining_occupants() };
+        let is_blocked = !is_ordered && occupants.is_empty() && self.has_dead_head();
+        // A claim of first attempts may take a slot from a retry, which then has to become `held`.
         let may_displace = holds_all && !is_ordered && pick == Pick::FirstAttempts;
-        let displaced = self.retry_to_displace(&holders, retries).filter(|_| may_displace);
-        holders.retain(|id| displaced.as_ref() != Some(id));
-        let free = if self.rests || is_blocked { 0 } else { self.slots_max().saturating_sub(holders.len()) };
+        if may_displace && let Some(displaced) = self.retry_to_displace(&occupants, retries) {
+            occupants.retain(|id| *id != displaced);
+        }
+        let free = if is_paused || is_blocked { 0 } else { self.slots_max().saturating_sub(occupants.len()) };
 
         // Give the free slots to waiting messages.
         let wants_slot = |message: &&KeyMessage<Id>| match message.state {
             State::Held => true,
+            // In an ordered key, a message takes its place in the order even before it is due.
             State::Pending => is_ordered || message.is_due,
+            // Its lease has expired.
             State::Processing => message.is_due,
             State::Delivered | State::Dead => false,
         };
-        let waiting = self.messages.iter().filter(wants_slot).filter(|message| !holders.contains(&message.id));
+        let waiting = self.messages.iter().filter(wants_slot).filter(|message| !occupants.contains(&message.id));
         let waiting = waiting.map(|message| message.id.clone());
         let given = if is_ordered {
             waiting.take(free).collect()
         } else {
-            self.choose_for_free_slots(waiting, free, &holders, retries, pick)
+            self.choose_for_free_slots(waiting, free, &occupants, retries, pick)
         };
-        holders.extend_from_slice(&given);
+        occupants.extend_from_slice(&given);
 
         // Hold the due messages that have no slot.
         let lacks_slot = |message: &&KeyMessage<Id>| {
-            message.is_due && is_pending_or_processing(message) && !holders.contains(&message.id)
+            message.is_due && is_pending_or_processing(message) && !occupants.contains(&message.id)
         };
-        let should_hold = holds_all || self.rests || holders.is_empty();
-        let held =
-            self.messages.iter().filter(lacks_slot).filter(|_| should_hold).map(|message| message.id.clone()).collect();
+        let should_hold = holds_all || is_paused || occupants.is_empty();
+        let held = if should_hold {
+            self.messages.iter().filter(lacks_slot).map(|message| message.id.clone()).collect()
+        } else {
+            Vec::new()
+        };
 
         let head = if is_ordered {
-            holders.pop()
+            // An ordered key stores its only occupant in `head`, which leaves `turns` empty.
+            occupants.pop()
         } else if is_blocked {
             self.head.clone()
-        } else if self.rests {
+        } else if is_paused {
             // With no head, a relay revisits the key when its pause ends.
             None
         } else {
-            self.head_of_limited_key(&holders)
+            self.head_of_limited_key(&occupants)
         };
         let is_unfinished =
             |message: &KeyMessage<Id>| is_pending_or_processing(message) || message.state == State::Held;
-        let is_over = head.is_none() && !self.rests && !self.messages.iter().any(is_unfinished);
-        Arranged { head, turns: holders, given, held, is_over }
+        let is_over = head.is_none() && !is_paused && !self.messages.iter().any(is_unfinished);
+        Arranged { head, turns: occupants, given, held, is_over }
     }
 
     /// Returns a retry that has a slot but hasn't started, and should give the slot to a waiting
     /// first attempt. That is only the case if all slots are taken, and retries have more than half
     /// of them.
-    fn retry_to_displace(&self, holders: &[Id], retries: &[Id]) -> Option<Id> {
-        let is_due = |message: &KeyMessage<Id>| message.state == State::Pending && message.is_due;
-        let is_first_without_slot =
-            |message: &&KeyMessage<Id>| !retries.contains(&message.id) && !holders.contains(&message.id);
-        let mut first_attempts = self.messages.iter().filter(is_first_without_slot);
-        let first_attempt_waits = first_attempts.any(|message| is_due(message) || message.state == State::Held);
-        let mut retry_holders = holders.iter().filter(|id| retries.contains(id));
-        let is_crowded = holders.len() >= self.slots_max() && retry_holders.clone().count() > self.slots_max() / 2;
-        retry_holders.rfind(|id| first_attempt_waits && is_crowded && self.message(id).is_some_and(is_due)).cloned()
+    fn retry_to_displace(&self, occupants: &[Id], retries: &[Id]) -> Option<Id> {
+        let is_ready = |message: &KeyMessage<Id>| message.state == State::Pending && message.is_due;
+        let is_waiting_first_attempt = |message: &KeyMessage<Id>| {
+            let is_waiting = is_ready(message) || message.state == State::Held;
+            is_waiting && !retries.contains(&message.id) && !occupants.contains(&message.id)
+        };
+        let mut retries_with_slot = occupants.iter().filter(|id| retries.contains(id));
+        let is_crowded = occupants.len() >= self.slots_max() && retries_with_slot.clone().count() > self.slots_max() / 2;
+        if !is_crowded || !self.messages.iter().any(is_waiting_first_attempt) {
+            return None;
+        }
+        retries_with_slot.rfind(|id| self.message(id).is_some_and(is_ready)).cloned()
     }
 
     /// Picks the messages for a limited key's free slots, oldest first.
@@ -137,21 +149,27 @@ impl<Id: Clone + PartialEq> Key<Id> {
         &self,
         waiting: impl Iterator<Item = Id>,
         free: usize,
-        holders: &[Id],
+        occupants: &[Id],
         retries: &[Id],
         pick: Pick,
     ) -> Vec<Id> {
+        // Number the messages, so that their order can be restored below.
         let (mut waiting_retries, mut first_attempts): (Vec<_>, Vec<_>) =
             waiting.enumerate().partition(|(_, id)| retries.contains(id));
         if self.failures >= KEY_FAILURES_MAX {
             first_attempts.reverse();
         }
         first_attempts.truncate(free);
-        let running_retries = holders.iter().filter(|id| retries.contains(id)).count();
+        let running_retries = occupants.iter().filter(|id| retries.contains(id)).count();
         let retries_get_odd_slot = pick == Pick::OLDEST && self.failures == 0;
-        let share = RetryShare::of(0, running_retries, self.slots_max(), usize::from(retries_get_odd_slot));
+        // Split the key's slots as for a claim of that many messages, with none claimed before. In
+        // an odd round, `RetryShare` gives the odd slot to retries.
+        let round = usize::from(retries_get_odd_slot);
+        let share = RetryShare::of(0, running_retries, self.slots_max(), round);
+        // Retries always get their contended share. They get more only if first attempts leave it.
         let left_by_first_attempts = free - first_attempts.len();
-        waiting_retries.truncate(share.contended.max(share.spare.min(left_by_first_attempts)));
+        let uncontended = share.spare.min(left_by_first_attempts);
+        waiting_retries.truncate(share.contended.max(uncontended));
 
         let mut candidates = first_attempts;
         candidates.extend(waiting_retries);
@@ -162,11 +180,12 @@ impl<Id: Clone + PartialEq> Key<Id> {
     /// Returns the messages that keep their slot of a limited key. If the key is paused, messages
     /// that haven't started lose theirs. If its circuit breaker is open, they do too, except for
     /// the head, which is the probe.
-    fn remaining_holders(&self) -> Vec<Id> {
+    fn remaining_occupants(&self) -> Vec<Id> {
         let may_start = |id: &Id| !self.rests && (self.failures < KEY_FAILURES_MAX || self.head.as_ref() == Some(id));
         let keeps_slot = |id: &&Id| {
-            self.message(id)
-                .is_some_and(|message| is_pending_or_processing(message) && (!message.is_due || may_start(id)))
+            let Some(message) = self.message(id) else { return false };
+            let waits_to_start = message.is_due;
+            is_pending_or_processing(message) && (!waits_to_start || may_start(id))
         };
         self.turns.iter().filter(keeps_slot).cloned().collect()
     }
@@ -187,11 +206,11 @@ impl<Id: Clone + PartialEq> Key<Id> {
 
     /// Returns the `head` to store for a limited key: the current head if it still has a slot, or
     /// else another message that has one, or else the first pending message.
-    fn head_of_limited_key(&self, holders: &[Id]) -> Option<Id> {
-        let current = self.head.clone().filter(|head| holders.contains(head));
+    fn head_of_limited_key(&self, occupants: &[Id]) -> Option<Id> {
+        let current = self.head.clone().filter(|head| occupants.contains(head));
         let first_pending =
             || self.messages.iter().find(|message| message.state == State::Pending).map(|message| message.id.clone());
-        current.or_else(|| holders.first().cloned()).or_else(first_pending)
+        current.or_else(|| occupants.first().cloned()).or_else(first_pending)
     }
 
     fn message(&self, id: &Id) -> Option<&KeyMessage<Id>> {

@@ -157,7 +157,8 @@ impl<'a> Lineage<'a> {
         (ORIGINAL_HEADER.into(), id.to_string())
     }
 
-    /// Returns the stable ID of a subscriber's copy. Any other message can only have inherited the header.
+    /// Returns the stable ID of a subscriber's copy. Returns `None` for any other message, which can
+    /// only have inherited the header.
     #[doc(hidden)]
     pub fn stable_id(topic: &'a str, header: impl Fn(&str) -> Option<&'a str>) -> Option<MessageId> {
         let id = header(STABLE_ID_HEADER)?.parse().ok().map(MessageId).filter(|id| id.may_be_stable())?;
@@ -191,7 +192,9 @@ impl<'a> Lineage<'a> {
     /// `None` for a follow-up of an event, although that inherits the header.
     #[doc(hidden)]
     pub fn dead_letter_of(header: impl Fn(&str) -> Option<&'a str>) -> Option<MessageId> {
-        header(DEAD_LETTER_HEADER).filter(|_| header(Draft::CAUSE_HEADER).is_none())?.parse().ok().map(MessageId)
+        let id = header(DEAD_LETTER_HEADER)?;
+        let is_follow_up = header(Draft::CAUSE_HEADER).is_some();
+        if is_follow_up { None } else { id.parse().ok().map(MessageId) }
     }
 
     /// Returns the header that finds the endpoints' copies of the messages with this key.
@@ -256,10 +259,12 @@ impl Ancestors {
 /// only belongs to one if it has a key, and has the same topic and key as `cause` or as the
 /// original that `cause` is a copy of.
 pub(crate) fn series(cause: &Message, topic: &str, key: Option<&str>) -> Option<String> {
+    let key = key?;
     let own_id = cause.id.to_string();
     let itself = Original { id: &own_id, topic: &cause.topic, key: cause.key.as_deref() };
     let mut candidates = [Some(itself), Lineage::of(cause).original()].into_iter().flatten();
-    let previous = candidates.find(|candidate| candidate.topic == topic && key.is_some() && candidate.key == key)?;
+    let previous = candidates.find(|candidate| candidate.topic == topic && candidate.key == Some(key))?;
+    // If `cause` is in no series yet, the previous message is the first of a new one.
     Some(cause.header(SERIES_HEADER).unwrap_or(previous.id).into())
 }
 

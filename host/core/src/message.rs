@@ -51,9 +51,11 @@ impl Message {
 
     /// Turns the payload from its stored form into the bytes that were published, and applies `payload_max` to those.
     pub fn decode_payload(&mut self, payload_bytes_max: u64) {
-        if self.headers.iter().any(|(name, _)| name == binary::CONTENT_TYPE_HEADER) {
+        let is_binary = self.headers.iter().any(|(name, _)| name == binary::CONTENT_TYPE_HEADER);
+        if is_binary {
             match &mut self.payload {
                 Payload::Bytes(stored) => *stored = binary::decode(std::mem::take(stored)),
+                // At least 1, because 0 stands for `HEADERS_TOO_LARGE`.
                 Payload::TooLarge { bytes } => *bytes = binary::estimated_bytes(*bytes).max(1),
             }
         }

@@ -16,6 +16,8 @@ pub fn network_share<'a>(mounts: &'a str, folder: &Path) -> Option<&'a str> {
 fn file_system<'a>(mounts: &'a str, folder: &Path) -> Option<&'a str> {
     let mut found: Option<(usize, &str)> = None;
     for line in mounts.lines() {
+        // A line is `ID PARENT DEVICE ROOT MOUNT_POINT OPTIONS… - TYPE …`. A space in a path is
+        // written as `\040`.
         let mut fields = line.split(' ');
         let Some(mount_point) = fields.nth(4) else { continue };
         let mount_point = mount_point.replace("\\040", " ");

@@ -43,7 +43,8 @@ impl Order {
     /// - Its endpoint is missing or disabled. Otherwise enabling the endpoint would not resume
     ///   delivery.
     ///
-    /// In an unordered topic, every finished message frees its key, since it may date from when the
+    /// In a limited topic, a message also gives up its slot while it waits for a retry. In an
+    /// unordered topic, every finished message frees its key, since it may date from when the
     /// topic was ordered.
     pub fn frees_key(self, transition: &Transition) -> bool {
         let on_dead = match self {

@@ -105,6 +105,8 @@ impl Ledger {
         if is_leaving {
             return Share::default();
         }
+
+        // Record what the relay asks for.
         let mut index = self.relays.iter().position(|entry| entry.relay == relay).unwrap_or_else(|| {
             self.relays.push(RelayEntry { relay, ..RelayEntry::default() });
             self.relays.len() - 1
@@ -114,51 +116,74 @@ impl Ledger {
         own.plugins.clone_from(&wanted.plugins);
         own.renewed_us = now_us;
         own.expires_us = now_us.saturating_add(microseconds(lease));
-        let slots = limit.concurrency.map_or(usize::MAX, |concurrency| {
+
+        // Hand out slots. Without a concurrency limit, they are unlimited.
+        let mut slots = usize::MAX;
+        if let Some(concurrency) = limit.concurrency {
             if self.is_starved(index, concurrency, now_us) {
                 // Move the relay to the front, so that it gets the next slot that becomes free.
                 self.relays[..=index].rotate_right(1);
                 self.handed_over_us = now_us;
                 index = 0;
             }
-            let taken = self.others(index).map(|entry| entry.slots).fold(0, usize::saturating_add);
-            let share = self.fair_share(index, concurrency, now_us);
-            let share = if limit.rate.is_some() { self.pooled_share(index, concurrency, now_us) } else { share };
-            share.min(concurrency.saturating_sub(taken))
-        });
+            let due_slots = match limit.rate {
+                Some(_) => self.pooled_slots(index, concurrency, now_us),
+                None => self.fair_slots(index, concurrency, now_us),
+            };
+            let held_by_others = self.others(index).map(|entry| entry.slots).fold(0, usize::saturating_add);
+            slots = due_slots.min(concurrency.saturating_sub(held_by_others));
+        }
+        // The ledger records the slots that the relay may occupy: no more than it wants, but its
+        // calls in flight keep theirs even if it now gets fewer.
         let own = &mut self.relays[index];
         own.slots = slots.min(wanted.slots).max(wanted.running);
-        own.wants_starts = wanted.starts > 0 && (slots > wanted.running || (slots > 0 && wanted.has_started_calls));
+
+        // Hand out start times.
+        let has_free_slot = slots > wanted.running;
+        let will_free_slot = slots > 0 && wanted.has_started_calls;
+        own.wants_starts = wanted.starts > 0 && (has_free_slot || will_free_slot);
         let starts = limit.rate.map(|rate| self.take_starts(index, rate, limit.concurrency, wanted.starts, now_us));
         Share { slots, starts: starts.unwrap_or_default() }
     }
 
+    /// Returns all relays except the one at `index`.
     fn others(&self, index: usize) -> impl Iterator<Item = &RelayEntry> {
         self.relays[..index].iter().chain(&self.relays[index + 1..])
     }
 
-    /// Returns a relay's fair share of the slots. They are dealt out in rounds, in which each relay
+    /// Returns a relay's fair part of the slots. They are dealt out in rounds, in which each relay
     /// that wants more gets one.
-    fn fair_share(&self, index: usize, concurrency: usize, now_us: i64) -> usize {
+    fn fair_slots(&self, index: usize, concurrency: usize, now_us: i64) -> usize {
         let wanted = |entry: &RelayEntry| if entry.is_silent(now_us) { entry.slots } else { entry.wanted_slots };
-        let receivers_in = |round| (0..self.relays.len()).filter(move |other| wanted(&self.relays[*other]) > round);
-        let receivers = (0..self.relays[index].wanted_slots).flat_map(receivers_in);
-        receivers.take(concurrency).filter(|receiver| *receiver == index).count()
+        let mut undealt = concurrency;
+        let mut own_slots = 0;
+        for round in 0..self.relays[index].wanted_slots {
+            for (receiver, entry) in self.relays.iter().enumerate() {
+                if undealt == 0 {
+                    return own_slots;
+                }
+                if wanted(entry) > round {
+                    undealt -= 1;
+                    own_slots += usize::from(receiver == index);
+                }
+            }
+        }
+        own_slots
     }
 
-    /// Returns a relay's slots if the limit also has a rate. Peers pool their fair shares, and the
+    /// Returns a relay's slots if the limit also has a rate. Peers pool their fair parts, and the
     /// first of them takes all that it wants before the next gets any.
     ///
     /// A relay's start times follow each other at the full rate, and it couldn't keep up with them
     /// if it had only a small part of the slots.
-    fn pooled_share(&self, index: usize, concurrency: usize, now_us: i64) -> usize {
+    fn pooled_slots(&self, index: usize, concurrency: usize, now_us: i64) -> usize {
         let is_peer = |other: &usize| {
             self.relays[*other].plugins == self.relays[index].plugins && !self.relays[*other].is_silent(now_us)
         };
         let pool: usize =
-            (0..self.relays.len()).filter(is_peer).map(|peer| self.fair_share(peer, concurrency, now_us)).sum();
-        let left =
-            (0..index).filter(is_peer).fold(pool, |left, peer| left.saturating_sub(self.relays[peer].wanted_slots));
+            (0..self.relays.len()).filter(is_peer).map(|peer| self.fair_slots(peer, concurrency, now_us)).sum();
+        let earlier_peers = (0..index).filter(is_peer);
+        let left = earlier_peers.fold(pool, |left, peer| left.saturating_sub(self.relays[peer].wanted_slots));
         left.min(self.relays[index].wanted_slots)
     }
 
@@ -167,18 +192,21 @@ impl Ledger {
     fn is_starved(&self, index: usize, concurrency: usize, now_us: i64) -> bool {
         let own = &self.relays[index];
         let is_served = |plugin| self.others(index).any(|other| other.slots > 0 && other.plugins.contains(plugin));
+        let is_handover_allowed = now_us.abs_diff(self.handed_over_us) >= HANDOVER_EVERY_US as u64;
+        // Otherwise the relay at the front is itself still waiting for a slot.
+        let front_has_slot = self.relays[0].slots > 0;
         own.slots == 0
-            && now_us.abs_diff(self.handed_over_us) >= HANDOVER_EVERY_US as u64
-            && self.relays[0].slots > 0
-            && self.fair_share(index, concurrency, now_us) == 0
+            && is_handover_allowed
+            && front_has_slot
+            && self.fair_slots(index, concurrency, now_us) == 0
             && !own.plugins.iter().all(is_served)
     }
 
     /// Hands out up to `wanted` start times to a relay, as delays from now.
     ///
     /// The relay that has waited longest gets the next ones. If the limit also has a concurrency,
-    /// peers instead split each period's start times in proportion to their slots. A relay with
-    /// only a few slots could not use a whole period's start times before they expire.
+    /// peers instead split each renewal's start times in proportion to their slots. A relay with
+    /// only a few slots could not use a whole renewal's start times before they expire.
     fn take_starts(
         &mut self,
         index: usize,
@@ -187,21 +215,30 @@ impl Ledger {
         wanted: usize,
         now_us: i64,
     ) -> Vec<Duration> {
-        // The database's clock may have been set back.
+        // If the database's clock was set back, the last start time may be far in the future, and
+        // would block all calls until then.
         self.last_start_us = self.last_start_us.min(now_us + HORIZON_US);
         let interval_us = microseconds(rate.interval()).max(1);
         let first_in_us = (self.last_start_us.saturating_add(interval_us).saturating_sub(now_us)).max(0);
+
+        // Decide whether it is this relay's turn.
         let own = &self.relays[index];
         let waiting = self.others(index).filter(|other| other.wants_starts && !other.is_silent(now_us));
-        let (peers, others): (Vec<_>, Vec<_>) =
+        let (peers, competitors): (Vec<_>, Vec<_>) =
             waiting.partition(|other| concurrency.is_some() && other.plugins == own.plugins);
-        let another_has_waited_longer = others.iter().any(|other| other.served_us < own.served_us);
-        if !own.wants_starts || (first_in_us > IMMINENT_US && another_has_waited_longer) {
+        let another_has_waited_longer = competitors.iter().any(|other| other.served_us < own.served_us);
+        let must_give_way = another_has_waited_longer && first_in_us > IMMINENT_US;
+        if !own.wants_starts || must_give_way {
             return Vec::new();
         }
-        let group_slots = peers.iter().fold(own.slots as f64, |slots, peer| slots + peer.slots as f64);
-        let starts_per_renewal = RENEW_EVERY.div_duration_f64(rate.interval()) * own.slots as f64 / group_slots;
-        let count = if peers.is_empty() { wanted } else { wanted.min(starts_per_renewal.ceil() as usize) };
+
+        let mut count = wanted;
+        if !peers.is_empty() {
+            let group_slots = peers.iter().fold(own.slots as f64, |slots, peer| slots + peer.slots as f64);
+            let starts_per_renewal = RENEW_EVERY.div_duration_f64(rate.interval());
+            let own_part = starts_per_renewal * own.slots as f64 / group_slots;
+            count = wanted.min(own_part.ceil() as usize);
+        }
         let starts = Vec::from_iter((first_in_us..HORIZON_US).step_by(interval_us as usize).take(count));
         if let Some(last) = starts.last() {
             self.last_start_us = now_us + last;

@@ -6,6 +6,7 @@ use std::borrow::Cow;
 /// boundary. Otherwise an error message could make a settle fail, forge a log line or control a terminal.
 pub fn safe_text(text: &str, bytes_max: usize) -> String {
     const ELLIPSIS: &str = "…";
+    // A fast path for short, printable ASCII.
     if text.len() + ELLIPSIS.len() <= bytes_max && text.bytes().all(|byte| matches!(byte, b' '..=b'~')) {
         return text.into();
     }
@@ -28,6 +29,7 @@ pub fn safe_text(text: &str, bytes_max: usize) -> String {
 
 /// [`safe_text`] on one line of at most `chars_max` characters: for logs and tables.
 pub fn one_line(text: &str, chars_max: usize) -> String {
+    // A character takes at most four bytes.
     let safe = safe_text(text.trim(), 4 * chars_max).replace('\n', "; ").replace('\t', " ");
     if safe.chars().count() <= chars_max {
         return safe;

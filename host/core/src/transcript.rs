@@ -154,9 +154,10 @@ impl Transcript {
     /// responses, and finally drops whole exchanges. Each step reaches the last exchange last,
     /// because that one usually explains a failure.
     pub fn fit(&mut self, bytes_max: usize) {
+        const FIRST_CUT_BYTES: usize = 2 << 10;
         let steps: [fn(&mut Exchange); 6] = [
-            |exchange| exchange.truncate_body(2 << 10),
-            |exchange| exchange.cut_response(2 << 10),
+            |exchange| exchange.truncate_body(FIRST_CUT_BYTES),
+            |exchange| exchange.cut_response(FIRST_CUT_BYTES),
             |exchange| exchange.truncate_body(RESPONSE_BYTES_MIN),
             Exchange::drop_content,
             |exchange| exchange.cut_response(RESPONSE_BYTES_MIN),
@@ -174,7 +175,9 @@ impl Transcript {
             }
         }
         while bytes > bytes_max {
-            bytes -= self.exchanges.remove(self.exchanges.len().saturating_sub(2)).bytes();
+            // The last exchange is only dropped once it is the only one.
+            let second_to_last = self.exchanges.len().saturating_sub(2);
+            bytes -= self.exchanges.remove(second_to_last).bytes();
             self.exchanges_omitted += 1;
         }
     }
@@ -182,23 +185,28 @@ impl Transcript {
     /// Saves space by leaving out the `status` and `response` that the history entry already has in
     /// its own fields. If that applies to the only exchange, its `endpoint` flag is left out too.
     pub fn compact(&mut self, status: Option<u16>, response: Option<&str>) {
-        for exchange in self.exchanges.iter_mut().filter(|_| status.is_some()) {
-            if exchange.status == status && exchange.response.as_deref() == response {
+        for exchange in &mut self.exchanges {
+            if status.is_some() && exchange.status == status && exchange.response.as_deref() == response {
                 exchange.same = true;
                 exchange.status = None;
                 exchange.response = None;
             }
         }
-        if let [only] = &mut self.exchanges[..] {
-            only.endpoint &= !only.same;
+        if let [only] = &mut self.exchanges[..]
+            && only.same
+        {
+            only.endpoint = false;
         }
     }
 
     /// Undoes [`Self::compact`]. The `endpoint` flag can be restored because, for an endpoint's
     /// copy, the status in the history entry is always the endpoint's.
     pub fn expand(&mut self, status: Option<u16>, response: Option<&str>, is_for_endpoint: bool) {
-        if let [only] = &mut self.exchanges[..] {
-            only.endpoint |= only.same && is_for_endpoint;
+        if let [only] = &mut self.exchanges[..]
+            && only.same
+            && is_for_endpoint
+        {
+            only.endpoint = true;
         }
         for exchange in self.exchanges.iter_mut().filter(|exchange| exchange.same) {
             exchange.same = false;
@@ -213,9 +221,11 @@ impl Exchange {
         self.content.as_ref().map_or(&self.response_headers, |content| &content.response_headers)
     }
 
+    /// Drops the details of a full record, and the response headers of a summary.
     pub fn drop_content(&mut self) {
         self.content_cut |= self.content.take().is_some();
-        self.cut |= !std::mem::take(&mut self.response_headers).is_empty();
+        let dropped_headers = std::mem::take(&mut self.response_headers);
+        self.cut |= !dropped_headers.is_empty();
     }
 
     pub fn drop_response(&mut self) {
@@ -238,33 +248,34 @@ impl Exchange {
         /// An allowance for the field names and numbers of an exchange, or of its content.
         const FIXED_BYTES: usize = 160;
         const SHORT_LINE_BYTES: usize = 100;
-        let masks = 4 * self.masks.len();
+        // Each mask takes up to three digits and a comma.
+        let mask_bytes = 4 * self.masks.len();
         // A fast path for a delivered webhook, which has only its request line. No character of
         // that takes more than two bytes in JSON.
         if let Exchange { to, broker: None, failure: None, response: None, content: None, .. } = self
             && to.len() <= SHORT_LINE_BYTES
             && self.response_headers.is_empty()
         {
-            return FIXED_BYTES + 2 * to.len() + masks;
+            return FIXED_BYTES + 2 * to.len() + mask_bytes;
         }
         let failure = self.failure.iter().flat_map(|failure| [&failure.kind, &failure.error]);
         let strings = failure.chain([&self.to]).chain(&self.broker).chain(&self.response);
         let header_bytes = |headers: &Headers| json_bytes(headers.iter().flat_map(|(name, value)| [name, value]));
-        let content = self.content.as_deref().map_or(0, |Content { key, id, headers, body, .. }| {
+        let content_bytes = self.content.as_deref().map_or(0, |Content { key, id, headers, body, .. }| {
             FIXED_BYTES + header_bytes(headers) + json_bytes(key.iter().chain(id).chain(body))
         });
-        FIXED_BYTES + json_bytes(strings) + header_bytes(self.response_headers()) + masks + content
+        FIXED_BYTES + json_bytes(strings) + header_bytes(self.response_headers()) + mask_bytes + content_bytes
     }
 }
 
 /// Returns the size of these strings in JSON, including their quotes and separators.
 fn json_bytes<'a>(strings: impl Iterator<Item = &'a String>) -> usize {
-    let escaped = |byte| match byte {
+    let escaped_len = |byte| match byte {
         b'"' | b'\\' | b'\n' | b'\r' | b'\t' => 2,
-        ..0x20 => 6,
+        ..0x20 => r"\u0000".len(),
         _ => 1,
     };
-    strings.map(|text| 4 + text.bytes().map(escaped).sum::<usize>()).sum()
+    strings.map(|text| 4 + text.bytes().map(escaped_len).sum::<usize>()).sum()
 }
 
 #[cfg(test)]

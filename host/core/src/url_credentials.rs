@@ -24,9 +24,12 @@ struct Parts<'a> {
 
 impl<'a> Parts<'a> {
     fn of(url: &'a str) -> Self {
-        let follows_scheme = |at: &usize| url[..*at].ends_with(':') && url[*at..].starts_with("//");
-        let slashes = url.find(['/', '?', '#', '@']).filter(follows_scheme);
-        let (scheme, rest) = url.split_at(slashes.map_or(0, |at| at + 2));
+        // There is a scheme only if the first delimiter is the start of the `//` in `://`.
+        let scheme_len = match url.find(['/', '?', '#', '@']) {
+            Some(at) if url[..at].ends_with(':') && url[at..].starts_with("//") => at + "//".len(),
+            _ => 0,
+        };
+        let (scheme, rest) = url.split_at(scheme_len);
         let (userinfo, rest) = split_userinfo(rest);
         let (rest, fragment) = rest.split_once('#').unwrap_or((rest, ""));
         let (rest, query) = rest.split_once('?').unwrap_or((rest, ""));
@@ -39,22 +42,31 @@ impl<'a> Parts<'a> {
     }
 }
 
-/// Splits at the `@` before the host. An unescaped password may contain `/`, `?`, `#` and `@`: if the text before the
-/// first of these is not a host and port, the user information extends to a later `@`.
+/// Splits a URL without its scheme into the user information and the text from the host on.
+///
+/// The *authority*, `user:password@host:port`, normally ends at the first `/`, `?` or `#`. But an
+/// unescaped password may contain those, as in `user:pa/ss@host`. So if the text up to there doesn't
+/// look like a host and a port, the authority continues past the first `@`.
 fn split_userinfo(rest: &str) -> (&str, &str) {
-    let authority_end = |from: usize| rest[from..].find(['/', '?', '#']).map_or(rest.len(), |at| from + at);
-    let authority = &rest[..authority_end(0)];
+    let next_delimiter = |from: usize| rest[from..].find(['/', '?', '#']).map_or(rest.len(), |at| from + at);
+    let start = &rest[..next_delimiter(0)];
     let is_port = |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
-    let is_host = authority.starts_with(['[', '{']) || authority.split_once(':').is_none_or(|(_, port)| is_port(port));
-    let end = if is_host { authority.len() } else { rest.find('@').map_or(0, authority_end) };
-    rest[..end].rfind('@').map_or(("", rest), |at| (&rest[..at], &rest[at + 1..]))
+    let is_ipv6_or_placeholder = start.starts_with(['[', '{']);
+    let looks_like_host = is_ipv6_or_placeholder || start.split_once(':').is_none_or(|(_, port)| is_port(port));
+    let authority_end = if looks_like_host { start.len() } else { rest.find('@').map_or(0, next_delimiter) };
+    match rest[..authority_end].rfind('@') {
+        Some(at) => (&rest[..at], &rest[at + 1..]),
+        None => ("", rest),
+    }
 }
 
 /// Splits a query or fragment into names and values. If a parameter has no name, or its name looks
 /// like a token, the whole parameter counts as the value.
 fn parameters(text: &str) -> impl Iterator<Item = (&str, &str)> {
-    let is_named = |(name, _): &(&str, &str)| name.len() < TOKEN_BYTES_MIN || is_words(name);
-    text.split_terminator('&').map(move |pair| pair.split_once('=').filter(is_named).unwrap_or(("", pair)))
+    text.split_terminator('&').map(|pair| match pair.split_once('=') {
+        Some((name, value)) if !is_token(name) => (name, value),
+        _ => ("", pair),
+    })
 }
 
 /// Whether the text is lower-case words with at most a version or a date, as in `payment-method-updates-v2`.
@@ -62,8 +74,9 @@ fn is_words(text: &str) -> bool {
     let is_word = |word: &&str| word.len() < TOKEN_BYTES_MIN && word.bytes().all(|byte| byte.is_ascii_lowercase());
     let is_number =
         |word: &str| word.len() <= 4 && word.trim_start_matches('v').bytes().all(|byte| byte.is_ascii_digit());
-    let mut others = text.split(['-', '_', '.']).filter(|word| !is_word(word));
-    others.by_ref().take(3).all(is_number) && others.next().is_none()
+    // A date, such as `2024-01-31`, has three numbers of up to four digits. Allow no more than that.
+    let mut non_words = text.split(['-', '_', '.']).filter(|word| !is_word(word));
+    non_words.by_ref().take(3).all(is_number) && non_words.next().is_none()
 }
 
 fn is_token(text: &str) -> bool {
@@ -71,8 +84,10 @@ fn is_token(text: &str) -> bool {
 }
 
 fn is_query_token(value: &str) -> bool {
+    let has_spaces = value.contains("%20");
     let is_mixed = value.contains(|char: char| char.is_ascii_digit()) && value.contains(char::is_alphabetic);
-    !value.contains("%20") && (is_token(value) || is_mixed && value.len() >= QUERY_TOKEN_BYTES_MIN)
+    let is_short_token = is_mixed && value.len() >= QUERY_TOKEN_BYTES_MIN;
+    !has_spaces && (is_token(value) || is_short_token)
 }
 
 /// Whether `name` ends with `word`, ignoring case, `-` and `_`.
@@ -123,13 +138,16 @@ pub fn url_password(url: &str) -> Option<&str> {
 /// text too. Placeholders such as `{key}` are left out.
 pub fn url_credentials(url: &str) -> Vec<&str> {
     let parts = Parts::of(url);
-    let user = parts.userinfo.split_once(':').map(|(user, _)| user).filter(|user| is_token(user));
-    let values = parameters(parts.query).chain(parameters(parts.fragment));
-    let values = values.filter(|(name, value)| is_credential_parameter(name) || is_query_token(value));
-    let is_placeholder = |text: &&str| text.contains('{') && text.contains('}');
-    let tokens = parts.segments().filter(|segment| is_token(segment)).chain(values.map(|(_, value)| value));
     let password = if parts.userinfo.is_empty() { None } else { url_password(url) };
-    password.into_iter().chain(user).chain(tokens.filter(|token| !is_placeholder(token))).collect()
+    let token_as_user = parts.userinfo.split_once(':').map(|(user, _)| user).filter(|user| is_token(user));
+    let in_path = parts.segments().filter(|segment| is_token(segment));
+    let in_parameters = parameters(parts.query)
+        .chain(parameters(parts.fragment))
+        .filter(|(name, value)| is_credential_parameter(name) || is_query_token(value))
+        .map(|(_, value)| value);
+    let is_placeholder = |text: &str| text.contains('{') && text.contains('}');
+    let tokens = in_path.chain(in_parameters).filter(|token| !is_placeholder(token));
+    password.into_iter().chain(token_as_user).chain(tokens).collect()
 }
 
 /// Returns the names of a URL's query parameters.
@@ -159,12 +177,16 @@ pub fn request_line_with(method: &str, url: &str, is_readable: &dyn Fn(&str) -> 
     let parts = Parts::of(url);
     let mut line = format!("{method} {}{}", parts.scheme, parts.host);
     for segment in parts.segments() {
-        line.extend(["/", if !is_token(segment) || is_readable(segment) { segment } else { "***" }]);
+        let is_shown = !is_token(segment) || is_readable(segment);
+        line.extend(["/", if is_shown { segment } else { "***" }]);
     }
     for (index, (name, value)) in parameters(parts.query).enumerate() {
-        // No record stores more than 1 KiB of a line, so later values needn't be checked.
-        let value = if line.len() < 1 << 10 && !is_credential_name(name) && is_readable(value) { value } else { "***" };
-        line.extend([if index == 0 { "?" } else { "&" }, name, if name.is_empty() { "" } else { "=" }, value]);
+        // No record stores more than 1 KiB of a line, so later values are masked without a check.
+        let may_be_stored = line.len() < 1024;
+        let is_shown = may_be_stored && !is_credential_name(name) && is_readable(value);
+        let separator = if index == 0 { "?" } else { "&" };
+        let equals = if name.is_empty() { "" } else { "=" };
+        line.extend([separator, name, equals, if is_shown { value } else { "***" }]);
     }
     line.retain(|char| matches!(char, ' '..='~'));
     line

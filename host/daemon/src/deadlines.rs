@@ -22,8 +22,9 @@ pub async fn warn_until(plugins: Arc<PluginHost>, loading: Loading, grace: Durat
     while !end.is_cancelled() {
         for PluginInfo { name, limits, brokers, hosts, .. } in plugins.list() {
             let deadline = Duration::from_millis(limits.map_or(0, |limits| limits.deadline_ms));
-            let is_custom = deadline > Limits::default().deadline && (brokers.is_empty() || !hosts.is_empty());
-            if is_custom && deadline > grace && warned.insert((name.clone(), deadline)) {
+            let is_raised = deadline > Limits::default().deadline;
+            let only_uses_brokers = !brokers.is_empty() && hosts.is_empty();
+            if is_raised && !only_uses_brokers && deadline > grace && warned.insert((name.clone(), deadline)) {
                 tracing::warn!(plugin = %name, "plugin {name}: limits.deadline ({deadline:?}) exceeds relay.grace ({grace:?}), so a restart can interrupt its calls and repeat them; raise relay.grace and your supervisor's stop timeout");
             }
         }

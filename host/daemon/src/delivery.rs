@@ -57,16 +57,9 @@ impl Delivery {
         admin_address: Option<SocketAddr>,
         required: RequiredPlugins,
     ) -> anyhow::Result<Delivery> {
-        if let Some(ignored) = proxy::ignored(&config.proxies) {
-            warn!("{ignored}; {}", proxy::ADVICE);
-        }
-        for entry in config.proxies.except.iter().filter(|entry| !entry.is_understood()) {
-            warn!(
-                "ignoring {:?} in NO_PROXY; write a domain, an address or a network such as 10.0.0.0/8",
-                entry.to_string()
-            );
-        }
-        config.secret_files.secrets.iter().for_each(|(name, secret)| crate::rotation::warn_about_white_space(name, secret));
+        warn_about_settings(config);
+
+        // Start the plugin host.
         let databases = store.map(|store| store.seen_addresses.clone()).unwrap_or_default();
         databases.add(store.iter().flat_map(|store| store.addresses.iter().copied()));
         let options = plugin_options_with_databases(config, admin_address.into_iter().collect(), &databases);
@@ -74,8 +67,10 @@ impl Delivery {
         let brokers = options.sandbox.brokers.clone();
         brokers.connect();
         let plugins = PluginHost::start(options).map_err(WrongSettings::one)?;
-        plugins.override_guard().send_modify(|holds| holds.is_enabled = config.environment.is_some());
+        // The guard holds back a plugin that may have lost its overrides (see `known_plugins.rs`).
+        plugins.override_guard().send_modify(|guard| guard.is_enabled = config.environment.is_some());
 
+        // Build the dispatcher that calls the plugins.
         let relay = relay_options(config);
         if relay.concurrency < config.relay.concurrency {
             warn!(
@@ -106,6 +101,7 @@ impl Delivery {
         })
     }
 
+    /// Prepares `[limits]`. `single` is the store of a relay with a single outbox.
     pub fn shared_limits(&self, single: Option<&Store>, tasks: &Tasks) -> SharedLimits {
         SharedLimits::new(self.dispatcher.clone(), self.databases.clone(), single, tasks)
     }
@@ -117,6 +113,20 @@ impl Delivery {
             traces.finish(TRACES_FLUSH_TIMEOUT).await;
         }
     }
+}
+
+/// Warns about proxy settings and secrets that are probably mistakes.
+fn warn_about_settings(config: &Config) {
+    if let Some(ignored) = proxy::ignored(&config.proxies) {
+        warn!("{ignored}; {}", proxy::ADVICE);
+    }
+    for entry in config.proxies.except.iter().filter(|entry| !entry.is_understood()) {
+        warn!(
+            "ignoring {:?} in NO_PROXY; write a domain, an address or a network such as 10.0.0.0/8",
+            entry.to_string()
+        );
+    }
+    config.secret_files.secrets.iter().for_each(|(name, secret)| crate::rotation::warn_about_white_space(name, secret));
 }
 
 /// Starts exporting traces, if a collector is configured. Its certificate is verified like a

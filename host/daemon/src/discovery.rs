@@ -20,11 +20,12 @@ const RETRY_AFTER: Duration = Duration::from_secs(2);
 /// Lists the outboxes of one entry, and reports how the list changes.
 pub struct Watcher {
     source: OutboxSource,
-    /// The connection options of the database that runs the discovery query.
+    /// The connection options of the *control* database, which runs the discovery query.
     control: StoreOptions,
     /// The current outboxes, each with its placement if it is a Citus shard.
     names: BTreeMap<String, Option<Placement>>,
     problems: Vec<String>,
+    /// Whether the last refresh failed.
     has_failed: bool,
 }
 
@@ -46,9 +47,10 @@ impl Watcher {
 
     /// Lists the outboxes as they are now. Each error and each rejected row is a line that names the entry.
     pub async fn list(&self) -> Result<Listing, String> {
-        let (listing, queried) = match &self.source {
+        let (listing, control_database) = match &self.source {
             OutboxSource::Fixed(outbox) => return Ok(Listing { outboxes: vec![(**outbox).clone()], rejected: vec![] }),
             OutboxSource::Discovered(discovery) => {
+                // Read one row too many, so that `listing` can tell that there are too many.
                 let rows = query_names(&self.control, &discovery.query, DISCOVERY_ROWS_MAX + 1).await;
                 (rows.map(|rows| discovery.listing(&rows)), &discovery.control)
             }
@@ -57,8 +59,9 @@ impl Watcher {
             }
         };
         let describe = |why: &str| redact::text(&format!("discovery of {}: {why}", self.source.name())).into_owned();
+        // Treat a failed query (the outer error) like an unusable result (the inner one).
         let listing = listing.unwrap_or_else(|error| Err(error.to_string()));
-        let listing = listing.map_err(|why| describe(&format!("{why} ({})", queried.described())))?;
+        let listing = listing.map_err(|why| describe(&format!("{why} ({})", control_database.described())))?;
         Ok(Listing { rejected: listing.rejected.iter().map(|why| describe(why)).collect(), ..listing })
     }
 

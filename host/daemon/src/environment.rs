@@ -20,8 +20,8 @@ use tracing::info;
 /// stops waiting when no stamp has been read for this long.
 const SIBLING_WAIT_MAX: Duration = Duration::from_secs(2);
 
-/// The owner of each outbox according to its stamp, by outbox name. It is `None` until the stamp
-/// has been read.
+/// The [`Owner`] of each outbox, by outbox name: whether its stamp is this relay's environment,
+/// another one, or missing. It is `None` until the stamp has been read.
 #[derive(Clone, Default)]
 pub struct SiblingStamps(watch::Sender<BTreeMap<String, Option<Owner>>>);
 
@@ -30,8 +30,11 @@ impl SiblingStamps {
     /// siblings know to wait for them.
     pub fn update(&self, added: &[OutboxConfig], removed: &[String]) {
         self.0.send_if_modified(|stamps| {
-            removed.iter().for_each(|name| drop(stamps.remove(name)));
+            for name in removed {
+                stamps.remove(name);
+            }
             stamps.extend(added.iter().map(|outbox| (outbox.name.clone(), None)));
+            // No stamp has been read, so don't wake the waiting siblings.
             false
         });
     }
@@ -51,10 +54,13 @@ impl SiblingStamps {
     /// Stores an outbox's owner. Waiting siblings are only woken the first time.
     fn record(&self, name: &str, owner: &Owner) {
         self.0.send_if_modified(|stamps| {
-            stamps.get_mut(name).is_some_and(|known| known.replace(owner.clone()).is_none())
+            let Some(known) = stamps.get_mut(name) else { return false };
+            let previous = known.replace(owner.clone());
+            previous.is_none()
         });
     }
 
+    /// Returns the owners of all outboxes of the same entry. They are named `ENTRY/NAME`.
     fn siblings_of(&self, name: &str) -> Vec<Option<Owner>> {
         let entry = name.split('/').next();
         self.0
@@ -135,9 +141,12 @@ impl EnvironmentGuard {
         Ok(Some(refusal(&stamp, self.environment.as_deref())))
     }
 
+    /// Reads the outbox's stamp, and shares the result with its siblings.
     async fn read_owner(&self) -> Result<Owner, StoreError> {
         let owner = Owner::read(&*self.store, self.environment.as_deref()).await?;
-        self.siblings.iter().for_each(|(name, stamps)| stamps.record(name, &owner));
+        if let Some((name, stamps)) = &self.siblings {
+            stamps.record(name, &owner);
+        }
         Ok(owner)
     }
 }

@@ -40,22 +40,28 @@ impl CachedErrors {
         // Until an attempt has failed there is nothing to forget, so no query is needed. Erasures
         // from before that time don't matter either.
         let mut no_errors_at_ms = now_ms();
+        // `Cadence::next` waits, and returns false once the relay is stopping.
         let mut is_running = true;
         while self.recent.failures().is_empty() {
             if !is_running {
                 return;
             }
             no_errors_at_ms = now_ms();
-            is_running = cadence.next(CHECK_INTERVAL, true).await;
+            let is_done = true;
+            is_running = cadence.next(CHECK_INTERVAL, is_done).await;
         }
+
+        let since_ms = no_errors_at_ms - CLOCK_SKEW_MS_MAX;
         let mut seen_erasures = Vec::new();
         let mut outage = cadence.outage("erasures", "looking for erased messages");
         // A relay that is stopping checks once more, because writing its last counts may store an
         // erased error again. It skips that check if the outbox belongs to another environment.
-        while is_running || self.recent.stop_reasons.environment.borrow().is_none() {
-            let checked = self.check_audit_log(&*store, no_errors_at_ms - CLOCK_SKEW_MS_MAX, &mut seen_erasures).await;
-            // Schema 4 has no audit log.
-            if !checked.as_ref().is_err_and(StoreError::is_missing_object) {
+        let is_own_environment = || self.recent.stop_reasons.environment.borrow().is_none();
+        while is_running || is_own_environment() {
+            let checked = self.check_audit_log(&*store, since_ms, &mut seen_erasures).await;
+            // Schema 4 has no audit log, so a missing table is not reported as a problem.
+            let lacks_audit_log = checked.as_ref().is_err_and(StoreError::is_missing_object);
+            if !lacks_audit_log {
                 outage.track(&checked);
             }
             if !is_running {
@@ -87,12 +93,15 @@ impl CachedErrors {
     async fn forget_erased(&self, store: &dyn OutboxAdmin) -> Result<(), StoreError> {
         self.plugins.forget_last_errors();
 
-        // The erasure could not clean the counts that this relay had not written yet. Write them,
-        // and then remove the erased text from the causes, in memory and in the database.
-        self.recent.tallying.share(store).await;
+        // The charts count failures by *cause*, which may quote an error. The erasure could not
+        // clean the counts that this relay had not written yet, so write them now. Then remove the
+        // quote from each cause that no remaining message has, in memory and in the database.
+        let counts = &self.recent.tallying;
+        counts.share(store).await;
         let live = LiveCauses::load(store).await?;
-        self.recent.tallying.rename_causes(|cause| Some(format!("{} (erased)", live.reason_if_erased(cause)?)));
-        let renamed = live.erase_others(store).await;
+        counts.rename_causes(|cause| live.reason_if_erased(cause).map(|reason| format!("{reason} (erased)")));
+        // An error is returned at the end, so that the next step still runs.
+        let erased_in_database = live.erase_others(store).await;
 
         // Forget the recent failures whose messages no longer exist.
         let mut ids =
@@ -100,6 +109,6 @@ impl CachedErrors {
         let remaining = store.statuses(&ids).await?;
         ids.retain(|id| remaining.iter().all(|status| status.id != *id));
         self.recent.forget_failures(&Vec::from_iter(ids.iter().map(MessageId::to_string)));
-        renamed
+        erased_in_database
     }
 }

@@ -25,7 +25,7 @@ pub struct KnownPlugins {
     store: Arc<dyn OutboxAdmin>,
     environment: String,
     /// The plugin host's state, with the known plugins and those that are held back.
-    holds: watch::Sender<OverrideGuard>,
+    guard: watch::Sender<OverrideGuard>,
     /// The plugins that the outbox has recorded. `None` until they have been read.
     recorded: Option<BTreeSet<String>>,
     /// The held-back plugins that have been logged, each with its error.
@@ -33,13 +33,13 @@ pub struct KnownPlugins {
 }
 
 impl KnownPlugins {
-    pub fn new(store: Arc<dyn OutboxAdmin>, environment: String, holds: watch::Sender<OverrideGuard>) -> KnownPlugins {
-        KnownPlugins { store, environment, holds, recorded: None, logged_errors: BTreeMap::new() }
+    pub fn new(store: Arc<dyn OutboxAdmin>, environment: String, guard: watch::Sender<OverrideGuard>) -> KnownPlugins {
+        KnownPlugins { store, environment, guard, recorded: None, logged_errors: BTreeMap::new() }
     }
 
     /// Syncs after each scan of the folder, and after each activation.
     pub async fn sync_until(mut self, cadence: Cadence) {
-        let mut changes = self.holds.subscribe();
+        let mut changes = self.guard.subscribe();
         let mut outage = cadence.outage("deploys", "recording which plugins have loaded");
         loop {
             let synced = self.sync().await;
@@ -58,35 +58,37 @@ impl KnownPlugins {
             self.recorded = Some(self.read_recorded().await?);
         }
         let recorded = self.recorded.get_or_insert_default();
-        let newly_known = &self.holds.borrow().known - recorded;
+        // The difference of the two sets.
+        let newly_known = &self.guard.borrow().known - recorded;
         for plugin in newly_known {
             self.store.deploys()?.add_loaded_plugin(&self.environment, Some(&plugin)).await?;
             recorded.insert(plugin);
         }
-        let held = self.holds.borrow().errors();
+        let held = self.guard.borrow().errors();
         for (plugin, error) in held.iter().filter(|(plugin, _)| !self.logged_errors.contains_key(*plugin)) {
             warn!(%plugin, "plugin {plugin} is held back: {error}");
-            // Write a record without a plugin. If there were none, the next start could assume an
-            // upgrade, and trust this plugin.
+            // Make sure that the outbox has a record, even one without a plugin. Otherwise
+            // `read_recorded` could assume an upgrade at the next start, and trust this plugin.
             self.store.deploys()?.add_loaded_plugin(&self.environment, None).await?;
         }
         self.logged_errors = held;
         Ok(())
     }
 
+    /// Reads the recorded plugins, and tells the plugin host that they are known.
     async fn read_recorded(&self) -> Result<BTreeSet<String>, StoreError> {
         let recorded = self.store.deploys()?.loaded_plugins(&self.environment).await?;
         // Deliveries without a record come from a version of outboxd that kept none. The plugins
         // that are there now then count as known.
         let is_upgrade = recorded.is_none() && has_delivered(&*self.store).await?;
         let recorded = BTreeSet::from_iter(recorded.unwrap_or_default());
-        self.holds.send_if_modified(|holds| {
-            let count = holds.known.len();
-            holds.known.extend(recorded.iter().cloned());
+        self.guard.send_if_modified(|guard| {
+            let known_before = guard.known.len();
+            guard.known.extend(recorded.iter().cloned());
             if is_upgrade {
-                holds.trust_first_scan();
+                guard.trust_first_scan();
             }
-            holds.known.len() > count
+            guard.known.len() > known_before
         });
         Ok(recorded)
     }

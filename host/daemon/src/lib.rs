@@ -102,19 +102,21 @@ impl Daemon {
         };
         // With `[outboxes]`, the supervisor opens each outbox later, independently of the others.
         let store = if config.outboxes.is_empty() {
-            match open::open_when_reachable(&config, options, shutdown).await? {
-                None => return Ok(None),
-                store => store,
-            }
+            let Some(store) = open::open_when_reachable(&config, options, shutdown).await? else { return Ok(None) };
+            Some(store)
         } else {
             None
         };
+
+        // Load the plugins.
         let admin_address = server.as_ref().map(|server| server.address);
         let delivery = Delivery::prepare(&config, store.as_ref(), admin_address, required)?;
         let mut shared_limits = delivery.shared_limits(store.as_ref(), &tasks);
         shared_limits.apply(&config, &limits);
         delivery.loading.wait_for_first_plugin().await;
 
+        // Set up the outboxes. `router` has their admin UI and API, and through `sources` a reload
+        // changes the entries of `[outboxes]`.
         let tokens = Tokens::from_config(&config);
         let retention = retention::LiveRetention::new(config.retention, topic_retention);
         let admin = server.as_ref().map(|server| server.shared_state(&config, &delivery, tokens.clone()));
@@ -123,17 +125,7 @@ impl Daemon {
                 let guard = EnvironmentGuard::new(store.admin.clone(), &config);
                 let outbox =
                     OpenOutbox::new(None, store, guard, &delivery.plugins, delivery.dispatcher.clone(), &config).await;
-                outbox.start_maintenance(&tasks, retention.clone(), Gauges::Own);
-                let handlers = delivery.handlers.clone();
-                outbox.start_writing_task(&tasks, move |store, cadence| {
-                    Scheduler::default().run(store, handlers.clone(), cadence.end)
-                });
-                let settings = Arc::new((config.clone(), options.clone()));
-                let relay = outbox.relay(identity).woken_by(delivery.plugins.activations());
-                let relay = outbox.with_schema_recheck(relay, move || {
-                    let settings = settings.clone();
-                    async move { open::prepare_schema(&settings.0, &settings.1).await }
-                });
+                let relay = start_single_outbox(&outbox, &config, options, &delivery, &retention, &tasks);
                 let admin = admin.map(|admin| admin.for_outbox(&outbox, &config.database, &config.table));
                 (
                     Outboxes::One { relay: Box::new(relay), _open: Box::new(outbox) },
@@ -149,6 +141,8 @@ impl Daemon {
         if let Some((server, router)) = server.zip(router) {
             server.enable_routes(&config, router, delivery.loading.clone());
         }
+
+        // Start the remaining background tasks.
         let plugins = delivery.plugins.clone();
         tasks.start(|end| async move { plugins.watch(end).await });
         tasks.start(|end| {
@@ -183,6 +177,30 @@ impl Daemon {
         info!("stopped");
         stopped
     }
+}
+
+/// Starts the maintenance and the schedules of a relay's only outbox, and builds its delivery loop.
+fn start_single_outbox(
+    outbox: &OpenOutbox,
+    config: &Config,
+    options: &StoreOptions,
+    delivery: &Delivery,
+    retention: &retention::LiveRetention,
+    tasks: &Tasks,
+) -> Relay {
+    outbox.start_maintenance(tasks, retention.clone(), Gauges::Own);
+    let handlers = delivery.handlers.clone();
+    outbox.start_writing_task(tasks, move |store, cadence| Scheduler::default().run(store, handlers.clone(), cadence.end));
+    let settings = Arc::new((config.clone(), options.clone()));
+    // A single outbox adds no labels to its metrics.
+    let relay = outbox.relay(identity).woken_by(delivery.plugins.activations());
+    outbox.with_schema_recheck(relay, move || {
+        let settings = settings.clone();
+        async move {
+            let (config, options) = &*settings;
+            open::prepare_schema(config, options).await
+        }
+    })
 }
 
 fn startup_message(config: &Config) -> String {

@@ -63,7 +63,7 @@ pub(super) async fn deliver_due(
     let admin = &*outbox.store.admin;
     let mut live_plugins = 0;
     // While plugins are loading, deliver each time another becomes live, so that a slow one doesn't
-    // delay the others.
+    // delay the others. The loop ends at shutdown (the outer `None`) or when loading has finished.
     while let Some(Some(count)) = shutdown.run_until_cancelled(loading.wait_for_more_live_than(live_plugins)).await {
         live_plugins = count;
         let stopped = relay.run_once(shutdown.clone()).await.context("cannot deliver")?.stopped;
@@ -75,6 +75,7 @@ pub(super) async fn deliver_due(
     let schedules = Vec::from_iter(handlers.schedules().into_iter().filter(should_publish));
     let scheduled = Scheduler::of(outbox.name.clone()).publish_due(admin, &schedules).await;
     let stopped = deliver_until_idle(relay, handlers, admin, shutdown).await.context("cannot deliver")?;
+    // Write the counts for the charts, and log the topics that have messages but no plugin.
     outbox.recent.tallying.share(admin).await;
     match admin.bounded_stats().await {
         Ok(topics) => metrics::tell_unrouted(&topics, handlers, &mut HashSet::new()),
@@ -99,11 +100,14 @@ async fn deliver_until_idle(
         // Release the held messages of topics that are no longer ordered. If there are very many,
         // each call releases only some.
         let released = release_held::unorder(admin, handlers, shutdown).await?;
+        // Finish what producers' cancellations have left to the relay.
         cancellations::complete(admin, shutdown).await?;
         let run = relay.run_once(shutdown.clone()).await?;
-        if shutdown.is_cancelled() || (none_was_rate_limited && released == 0 && !run.has_claimed) {
+        let is_idle = none_was_rate_limited && released == 0 && !run.has_claimed;
+        if shutdown.is_cancelled() || is_idle {
             return Ok(run.stopped);
         }
+        // Wait for the next rate-limited message, unless its plugin is missing or parked.
         let may_start = |topic: &str| {
             handlers.route(topic).is_some_and(|route| !matches!(route.admission, Admission::Parked { .. }))
         };

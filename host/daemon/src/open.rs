@@ -13,6 +13,7 @@ use outboxd_config::{Config, MigrateMode};
 /// Opens the outbox for a relay. The table is created or updated first, unless `migrate` is "off".
 pub async fn open(config: &Config, options: &StoreOptions) -> Result<Store, StoreError> {
     if config.environment.is_some() {
+        // Check the stamp first, so that another environment's outbox is not migrated.
         let unmigrated_store = Store::connect(&StoreOptions { notify: Notify::PollOnly, ..options.clone() }).await?;
         EnvironmentGuard::new(unmigrated_store.admin, config).check_before_migrating().await?;
     }
@@ -28,7 +29,8 @@ pub async fn prepare_schema(config: &Config, options: &StoreOptions) -> Result<(
         MigrateMode::Auto => migrate_if_possible(options).await?,
         MigrateMode::Off => outboxd_store::check_version(options).await?,
     };
-    if migrated.from == 0 {
+    let was_created = migrated.from == 0;
+    if was_created {
         let (table, database) = (&config.table, described(config));
         warn!(
             "table {table} did not exist and was created in {database}; if your application publishes to another database, name that one with --database"
@@ -43,6 +45,7 @@ async fn migrate_if_possible(options: &StoreOptions) -> Result<Migrated, StoreEr
     match outboxd_store::migrate(options).await {
         Err(error @ (StoreError::Broken(_) | StoreError::Locked(_))) => {
             match outboxd_store::check_version(options).await {
+                // The check passes, so the schema can deliver, although it is not the latest.
                 Ok(found) if found.from < found.to => {
                     warn_about_old_schema(options, &found, &error);
                     Ok(found)
@@ -86,6 +89,7 @@ pub async fn open_when_reachable(
         };
         outboxd_relay::metrics::export_database_up(false);
         crate::process::systemd::waiting();
+        // This logs the outage, and returns the backoff delay.
         let delay = current_outage.note(&format!("{error} ({})", described(config)));
         if shutdown.run_until_cancelled(sleep(delay)).await.is_none() {
             return Ok(None);

@@ -35,6 +35,7 @@ pub fn outbox_options(config: &Config, outbox: &OutboxConfig) -> anyhow::Result<
         }),
         table,
         shard: outbox.placement.as_ref().map(|placement| placement.shard),
+        // Only an outbox that is configured by name may take over a table that the application created.
         adopts: outbox.discovered_as.is_none(),
         payload_max: config.payload_max,
         on_delivered: match config.retention.delivered {
@@ -45,8 +46,10 @@ pub fn outbox_options(config: &Config, outbox: &OutboxConfig) -> anyhow::Result<
         notify: if outbox.placement.is_some() { Notify::PollOnly } else { config.notify },
         pooler: outbox.pooler,
         listen_url: outbox.listen_database.clone(),
-        listen_url_reader: (outbox.listen_database_file.as_deref().zip(outbox.listen_database.as_deref()))
-            .map(|(file, url)| url_reader(file, url, outbox)),
+        listen_url_reader: match (&outbox.listen_database_file, &outbox.listen_database) {
+            (Some(file), Some(url)) => Some(url_reader(file, url, outbox)),
+            _ => None,
+        },
         url_files: [outbox.database_file.clone(), outbox.listen_database_file.clone()],
         sqlite_synchronous: config.sqlite_synchronous,
         statement_timeout: config.statement_timeout(),
@@ -63,10 +66,12 @@ fn url_reader(file: &Path, url: &str, outbox: &OutboxConfig) -> UrlReader {
     let (file, last, outbox) = (file.to_owned(), Mutex::new(url.to_owned()), outbox.clone());
     Arc::new(move || {
         let text = input::text_file(&file, SETTINGS_BYTES_MAX).unwrap_or_default();
+        // Fill in a discovered outbox's name, or a shard's node.
         let url = &outbox.filled(text.trim_end_matches(['\r', '\n']))[..];
         let mut last = last.lock().unwrap_or_else(PoisonError::into_inner);
         if !url.is_empty() && url != *last {
-            redact::configure(passwords(url).into_iter().map(|password| &url[password]));
+            // Redact the new URL's passwords from now on.
+            redact::configure(passwords(url).into_iter().map(|range| &url[range]));
             url.clone_into(&mut last);
         }
         last.clone()

@@ -48,6 +48,7 @@ pub struct OpenOutbox {
     /// `None` if the relay has no environment.
     known_plugins: Option<KnownPlugins>,
     guard: EnvironmentGuard,
+    /// The errors in memory that an erasure must remove.
     errors: CachedErrors,
     plugins: Arc<PluginHost>,
     /// The plugin host's access to this outbox.
@@ -131,16 +132,16 @@ impl OpenOutbox {
         F: Future<Output = Result<(), StoreError>> + Send + 'static,
     {
         let guard = self.guard.clone();
-        let refusal = self.recent.stop_reasons.schema.clone();
+        let stop_reason = self.recent.stop_reasons.schema.clone();
         relay.rechecking(move || {
             let guard = guard.clone();
-            let refusal = refusal.clone();
-            let prepared = prepare();
+            let stop_reason = stop_reason.clone();
+            let preparing = prepare();
             async move {
                 guard.check_before_migrating().await?;
-                let prepared = prepared.await;
-                refusal
-                    .send_replace(prepared.as_ref().err().map(|error| redact::text(&error.to_string()).into_owned()));
+                let prepared = preparing.await;
+                let error = prepared.as_ref().err().map(|error| redact::text(&error.to_string()).into_owned());
+                stop_reason.send_replace(error);
                 prepared
             }
         })
@@ -151,10 +152,13 @@ impl OpenOutbox {
         let OpenOutbox { store: Store { admin, outbox, .. }, recent, snapshot, .. } = self;
         let handlers: Arc<dyn Handlers> = self.dispatcher.clone();
         let cadence = self.cadence_factory();
+
+        // Write the counts of attempts, for the charts.
         tasks.start(|end| {
             let (recent, admin, snapshot, cadence) = (recent.clone(), admin.clone(), snapshot.clone(), cadence(end));
             async move { recent.tallying.share_until(&*admin, snapshot, cadence).await }
         });
+        // Count the messages in the table, for the metrics and the admin UI.
         tasks.start(|end| {
             metrics::count_until(
                 admin.clone(),
@@ -167,12 +171,17 @@ impl OpenOutbox {
             )
         });
         tasks.start(|end| watch_environment(self.guard.clone(), recent.clone(), cadence(end)));
+
+        // Release the held messages of topics that are no longer ordered.
         let routes = handlers.clone();
         self.start_writing_task(tasks, move |store, cadence| release_held::unorder_until(store, routes.clone(), cadence));
+        // Resume delivery to endpoints that were repaired.
         let routes = handlers.clone();
         self.start_writing_task(tasks, move |store, cadence| {
             repaired_endpoints::resume_until(store, routes.clone(), cadence)
         });
+
+        // Remove what is past its retention, erased or cancelled.
         let LiveRetention { global, topics } = retention;
         self.start_writing_task(tasks, move |store, cadence| purge::purge_until(store, global.clone(), cadence));
         self.start_writing_task(tasks, move |store, cadence| purge_topics::purge_until(store, topics.clone(), cadence));
@@ -181,6 +190,8 @@ impl OpenOutbox {
         let poll_interval = self.poll_interval;
         self.start_writing_task(tasks, move |store, cadence| cancellations::complete_until(store, poll_interval, cadence));
         self.start_writing_task(tasks, cancellations::purge_replace_keys_until);
+
+        // Record the subscribers, and the plugins that have loaded.
         let plugins = self.plugins.clone();
         let attached = self.attached.clone();
         self.start_writing_task(tasks, move |_, cadence| {
@@ -201,18 +212,20 @@ impl OpenOutbox {
     where
         F: Future<Output = ()> + Send + 'static,
     {
-        let mut refusal = self.recent.stop_reasons.environment.subscribe();
+        // This is `Some` while the outbox belongs to another environment.
+        let mut stop_reason = self.recent.stop_reasons.environment.subscribe();
         let store = self.store.admin.clone();
         let cadence = self.cadence_factory();
         tasks.start(|end| async move {
-            while end.run_until_cancelled(refusal.wait_for(Option::is_none)).await.is_some_and(|waited| waited.is_ok())
+            // Each round waits until there is no reason to stop, and runs the task until there is one.
+            while end.run_until_cancelled(stop_reason.wait_for(Option::is_none)).await.is_some_and(|waited| waited.is_ok())
             {
                 let stop = end.child_token();
-                let stop_when_refused = async {
-                    stop.run_until_cancelled(refusal.wait_for(Option::is_some)).await;
+                let stop_when_needed = async {
+                    stop.run_until_cancelled(stop_reason.wait_for(Option::is_some)).await;
                     stop.cancel();
                 };
-                tokio::join!(task(store.clone(), cadence(stop.clone())), stop_when_refused);
+                tokio::join!(task(store.clone(), cadence(stop.clone())), stop_when_needed);
             }
         });
     }
@@ -220,10 +233,10 @@ impl OpenOutbox {
     /// Returns a function that makes a task's `Cadence`, which decides when its next pass runs. If
     /// the store signals new work by itself, a task skips its passes while the outbox is idle.
     fn cadence_factory(&self) -> impl Fn(CancellationToken) -> Cadence + use<> {
-        let watches = self.store.outbox.watches();
+        let signals_new_work = self.store.outbox.watches();
         let recent = self.recent.clone();
         move |end| {
-            let mut cadence = if watches { recent.activity.cadence(end) } else { Cadence::from(end) };
+            let mut cadence = if signals_new_work { recent.activity.cadence(end) } else { Cadence::from(end) };
             cadence.reports = recent.reports.clone();
             cadence
         }
@@ -236,12 +249,16 @@ async fn check_environment(guard: EnvironmentGuard, recent: Arc<Recent>) -> Resu
     let refusal = guard.environment_error().await?;
     let why = refusal.as_ref().map(ToString::to_string);
     if *recent.stop_reasons.environment.borrow() != why {
-        why.iter().for_each(|why| warn!("delivery stops: {why}"));
+        if let Some(why) = &why {
+            warn!("delivery stops: {why}");
+        }
         recent.stop_reasons.environment.send_replace(why);
     }
     refusal.map_or(Ok(()), Err)
 }
 
+/// Repeats [`check_environment`] until the task is stopped. It may skip checks while the outbox is
+/// idle, but not while it belongs to another environment.
 async fn watch_environment(guard: EnvironmentGuard, recent: Arc<Recent>, mut cadence: Cadence) {
     loop {
         let is_own_environment = recent.stop_reasons.environment.borrow().is_none();

@@ -55,11 +55,11 @@ impl PluginStore for StoreForPlugins {
 
     async fn discard_untried(
         &self,
-        topics: &(dyn for<'a> Fn(&'a str) -> bool + Sync),
+        is_selected: &(dyn for<'a> Fn(&'a str) -> bool + Sync),
         since: Instant,
     ) -> Result<(), String> {
         for stats in self.admin.bounded_stats().await.map_err(to_text)? {
-            if stats.live() > 0 && topics(&stats.topic) {
+            if stats.live() > 0 && is_selected(&stats.topic) {
                 surplus::discard(&*self.admin, &stats.topic, since).await.map_err(to_text)?;
                 // Make the relay count again. It doesn't count an idle outbox, so the metrics would
                 // keep the old numbers.

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use outboxd_base::problems::Reports;
+use outboxd_core::retention::TopicRetention;
 use outboxd_plugin::PluginHost;
 use tokio::signal::unix::Signal;
 use tokio::sync::watch;
@@ -94,14 +95,28 @@ impl Reload {
                 restart_keys.join(", ")
             );
         }
+        self.apply_credentials(&loaded);
+        self.apply_retention(&loaded, topic_retention);
+        self.shared_limits.apply(&self.config, &limits);
+        // This comes last, because a new outbox may log in with a new credential.
+        if let Some(sources) = &self.sources {
+            sources.send_replace(self.config.outboxes.clone());
+        }
+        if restart_keys.is_empty() { Ok(()) } else { Err(format!("a restart is needed for {}", restart_keys.join(", "))) }
+    }
+
+    /// Applies the secrets, the credentials, the brokers' credentials and the admin tokens.
+    fn apply_credentials(&mut self, loaded: &Config) {
         self.config.secrets.replace_with(&loaded.secrets);
         self.config.credentials.replace_with(&loaded.credentials);
         self.config.secret_files = loaded.secret_files.clone();
         for (name, running) in &self.config.brokers {
             // If the broker's URL has changed, the new credentials are for other servers. They must
             // not be sent to the old ones.
-            if let Some(loaded) = loaded.brokers.get(name).filter(|loaded| loaded.url() == running.url()) {
-                running.login.store(loaded.login.load_full());
+            if let Some(broker) = loaded.brokers.get(name)
+                && broker.url() == running.url()
+            {
+                running.login.store(broker.login.load_full());
             }
         }
         // Removing the token needs a restart, because the address that it protects is still served.
@@ -109,20 +124,17 @@ impl Reload {
             self.tokens.admin.store(Some(Arc::new(token.clone())));
         }
         self.tokens.read_only.store(loaded.admin_read_only_token.clone().map(Arc::new));
+    }
+
+    fn apply_retention(&mut self, loaded: &Config, topic_retention: TopicRetention) {
         // Switching to or from deleting delivered messages at once needs a restart, because the
         // store chooses its statements for that at startup.
-        if deletes_at_once(&self.config) == deletes_at_once(&loaded) {
+        if deletes_at_once(&self.config) == deletes_at_once(loaded) {
             self.config.retention.delivered = loaded.retention.delivered;
         }
         self.config.retention.dead = loaded.retention.dead;
         self.retention.topics.store(Arc::new(topic_retention));
         self.retention.global.store(Arc::new(self.config.retention));
-        self.shared_limits.apply(&self.config, &limits);
-        // This comes last, because a new outbox may log in with a new credential.
-        if let Some(sources) = &self.sources {
-            sources.send_replace(self.config.outboxes.clone());
-        }
-        if restart_keys.is_empty() { Ok(()) } else { Err(format!("a restart is needed for {}", restart_keys.join(", "))) }
     }
 
     /// An entry that stays keeps its old settings. Switching to or from a single `database` needs a restart.
@@ -163,9 +175,15 @@ fn keys_needing_restart(running: &Config, loaded: &Config) -> Vec<String> {
         },
         key => old.get(key) != new.get(key) || entry_urls(running, key) != entry_urls(loaded, key),
     };
-    let token_key = (running.admin_token.is_some() != loaded.admin_token.is_some()).then(|| "admin_token".to_owned());
-    let plugin_key = (running.secrets.overrides() != loaded.secrets.overrides()).then(|| "[plugin]".to_owned());
-    token_key.into_iter().chain(plugin_key).chain(keys.into_iter().filter(requires_restart).cloned()).collect()
+    let mut restart_keys = Vec::new();
+    if running.admin_token.is_some() != loaded.admin_token.is_some() {
+        restart_keys.push("admin_token".to_owned());
+    }
+    if running.secrets.overrides() != loaded.secrets.overrides() {
+        restart_keys.push("[plugin]".to_owned());
+    }
+    restart_keys.extend(keys.into_iter().filter(requires_restart).cloned());
+    restart_keys
 }
 
 /// Returns the URLs of the entry `outboxes.NAME` with their passwords, unless it reads them from a file.

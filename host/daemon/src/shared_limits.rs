@@ -44,13 +44,15 @@ impl SharedLimits {
         }
     }
 
+    /// Starts a task for each new limit, and gives the dispatcher the current values of all limits.
     pub fn apply(&mut self, config: &Config, limits: &BTreeMap<String, LimitConfig>) {
         let mut settings = BTreeMap::new();
         for (name, LimitConfig { rate, concurrency, outbox }) in limits {
             if !self.started.contains_key(name) {
                 self.start(config, name, outbox.as_ref());
             }
-            if self.started.get(name) != Some(&name_of(outbox.as_ref())) {
+            let uses_configured_outbox = self.started.get(name) == Some(&name_of(outbox.as_ref()));
+            if !uses_configured_outbox {
                 warn!("SIGHUP: a restart is needed for limits.{name}.outbox");
             }
             settings.insert(

@@ -38,17 +38,21 @@ impl SendIds {
         if id_prefix != self.id_prefix {
             (self.id_prefix, self.generated_count) = (id_prefix, 0);
         }
-        // A repeat of a failed message has the same ID from the handler, or else the same
-        // idempotency key and content.
-        let is_same_message = |(earlier_broker, earlier): &(String, Outgoing)| match &explicit_id {
-            _ if earlier_broker != broker => false,
-            Some(id) => *id == earlier.id,
-            None => {
-                earlier.id.starts_with(&self.id_prefix) && *earlier == Outgoing { id: earlier.id.clone(), ..message.clone() }
-            }
+        // A message repeats a failed one if the handler gave both the same ID. Without an ID from
+        // the handler, it must have the same idempotency key and be equal except for its ID.
+        let is_same_message = |(earlier_broker, earlier): &(String, Outgoing)| {
+            earlier_broker == broker
+                && match &explicit_id {
+                    Some(id) => *id == earlier.id,
+                    None => {
+                        earlier.id.starts_with(&self.id_prefix)
+                            && *earlier == Outgoing { id: earlier.id.clone(), ..message.clone() }
+                    }
+                }
         };
         if let Some(index) = self.failed.iter().position(is_same_message) {
-            message.id = self.failed.remove(index).1.id;
+            let (_, earlier) = self.failed.remove(index);
+            message.id = earlier.id;
             return Ok(());
         }
         message.id = explicit_id.unwrap_or_else(|| {

@@ -4,6 +4,9 @@
 //! charged to the same request and upload budgets as an HTTP request. Then it goes to the broker,
 //! or to the mock broker of a test case. The result is recorded for the attempt's history, for
 //! pacing and for the circuit breaker.
+//!
+//! `name` is always the broker's name in outboxd.toml. A *destination* is where a message goes at
+//! that broker, such as a Kafka topic, or an email's sender.
 
 use std::sync::atomic::Ordering;
 use std::time::Instant;
@@ -62,7 +65,8 @@ impl CallEgress {
             return Err(self.record_denial(why));
         }
         let bytes = message.destination.len() + message.id.len() + message.header_bytes() + message.body().len();
-        if !take(&self.upload_left, bytes) {
+        let fits_budget = take(&self.upload_left, bytes);
+        if !fits_budget {
             return Err(SendError::Refused(self.noted(EgressError::UploadSpent).to_string()));
         }
         Ok(())
@@ -78,13 +82,15 @@ impl CallEgress {
 
     async fn send_one(&self, name: &str, message: &Outgoing) -> Result<(), SendError> {
         if let Transport::Mock(script) = &self.gateway.transport {
-            self.mocked_protocol(name).map_or(Ok(()), |protocol| message.check(protocol))?;
+            if let Some(protocol) = self.mocked_protocol(name) {
+                message.check(protocol)?;
+            }
             let send = async { vec![script.brokers.respond(name, message)] };
-            return self.send_and_track(&[message], send).await.remove(0);
+            return self.send_tracking_arrival(&[message], send).await.remove(0);
         }
         let (broker, started) = (self.broker(name)?, Instant::now());
         let pending = self.begin_send(name, &message.paced_as(broker.options().protocol)).await;
-        let sent = self.send_and_track(&[message], async { vec![broker.send(message).await] }).await.remove(0);
+        let sent = self.send_tracking_arrival(&[message], async { vec![broker.send(message).await] }).await.remove(0);
         self.end_send(pending, std::slice::from_ref(&sent));
         if matches!(sent, Err(SendError::Unavailable(_))) {
             self.note_missing_token(name, broker);
@@ -92,6 +98,7 @@ impl CallEgress {
         if let Some(exchanges) = &self.gateway.exchanges {
             exchanges.add_send(name, message, &sent, started.elapsed());
         }
+        // Save an error for the call's outcome.
         sent.inspect_err(|error| *self.last_failure.lock() = Some(error.to_string()))
     }
 
@@ -111,11 +118,13 @@ impl CallEgress {
             ids.reserve(name, &message.id)
         };
         let mut results: Vec<_> = messages.iter().map(admit).collect();
+        // Send the admitted messages, and overwrite their `Ok` in `results` with the broker's result.
         let (admitted_results, admitted): (Vec<_>, Vec<_>) =
             results.iter_mut().zip(&messages).filter(|(result, _)| result.is_ok()).unzip();
         let sent = self.send_admitted(name, &admitted).await;
         for ((admitted_result, message), sent) in admitted_results.into_iter().zip(admitted).zip(sent) {
-            if !matches!(sent, Ok(()) | Err(SendError::Refused(_))) {
+            let may_be_sent_again = !matches!(sent, Ok(()) | Err(SendError::Refused(_)));
+            if may_be_sent_again {
                 ids.release(name, message.id.clone());
             }
             *admitted_result = sent;
@@ -137,10 +146,11 @@ impl CallEgress {
             Ok(broker) => broker,
             Err(error) => return vec![Err(error); messages.len()],
         };
+        // The messages may have different destinations, so the request is paced without one.
         let pending = self.begin_send(name, "").await;
         let started = Instant::now();
         let records = Vec::from_iter(messages.iter().map(|message| self.record_send(name, message)));
-        let sent = self.send_and_track(messages, broker.send_all(messages)).await;
+        let sent = self.send_tracking_arrival(messages, broker.send_all(messages)).await;
         records.iter().zip(&sent).for_each(|(record, sent)| record.end(sent));
         self.end_send(pending, &sent);
         if sent.iter().any(|result| matches!(result, Err(SendError::Unavailable(_)))) {
@@ -156,7 +166,7 @@ impl CallEgress {
 
     /// Runs `send`, and tracks whether its emails may have arrived. That only matters with
     /// `retry.at_most_once`, and such a plugin has no brokers other than mail servers.
-    async fn send_and_track(
+    async fn send_tracking_arrival(
         &self,
         messages: &[&Outgoing],
         send: impl Future<Output = Vec<Result<(), SendError>>>,
@@ -170,14 +180,15 @@ impl CallEgress {
         sent
     }
 
-    /// Waits until pacing allows a send, and records that it has started. Pass the result to
-    /// `end_send`.
-    async fn begin_send(&self, name: &str, destination: &str) -> (PendingResponse, Option<RequestId>) {
-        let paced_as = |key: Option<&str>| Destination::new(Dependency::broker(name), None, destination, key);
-        let pacing_id = self.wait_for_pacing(paced_as, true, None).await;
+    /// Waits until pacing allows a send, and records that it has started. Sends with the same
+    /// `paced_as` may share a pace. Pass the result to `end_send`.
+    async fn begin_send(&self, name: &str, paced_as: &str) -> (PendingResponse, Option<RequestId>) {
+        let destination_for_key = |key: Option<&str>| Destination::new(Dependency::broker(name), None, paced_as, key);
+        let is_write = true;
+        let pacing_id = self.wait_for_pacing(destination_for_key, is_write, None).await;
         self.contacts.lock().add(Dependency::broker(name));
-        // The call may end before the result arrives, so the send counts as an effect until it is
-        // known to have had none.
+        // The call may end before the result arrives, so the send counts as having changed something
+        // at the broker (an *effect*) until it is known that it hasn't.
         self.effect_count.fetch_add(1, Ordering::Relaxed);
         (PendingResponse::new(&self.target_status), pacing_id)
     }
@@ -189,7 +200,7 @@ impl CallEgress {
         self.report_to_pacing(pacing_id, pacing_reply(sent, is_one_per_message));
         let worst_first = [Target::Failed, Target::Answered];
         let worst = worst_first.into_iter().find(|health| sent.iter().any(|result| broker_health(result) == *health));
-        pending.end(worst.unwrap_or_default());
+        pending.end(worst.unwrap_or(Target::Unseen));
         let may_be_stored = sent.iter().any(|result| matches!(result, Ok(()) | Err(SendError::Unknown(_))));
         if !may_be_stored {
             self.effect_count.fetch_sub(1, Ordering::Relaxed);
@@ -242,7 +253,8 @@ impl CallEgress {
         );
         // An email's sender may be written as `Name <address>`.
         let bracketed = format!("<{destination}>");
-        if self.gateway.settings.iter().any(|setting| setting == destination || setting.ends_with(&bracketed)) {
+        let is_from_settings = self.gateway.settings.iter().any(|setting| setting == destination || setting.ends_with(&bracketed));
+        if is_from_settings {
             return self.record_denial(why);
         }
         self.remember(&EgressError::Denied(why.clone()));

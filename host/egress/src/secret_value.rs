@@ -51,6 +51,7 @@ fn confidential_parts(text: &str) -> Vec<&str> {
     if !text.contains("-----BEGIN ") {
         return vec![text];
     }
+    // Splitting a block gives its label, such as `BEGIN PRIVATE KEY`, followed by its content.
     let parts: Vec<&str> = text.split("-----").collect();
     let keys = parts.windows(2).filter(|pair| pair[0].starts_with("BEGIN ") && pair[0].ends_with("PRIVATE KEY"));
     keys.map(|pair| pair[1]).collect()

@@ -43,7 +43,7 @@ pub struct Secrets {
 #[derive(Clone, Default)]
 struct PluginSettings {
     /// The names in `[secrets]`, including those without a value on this machine.
-    names: Vec<String>,
+    declared_names: Vec<String>,
     /// `[sandbox] read_secrets`.
     readable: Vec<String>,
     /// The `[plugin.NAME]` tables, which override parts of manifests.
@@ -63,7 +63,7 @@ impl Secrets {
         self.values.load().values().cloned().collect()
     }
 
-    /// The names of the secrets, for error messages.
+    /// The names of the secrets that have a value, for error messages.
     pub fn names(&self) -> Vec<String> {
         self.values.load().keys().cloned().collect()
     }
@@ -81,7 +81,7 @@ impl Secrets {
     /// Returns the secrets for a command that sends nothing. Each name that outboxd.toml declares
     /// gets a dummy key if it has no value.
     pub fn for_checks(&self) -> Secrets {
-        let mut secrets = self.with_stand_ins(self.settings.names.iter());
+        let mut secrets = self.with_stand_ins(self.settings.declared_names.iter());
         Arc::make_mut(&mut secrets.settings).sends_nothing = true;
         secrets
     }
@@ -94,7 +94,7 @@ impl Secrets {
 
     /// Sets the names that `[secrets]` declares, including those without a value on this machine.
     pub fn declaring(mut self, names: Vec<String>) -> Secrets {
-        Arc::make_mut(&mut self.settings).names = names;
+        Arc::make_mut(&mut self.settings).declared_names = names;
         self
     }
 
@@ -198,14 +198,16 @@ pub fn ed25519(secret: &SecretString, data: &[u8]) -> Result<[u8; 64], WrongKind
 /// Returns the signature of a JSON Web Token. `name` is the secret's name, for errors.
 pub fn sign_token(name: &str, secret: &SecretString, algorithm: &str, data: &[u8]) -> Result<Vec<u8>, String> {
     let (name, text) = (format!("secret {name:?}"), secret.expose_secret());
-    match (algorithm, ed25519(secret, data)) {
-        ("HS256", _) => {
-            return mac(text.as_bytes(), data).map(Vec::from).map_err(|WrongKind| format!("{name} is empty"));
-        }
-        ("EdDSA", Ok(signature)) => return Ok(signature.into()),
-        // A test case has no real key, and nothing verifies its tokens.
-        (_, Ok(signature)) if text == DUMMY_KEY && jwt::ALGORITHMS.contains(&algorithm) => return Ok(signature.into()),
-        _ => {}
+    if algorithm == "HS256" {
+        return mac(text.as_bytes(), data).map(Vec::from).map_err(|WrongKind| format!("{name} is empty"));
+    }
+    // A test case has no real key, and nothing verifies its tokens. So an Ed25519 signature stands
+    // in for that of any algorithm.
+    let is_dummy = text == DUMMY_KEY && jwt::ALGORITHMS.contains(&algorithm);
+    if (algorithm == "EdDSA" || is_dummy)
+        && let Ok(signature) = ed25519(secret, data)
+    {
+        return Ok(signature.into());
     }
     // The secret is a PEM key, or a Google service account's JSON file that contains one.
     let account: serde_json::Value = serde_json::from_str(text).unwrap_or_default();
@@ -218,8 +220,12 @@ pub fn sign_token(name: &str, secret: &SecretString, algorithm: &str, data: &[u8
 /// it is not a key.
 pub fn webhook_signatures(secret: &SecretString, content: &[u8]) -> Vec<String> {
     let macs = [hmac_sha256(secret, content), webhook_hmac_sha256(secret, content)].into_iter().flatten();
-    let v1 = macs.map(|mac| format!("v1,{}", BASE64.encode(mac)));
-    v1.chain(ed25519(secret, content).map(|signature| format!("v1a,{}", BASE64.encode(signature)))).collect()
+    // Standard Webhooks labels an HMAC `v1`, and an Ed25519 signature `v1a`.
+    let mut entries: Vec<String> = macs.map(|mac| format!("v1,{}", BASE64.encode(mac))).collect();
+    if let Ok(signature) = ed25519(secret, content) {
+        entries.push(format!("v1a,{}", BASE64.encode(signature)));
+    }
+    entries
 }
 
 #[cfg(test)]

@@ -54,20 +54,24 @@ impl BrokerCredential {
         BrokerCredential { google_account, ..self }
     }
 
+    /// Returns a token in the form that this broker takes. It waits if one must be fetched.
     async fn current(&self) -> Result<Token, String> {
         if self.was_rejected.swap(false, Ordering::Relaxed) {
             self.credentials.replace_rejected(&self.name).await;
         }
-        let Some(region) = &self.region else {
-            let (value, valid_for) = self.credentials.token(&self.name).await?;
-            let Some(account) = &self.google_account else { return Ok(Token { value, valid_for }) };
-            let wrapped = kafka_token(value.expose_secret(), account, SystemTime::now(), valid_for);
-            *self.derived_from.lock() = Some(value);
+        if let Some(msk_region) = &self.region {
+            let (keys, valid_for) = self.credentials.aws_keys(&self.name).await?;
+            *self.derived_from.lock() = Some(keys.key_id.clone());
+            let value = msk_token(&keys, msk_region, SystemTime::now());
+            return Ok(Token { value, valid_for: valid_for.min(presign::VALID_FOR) });
+        }
+        let (bearer_token, valid_for) = self.credentials.token(&self.name).await?;
+        if let Some(account) = &self.google_account {
+            let wrapped = kafka_token(bearer_token.expose_secret(), account, SystemTime::now(), valid_for);
+            *self.derived_from.lock() = Some(bearer_token);
             return Ok(Token { value: wrapped.into(), valid_for });
-        };
-        let (keys, valid_for) = self.credentials.aws_keys(&self.name).await?;
-        *self.derived_from.lock() = Some(keys.key_id.clone());
-        Ok(Token { value: msk_token(&keys, region, SystemTime::now()), valid_for: valid_for.min(presign::VALID_FOR) })
+        }
+        Ok(Token { value: bearer_token, valid_for })
     }
 }
 

@@ -1,6 +1,6 @@
 //! Checks a plugin's raw TCP connections and DNS lookups against its `tcp` grant.
 //!
-//! A grant names a host and a port, but a guest connects to an IP address. So the host resolves
+//! A grant names a host and a port, but a guest connects to an IP address. So outboxd resolves
 //! granted names for the guest, checks the addresses, and remembers them for this call. The guest
 //! may then connect to those addresses, and to addresses that the grant names literally.
 
@@ -28,17 +28,17 @@ impl CallEgress {
         !self.gateway.policy.tcp.is_empty()
     }
 
-    /// Checks that the plugin may open sockets at all.
+    /// Checks that the plugin may open sockets at all. Here and below, an error is also noted for
+    /// the call's outcome.
     pub fn admit_socket(&self) -> Result<(), EgressError> {
-        let denied = |why: &str| Err(EgressError::Denied(why.into()));
-        let admitted = match self.gateway.transport {
-            _ if !self.grants_tcp() => {
-                denied("no TCP is granted; to allow it, add \"host:port\" to [grants] tcp of the plugin's manifest")
-            }
-            Transport::Mock(_) => denied("test cases can't mock TCP connections"),
-            Transport::Network(_) => Ok(()),
+        let why = if !self.grants_tcp() {
+            "no TCP is granted; to allow it, add \"host:port\" to [grants] tcp of the plugin's manifest"
+        } else if let Transport::Mock(_) = self.gateway.transport {
+            "test cases can't mock TCP connections"
+        } else {
+            return Ok(());
         };
-        admitted.inspect_err(|error| self.note(error))
+        Err(self.noted(EgressError::Denied(why.into())))
     }
 
     /// Starts resolving a granted name. Other names are never resolved, because the DNS query itself could leak data.
@@ -51,9 +51,11 @@ impl CallEgress {
             }
             self.charge_request().map_err(|error| self.noted(error))?;
         }
+        // Until `pending` ends, the target counts as failed, because the call may time out first.
         let (call, pending) = (self.clone(), PendingResponse::new(&self.target_status));
         Ok(AbortOnDropHandle::new(tokio::spawn(async move {
             let found = call.resolve_and_check(host).await.inspect_err(|error| call.note_connection(Err(error)));
+            // A failure was just noted, and a successful lookup doesn't show that the target works.
             pending.end(Target::Unseen);
             found
         })))
@@ -63,9 +65,11 @@ impl CallEgress {
     /// remembers the addresses.
     async fn resolve_and_check(&self, host: Host) -> Result<Vec<IpAddr>, EgressError> {
         let connector = &self.gateway.connector;
-        let limit = Waits::new(Timeouts::default(), self.deadline, self.call_deadline().at()).connect;
-        let mut ips = connector.resolve(&host, limit).await?;
+        let timeout = Waits::new(Timeouts::default(), self.deadline, self.call_deadline().at()).connect;
+        let mut ips = connector.resolve(&host, timeout).await?;
+        // An IP address is only checked when the guest connects to it.
         let Host::Name(name) = host else { return Ok(ips) };
+        // The checks depend on the port, so an address must pass them for each granted port.
         for peer in self.gateway.policy.tcp.iter().filter(|peer| peer.is_named(&name)) {
             let found = ips.iter().map(|ip| SocketAddr::new(*ip, peer.port())).collect();
             let usable = connector.guard.usable(found, |address| connector.guard.check(address));
@@ -84,7 +88,9 @@ impl CallEgress {
     /// call resolved to it.
     pub fn admit_connection(&self, address: SocketAddr) -> Result<(), EgressError> {
         let admitted = self.try_admit_connection(address).inspect_err(|error| self.note(error));
-        self.record_request(&Method::CONNECT, &address.to_string(), None, false).end(admitted.clone().map(|()| None));
+        // The connection is recorded like a request, but without headers and without a status.
+        let record = self.record_request(&Method::CONNECT, &address.to_string(), None, false);
+        record.end(admitted.clone().map(|()| None));
         if admitted.is_ok() {
             // The connection counts as failed until it is open, because the call may end first.
             self.target_status.lock().note_tcp_attempt(TcpAttempt::Failed);
@@ -95,15 +101,16 @@ impl CallEgress {
     fn try_admit_connection(&self, address: SocketAddr) -> Result<(), EgressError> {
         self.admit_socket()?;
         let (ip, guard) = (address.ip().to_canonical(), &self.gateway.connector.guard);
-        let peers = self.gateway.policy.tcp.iter().filter(|peer| peer.port() == address.port());
+        let mut peers = self.gateway.policy.tcp.iter().filter(|peer| peer.port() == address.port());
         let checked = {
             let resolved_names = self.resolved_names.lock();
             let matches_address = |peer: &TcpPeer| match peer.host() {
                 Host::Ip(literal) => literal.to_canonical() == ip,
                 Host::Name(name) => resolved_names.get(name).is_some_and(|ips| ips.contains(&ip)),
             };
-            let peer = peers.into_iter().find(|peer| matches_address(peer)).ok_or_else(|| not_granted(address))?;
-            // An address that is granted literally doesn't have to be in a granted network too.
+            let peer = peers.find(|peer| matches_address(peer)).ok_or_else(|| not_granted(address))?;
+            // An address that is granted literally doesn't have to be in a granted network too. It
+            // only must not be the relay's own listener or its database.
             match peer.host() {
                 Host::Ip(_) => guard.check_refused(address),
                 Host::Name(_) => guard.check(address),

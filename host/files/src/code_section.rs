@@ -36,7 +36,8 @@ fn find(component: &[u8]) -> Option<(usize, &[u8])> {
         // with its name.
         let (id, section) = rest.split_first()?;
         let (payload, after) = length_prefixed(section)?;
-        if after.is_empty() {
+        let is_last_section = after.is_empty();
+        if is_last_section {
             let (name, code) = length_prefixed(payload)?;
             return (*id == CUSTOM_SECTION_ID && name == NAME).then_some((start, code));
         }
@@ -46,6 +47,8 @@ fn find(component: &[u8]) -> Option<(usize, &[u8])> {
 
 /// Reads a LEB128 length, and returns that many of the following bytes, and the rest.
 fn length_prefixed(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
+    // Each byte holds seven bits, the lowest first. Its top bit is set if another byte follows. A
+    // 32-bit length takes at most five bytes.
     let digits = bytes.iter().take(5).position(|byte| byte & 0x80 == 0)? + 1;
     let length = bytes[..digits].iter().rev().fold(0, |length: u64, byte| length << 7 | u64::from(byte & 0x7f));
     bytes[digits..].split_at_checked(usize::try_from(length).ok()?)

@@ -1,7 +1,7 @@
 //! Decides which files in a folder are plugins, and reads them.
 //!
-//! Several files can share a plugin's name, and exactly one of them represents it. See
-//! [`is_plugin`].
+//! Several files can share a plugin's name, and exactly one of them represents it: its *main
+//! file*. See [`is_plugin`].
 //!
 //! A *stamp* is a file's metadata, such as its size and modification time. A scan compares stamps
 //! to skip the plugins that haven't changed. They are also taken before and after a read, to detect
@@ -45,13 +45,13 @@ impl Stamp {
     }
 }
 
-/// The stamps of a component, and of its manifest and signature if it has them.
+/// The stamps of a plugin's main file, and of its manifest and signature if it has them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Stamps {
-    /// The file's precedence: zero for a component, and higher for each source extension. Among
+    /// The main file's precedence: zero for a component, and higher for each source extension. Among
     /// files with the same name, the one with the lowest rank is the plugin.
     rank: usize,
-    component: Stamp,
+    main_file: Stamp,
     manifest: Option<Stamp>,
     signature: Option<Stamp>,
     /// A hash of the files that a source file imports, and of their signatures.
@@ -87,9 +87,12 @@ pub struct Found {
 pub fn is_plugin(path: &Path) -> bool {
     match path.extension().and_then(|extension| extension.to_str()) {
         Some("wasm") => !names_built_in(&manifest_of(path)).unwrap_or(false),
-        // An unreadable manifest may belong to a running plugin, so it does not count as removed.
-        Some("toml") => names_built_in(path)
-            .unwrap_or_else(|error| error.kind() == io::ErrorKind::PermissionDenied && !has_code(path)),
+        Some("toml") => match names_built_in(path) {
+            Ok(is_built_in) => is_built_in,
+            // An unreadable manifest without code beside it may be that of a running built-in
+            // plugin, which must not count as removed.
+            Err(error) => error.kind() == io::ErrorKind::PermissionDenied && !has_code(path),
+        },
         _ => may_be_a_plugin(path) && source_with_handler(path).is_some_and(|source| source == path),
     }
 }
@@ -101,9 +104,8 @@ pub fn has_code(manifest: &Path) -> bool {
 
 /// Returns whether this source file would be a plugin if only it were readable and exported a handler.
 pub fn is_ignored_source(path: &Path) -> bool {
-    may_be_a_plugin(path)
-        && sources_beside(path).next().is_some_and(|first| first == path)
-        && source_with_handler(path).is_none()
+    let has_precedence = || sources_beside(path).next().is_some_and(|first| first == path);
+    may_be_a_plugin(path) && has_precedence() && source_with_handler(path).is_none()
 }
 
 /// Returns the name of the plugin that a file of this name would belong to.
@@ -161,33 +163,47 @@ pub fn read_one(path: &Path) -> Result<(String, Content), String> {
 pub fn read_plugin(path: &Path, known: Option<&Stamps>) -> io::Result<Option<Found>> {
     // The stamps cover a source file's imports, which depend on its text. So a source file and its
     // imports are read on every scan.
-    let source = is_source(path).then(|| read_source(path)).transpose()?;
-    let imports = source.as_ref().map_or(Ok(vec![]), |source| read_imports(path, source))?;
-    let before = read_stamps(path, &imports)?;
-    if before.component.size == 0 {
+    let source = if is_source(path) { Some(read_source(path)?) } else { None };
+    let imports = match &source {
+        Some(source) => read_imports(path, source)?,
+        None => vec![],
+    };
+    let stamps = read_stamps(path, &imports)?;
+    if stamps.main_file.size == 0 {
         // Empty files must not count toward the plugin limit, or they could crowd out real plugins.
         return Err(io::Error::other("the file is empty"));
     }
-    if known == Some(&before) {
-        return Ok(Some(Found { file: path.into(), stamps: before, content: None }));
+    if known == Some(&stamps) {
+        return Ok(Some(Found { file: path.into(), stamps, content: None }));
     }
-    let component = if is_source(path) { read_source(path)? } else { read_regular(path, COMPONENT_BYTES_MAX)? };
-    let manifest = before.manifest.map(|_| read_regular(&manifest_of(path), MANIFEST_BYTES_MAX)).transpose()?;
-    let signature = before.signature.map(|_| read_regular(&signature_of(path), SIGNATURE_BYTES_MAX)).transpose()?;
-    let has_changed =
-        source.is_some_and(|source| source != component || read_imports(path, &source).ok().as_ref() != Some(&imports));
-    if has_changed || read_stamps(path, &imports)? != before || component.len() as u64 != before.component.size {
+
+    let main_file = if is_source(path) { read_source(path)? } else { read_regular(path, COMPONENT_BYTES_MAX)? };
+    let manifest =
+        if stamps.manifest.is_some() { Some(read_regular(&manifest_of(path), MANIFEST_BYTES_MAX)?) } else { None };
+    let signature =
+        if stamps.signature.is_some() { Some(read_regular(&signature_of(path), SIGNATURE_BYTES_MAX)?) } else { None };
+
+    // Check that nothing changed meanwhile. The source and its imports were first read before the
+    // stamps were taken, so they are compared by their content.
+    if let Some(source) = source {
+        let is_unchanged = source == main_file && read_imports(path, &source).is_ok_and(|reread| reread == imports);
+        if !is_unchanged {
+            return Ok(None);
+        }
+    }
+    if read_stamps(path, &imports)? != stamps || main_file.len() as u64 != stamps.main_file.size {
         return Ok(None);
     }
+
     let text = |part, bytes| String::from_utf8(bytes).map_err(|_| io::Error::other(format!("its {part} is not UTF-8")));
     let manifest = manifest.map(|bytes| text("manifest", bytes)).transpose()?;
     let signature = signature.map(|bytes| text("signature", bytes)).transpose()?;
-    let content = match path.file_name().filter(|_| is_source(path)) {
-        Some(file) => Content::of_source(&file.to_string_lossy(), component.into(), manifest)
+    let content = match path.file_name() {
+        Some(file) if is_source(path) => Content::of_source(&file.to_string_lossy(), main_file.into(), manifest)
             .with_imports(imports::encode(&imports)),
-        None => Content::new(component.into(), manifest),
+        _ => Content::new(main_file.into(), manifest),
     };
-    Ok(Some(Found { file: path.into(), stamps: before, content: Some(content.signed(signature)) }))
+    Ok(Some(Found { file: path.into(), stamps, content: Some(content.signed(signature)) }))
 }
 
 /// Lists the files that a source file imports, directly or not, relative to its folder. An error leaves the list empty.
@@ -215,30 +231,31 @@ fn read_source(path: &Path) -> io::Result<Vec<u8>> {
     })
 }
 
-fn manifest_of(component: &Path) -> PathBuf {
-    component.with_extension("toml")
+fn manifest_of(main_file: &Path) -> PathBuf {
+    main_file.with_extension("toml")
 }
 
-fn signature_of(component: &Path) -> PathBuf {
-    if is_source(component) {
-        component.with_added_extension("minisig")
+fn signature_of(main_file: &Path) -> PathBuf {
+    if is_source(main_file) {
+        main_file.with_added_extension("minisig")
     } else {
-        component.with_extension("wasm.minisig")
+        main_file.with_extension("wasm.minisig")
     }
 }
 
 fn read_stamps(path: &Path, imports: &[Import]) -> io::Result<Stamps> {
-    let optional_stamp = |part, path: PathBuf| match fs::metadata(&path) {
+    let optional_stamp = |part: &str, file: PathBuf| {
         // A manifest that is a dangling link is an error, and doesn't count as removed.
-        Err(error) if error.kind() == io::ErrorKind::NotFound && !(part == "manifest" && path.is_symlink()) => Ok(None),
-        found => found
-            .and_then(require_regular)
-            .map(|meta| Some(Stamp::of(&meta)))
-            .map_err(|error| io::Error::other(format!("its {part}: {error}"))),
+        let is_linked_manifest = || part == "manifest" && file.is_symlink();
+        match fs::metadata(&file).and_then(require_regular) {
+            Ok(meta) => Ok(Some(Stamp::of(&meta))),
+            Err(error) if error.kind() == io::ErrorKind::NotFound && !is_linked_manifest() => Ok(None),
+            Err(error) => Err(io::Error::other(format!("its {part}: {error}"))),
+        }
     };
     Ok(Stamps {
         rank: source::extension_index(path).map_or(0, |position| position + 1),
-        component: Stamp::of(&require_regular(fs::metadata(path)?)?),
+        main_file: Stamp::of(&require_regular(fs::metadata(path)?)?),
         manifest: optional_stamp("manifest", manifest_of(path))?,
         signature: optional_stamp("signature", signature_of(path))?,
         imports: BuildHasherDefault::<DefaultHasher>::default().hash_one(imports),

@@ -36,14 +36,16 @@ pub(crate) fn decode(code: &[u8]) -> Vec<Import> {
     serde_json::from_slice(code).unwrap_or_default()
 }
 
-/// Reads the files that the source file at `path` imports, directly or not, without their signatures.
-pub(crate) fn read(path: &Path, source: &[u8]) -> io::Result<Vec<Import>> {
-    let (folder, name) = (path.with_file_name("."), path.file_name().unwrap_or_default().to_string_lossy());
-    let mut unread = paths_in(&name, &String::from_utf8_lossy(source));
+/// Reads the files that the source file `main_file` imports, directly or not, without their signatures.
+pub(crate) fn read(main_file: &Path, source: &[u8]) -> io::Result<Vec<Import>> {
+    let (folder, main_name) = (main_file.with_file_name("."), main_file.file_name().unwrap_or_default().to_string_lossy());
+    let mut unread = paths_in(&main_name, &String::from_utf8_lossy(source));
     let mut imports: Vec<Import> = Vec::new();
     while let Some(path) = unread.pop() {
+        // A missing file is left for the engine to report.
         let Ok(file) = folder.join(&path).canonicalize() else { continue };
-        if path == name || imports.iter().any(|import| import.path == path) {
+        let is_already_read = path == main_name || imports.iter().any(|import| import.path == path);
+        if is_already_read {
             continue;
         }
         let invalid = |why: &str| io::Error::other(format!("cannot import {path:?}: {why}"));
@@ -66,14 +68,18 @@ pub(crate) fn read(path: &Path, source: &[u8]) -> io::Result<Vec<Import>> {
 
 /// Returns the files inside the folder that `text`, the content of `file`, imports at run time.
 fn paths_in(file: &str, text: &str) -> Vec<String> {
-    // Find the strings that start with a dot, as relative paths do.
-    let quotes = text.match_indices(['"', '\'']).filter(|(at, _)| text[at + 1..].starts_with('.'));
-    let specifiers =
-        quotes.filter(|(at, _)| is_import(&text[..*at])).filter_map(|(at, quote)| text[at + 1..].split(quote).next());
-    specifiers
-        .filter_map(|specifier| resolve(file, specifier))
-        .filter(|path| is_source(Path::new(path)) || is_data(path))
-        .collect()
+    let mut paths = vec![];
+    for (at, quote) in text.match_indices(['"', '\'']) {
+        let before = &text[..at];
+        let after = &text[at + 1..];
+        let is_relative_path = after.starts_with('.');
+        if is_relative_path && is_import(before) {
+            let specifier = after.split(quote).next().unwrap_or_default();
+            paths.extend(resolve(file, specifier));
+        }
+    }
+    paths.retain(|path| is_source(Path::new(path)) || is_data(path));
+    paths
 }
 
 /// Returns whether the path is a JSON or text file that may be imported. Hidden files and folders
@@ -86,32 +92,41 @@ fn is_data(path: &str) -> bool {
 /// Returns whether a string that follows the text `before` is the path of an import. An import of
 /// only types doesn't count, because it needs no file at run time.
 fn is_import(before: &str) -> bool {
-    let before = before.trim_end();
+    let mut before = before.trim_end();
     // Skip a block comment just before the string.
-    let before =
-        before.strip_suffix("*/").and_then(|rest| rest.rsplit_once("/*")).map_or(before, |(code, _)| code.trim_end());
+    if let Some(rest) = before.strip_suffix("*/")
+        && let Some((code, _comment)) = rest.rsplit_once("/*")
+    {
+        before = code.trim_end();
+    }
     // Without `from`, it can only be `import "./file.js"`.
-    let Some(before) = before.strip_suffix("from").filter(|rest| !is_in_comment(rest)) else {
+    let Some(code) = before.strip_suffix("from").filter(|code| !is_in_comment(code)) else {
         return before.ends_with("import") && !is_in_comment(before);
     };
     // The clause is the text between the nearest `import` or `export` and `from`.
-    let starts =
-        ["import", "export"].map(|word| before.rmatch_indices(word).find(|(at, _)| !is_in_comment(&before[..*at])));
-    let clause = starts.into_iter().flatten().max().map_or("", |(at, word)| before[at + word.len()..].trim());
-    let names =
-        clause.strip_prefix('{').and_then(|rest| rest.strip_suffix('}')).filter(|names| names.contains("type "));
-    let are_types =
-        |names: &str| names.split(',').map(str::trim).all(|name| name.is_empty() || name.starts_with("type "));
-    !(clause.starts_with("type ") || clause.starts_with("type{") || names.is_some_and(are_types))
+    let find_last = |keyword: &'static str| code.rmatch_indices(keyword).find(|(at, _)| !is_in_comment(&code[..*at]));
+    let nearest = find_last("import").max(find_last("export"));
+    let clause = nearest.map_or("", |(at, keyword)| code[at + keyword.len()..].trim());
+    !names_only_types(clause)
+}
+
+/// Returns whether an import's clause is like `type { A }` or `{ type A, type B }`.
+fn names_only_types(clause: &str) -> bool {
+    if clause.starts_with("type ") || clause.starts_with("type{") {
+        return true;
+    }
+    let Some(names) = clause.strip_prefix('{').and_then(|rest| rest.strip_suffix('}')) else { return false };
+    names.contains("type ") && names.split(',').map(str::trim).all(|name| name.is_empty() || name.starts_with("type "))
 }
 
 /// Guesses whether the text `before` ends inside a comment, from how its last line starts.
 fn is_in_comment(before: &str) -> bool {
     let line = before.rsplit(['\n', '\r']).next().unwrap_or_default().trim_start();
-    line.starts_with("//") || (line.starts_with(['*', '/']) && !line.contains("*/"))
+    let is_in_block_comment = line.starts_with(['*', '/']) && !line.contains("*/");
+    line.starts_with("//") || is_in_block_comment
 }
 
-/// Returns the path of a relative import, or `None` if it leaves the folder.
+/// Returns the path that `specifier`, such as `../lib.ts`, means in `file`, or `None` if it leaves the folder.
 fn resolve(file: &str, specifier: &str) -> Option<String> {
     let mut path: Vec<&str> = file.split('/').collect();
     path.pop();

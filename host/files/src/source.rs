@@ -45,8 +45,9 @@ pub fn has_handler(path: &Path) -> bool {
 fn read_start_and_end(path: &Path) -> io::Result<Vec<u8>> {
     let (mut file, mut bytes) = (open_regular(path)?, vec![]);
     (&file).take(SOURCE_BYTES_MAX).read_to_end(&mut bytes)?;
-    let end = file.metadata()?.len().saturating_sub(SOURCE_BYTES_MAX);
-    file.seek(SeekFrom::Start(end.max(bytes.len() as u64)))?;
+    // Skip the middle, but don't go back over what was just read.
+    let tail_offset = file.metadata()?.len().saturating_sub(SOURCE_BYTES_MAX);
+    file.seek(SeekFrom::Start(tail_offset.max(bytes.len() as u64)))?;
     file.take(SOURCE_BYTES_MAX).read_to_end(&mut bytes)?;
     Ok(bytes)
 }
@@ -54,7 +55,8 @@ fn read_start_and_end(path: &Path) -> io::Result<Vec<u8>> {
 /// Returns whether the source text seems to export a handler.
 pub(crate) fn exports_handle(text: &str) -> bool {
     let mentions_handle = text.contains("handle") && words(text).any(|word| matches!(word, "handle" | "handleBatch"));
-    // `handler` and the default export may be objects with a method `handle`.
+    // `handler` and the default export may be objects with a method `handle`. They count only if
+    // the text mentions such a method somewhere.
     let is_handler = |name: &str| matches!(name, "handle" | "handleBatch" | "handler" | "default");
     let mut exports = text.match_indices("export").filter(|(at, _)| starts_statement(&text[..*at]));
     mentions_handle && exports.any(|(at, word)| exported_names(&text[at + word.len()..]).into_iter().any(is_handler))
@@ -71,12 +73,15 @@ fn starts_statement(before: &str) -> bool {
 /// Returns the names in an export statement, given the text after `export`.
 fn exported_names(statement: &str) -> Vec<&str> {
     if statement.starts_with(is_part_of_a_word) {
+        // It was a longer word, such as `exports`.
         return vec![];
     }
     let Some(list) = statement.trim_start().strip_prefix('{') else {
+        // A declaration has at most two keywords before its name, as in `async function handle`.
         let is_keyword = |word: &&str| matches!(*word, "async" | "function" | "const" | "let" | "var");
         return words(statement).take(3).find(|word| !is_keyword(word)).into_iter().collect();
     };
+    // Otherwise it is a list, such as `{ a as b, c }`.
     let names: Vec<&str> = words(list.split(['{', '}']).next().unwrap_or_default()).collect();
     // In `a as b`, only `b` is exported.
     let is_renamed = |at: usize| names.get(at + 1) == Some(&"as");

@@ -69,18 +69,19 @@ impl Trust {
 fn check_signatures(key: &PublicKey, name: &str, content: &Content) -> Result<(), String> {
     let signature = content.signature.as_deref();
     let Some(file) = &content.source_file else {
-        return check_signature(key, (&format!("{name}.wasm"), "component"), &content.component, signature);
+        return check_signature(key, &format!("{name}.wasm"), "component", &content.component, signature);
     };
-    check_signature(key, (file, "source file"), &content.component, signature)?;
+    check_signature(key, file, "source file", &content.component, signature)?;
     imports::decode(&content.code).iter().try_for_each(|Import { path, text, signature }| {
-        let checked = check_signature(key, (path, "source file"), text.as_bytes(), signature.as_deref());
+        let checked = check_signature(key, path, "source file", text.as_bytes(), signature.as_deref());
         checked.map_err(|why| format!("its import {path}: {why}"))
     })
 }
 
 fn check_signature(
     key: &PublicKey,
-    (file, what): (&str, &str),
+    file: &str,
+    kind_of_file: &str,
     bytes: &[u8],
     signature: Option<&str>,
 ) -> Result<(), String> {
@@ -93,7 +94,7 @@ fn check_signature(
     match key.verify(bytes, &signature, true) {
         Ok(()) => Ok(()),
         Err(Error::UnexpectedKeyId) => Err(format!("{file} was signed with a different key than [trust] minisign_key")),
-        Err(error) => Err(format!("{file} does not match the {what}: {error}")),
+        Err(error) => Err(format!("{file} does not match the {kind_of_file}: {error}")),
     }
 }
 

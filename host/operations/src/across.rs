@@ -83,30 +83,36 @@ impl<S: Clone> Across<S> {
         for (index, target) in self.targets.iter().enumerate() {
             servers.entry(target.server.clone()).or_default().waiting.push_back(index);
         }
-        let (mut running, mut failed) = (FuturesUnordered::new(), BTreeMap::new());
+        let (mut queries, mut failed) = (FuturesUnordered::new(), BTreeMap::new());
         loop {
+            // Start as many queries as the limits allow.
             let is_past_deadline = self.deadline.is_some_and(|deadline| Instant::now() >= deadline);
             for server in servers.values_mut() {
                 while !is_past_deadline
-                    && running.len() < RUNNING_MAX
+                    && queries.len() < RUNNING_MAX
                     && server.running < PER_SERVER_MAX
                     && let Some(index) = server.waiting.pop_front()
                 {
                     server.running += 1;
-                    running.push(run_with_timeout(index, work(self.targets[index].handle.clone()), self.patience));
+                    queries.push(run_with_timeout(index, work(self.targets[index].handle.clone()), self.patience));
                 }
             }
-            let Some((index, result)) = running.next().await else { break };
+            // Then wait for one to finish, which makes room for the next.
+            let Some((index, result)) = queries.next().await else { break };
             let target = &self.targets[index];
             servers.entry(target.server.clone()).or_default().running -= 1;
             match result {
                 Ok(found) => on_result(target.clone(), found),
-                Err(error) => drop(failed.insert(index, error)),
+                Err(error) => {
+                    failed.insert(index, error);
+                }
             }
         }
-        let error =
-            || StoreError::Broken("the request timed out before it reached this outbox; select fewer outboxes".into());
-        failed.extend(servers.into_values().flat_map(|server| server.waiting).map(|index| (index, error())));
+        // Outboxes are still waiting only if the deadline has passed.
+        for index in servers.into_values().flat_map(|server| server.waiting) {
+            let why = "the request timed out before it reached this outbox; select fewer outboxes";
+            failed.insert(index, StoreError::Broken(why.into()));
+        }
         self.mark_unavailable(failed)
     }
 
@@ -120,8 +126,12 @@ impl<S: Clone> Across<S> {
             }
         }
         self.unavailable.sort();
-        match (&self.unavailable[..], failed.into_values().next()) {
-            _ if !self.targets.is_empty() => Ok(()),
+        if !self.targets.is_empty() {
+            return Ok(());
+        }
+        let first_error = failed.into_values().next();
+        match (&self.unavailable[..], first_error) {
+            // The error of the only outbox is passed on unchanged.
             ([_], Some(error)) => Err(error),
             ([], _) => Err(StoreError::Unavailable("there is no outbox yet".into())),
             ([Unavailable { outbox, error }, ..], _) => {
@@ -136,7 +146,7 @@ impl<S: Clone> Across<S> {
         Work: Future<Output = Result<T, StoreError>>,
     {
         let mut all = Vec::new();
-        self.each(work, |Target { name, server, .. }, handle| all.push(Target { name, server, handle })).await?;
+        self.each(work, |Target { name, server, .. }, result| all.push(Target { name, server, handle: result })).await?;
         all.sort_by(|a, b| a.name.cmp(&b.name));
         Ok(all)
     }

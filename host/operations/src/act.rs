@@ -89,7 +89,7 @@ pub struct Plan {
     /// Also redrives dead letters that have expired. It is set if the operator names IDs, or
     /// filters by the reason `expired`.
     pub include_expired: bool,
-    target: Target,
+    scope: Scope,
     /// The IDs that the operator typed, sorted. These messages are redriven even if they are in
     /// doubt, unlike copies that were only found through their event.
     explicit_ids: Vec<MessageId>,
@@ -99,23 +99,24 @@ pub struct Plan {
     at_ms: i64,
 }
 
+/// The messages that a plan applies to.
 #[derive(Clone, Debug)]
-enum Target {
+enum Scope {
     Ids(Vec<MessageId>),
     Matching(Box<Filter>),
 }
 
 impl Plan {
-    /// Targets the messages with these IDs.
+    /// Plans an action on the messages with these IDs.
     pub fn of_ids(action: Action, mut ids: Vec<MessageId>) -> Plan {
         ids.sort();
         ids.dedup();
         let audit_description = ids.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
-        let target = Target::Ids(ids.clone());
-        Plan { action, spacing: Duration::ZERO, include_expired: true, target, explicit_ids: ids, audit_description, at_ms: now_ms() }
+        let scope = Scope::Ids(ids.clone());
+        Plan { action, spacing: Duration::ZERO, include_expired: true, scope, explicit_ids: ids, audit_description, at_ms: now_ms() }
     }
 
-    /// Targets the messages that match `terms`. Relative times count back from `at_ms`. The error
+    /// Plans an action on the messages that match `terms`. Relative times count back from `at_ms`. The error
     /// names an invalid term.
     pub fn of_terms(action: Action, terms: &Terms, at_ms: i64) -> Result<Plan, String> {
         Plan::matching(action, terms, at_ms, &[])
@@ -127,10 +128,9 @@ impl Plan {
         let filter = terms.filter_at(at_ms, plugins)?;
         let wrong_state_error = action.wrong_state_error(&filter.query.search.states);
         // A discard includes dead letters only if the filter asks for them.
+        let may_ask_for_dead = !terms.values("state").is_empty() || filter.in_doubt;
         let states = match action {
-            Action::Discard if terms.values("state").is_empty() && !filter.in_doubt => {
-                &[State::Pending, State::Held][..]
-            }
+            Action::Discard if !may_ask_for_dead => &[State::Pending, State::Held][..],
             _ => action.states(),
         };
         let Filter { mut query, mut recipients, in_doubt } = filter.within(states).ok_or(wrong_state_error)?;
@@ -139,6 +139,8 @@ impl Plan {
         if action == Action::Discard && !terms.names_recipient() {
             recipients.copies = Copies::None;
         }
+
+        // Narrow the search to the messages that the action would change.
         query.redriven = action == Action::StopRedrive;
         let search = &mut query.search;
         let include_expired = search.reasons.contains(&Reason::Expired);
@@ -147,27 +149,34 @@ impl Plan {
         if search.reasons.is_empty() {
             // `failed` excludes discarded messages, so they are selected only if the filter names
             // their reason.
-            search.failed |= search.states == [State::Dead];
+            if search.states == [State::Dead] {
+                search.failed = true;
+            }
             // A redriven message keeps the reason of its last failure. Requiring any reason
             // therefore skips the new messages of a backlog.
             if query.redriven {
                 search.reasons = Reason::ALL.into();
             }
         }
+
+        // A filter on a complete ID counts as typing that ID.
         let explicit_ids = Vec::from_iter(query.id.as_ref().and_then(IdPart::whole));
-        let target = Target::Matching(Box::new(Filter { query, recipients, in_doubt }));
-        Ok(Plan { action, spacing: Duration::ZERO, include_expired, target, explicit_ids, audit_description: terms.to_string(), at_ms })
+        let scope = Scope::Matching(Box::new(Filter { query, recipients, in_doubt }));
+        Ok(Plan { action, spacing: Duration::ZERO, include_expired, scope, explicit_ids, audit_description: terms.to_string(), at_ms })
     }
 
     /// Returns a plan that also applies to the copies of the fanned-out events that it selects.
     #[doc(hidden)]
     pub async fn with_recipients(&self, store: &dyn OutboxAdmin) -> Result<Plan, StoreError> {
         let mut plan = self.clone();
-        match &mut plan.target {
-            Target::Matching(filter) => filter.recipients.copies = Copies::All,
-            Target::Ids(ids) => {
-                let in_flight = [State::Processing].into_iter().filter(|_| self.action == Action::Discard);
-                let states = Vec::from_iter(self.action.states().iter().copied().chain(in_flight));
+        match &mut plan.scope {
+            Scope::Matching(filter) => filter.recipients.copies = Copies::All,
+            Scope::Ids(ids) => {
+                let mut states = self.action.states().to_vec();
+                // By its ID, a message can even be discarded while it is in flight.
+                if self.action == Action::Discard {
+                    states.push(State::Processing);
+                }
                 *ids = recipients::replace_events_with_copies(store, ids, &states).await?;
             }
         }
@@ -177,12 +186,17 @@ impl Plan {
     /// Returns the copies that `selected` leaves out, and that [`Self::with_recipients`] would add.
     #[doc(hidden)]
     pub async fn left_out(&self, store: &dyn OutboxAdmin, selected: &Selected) -> Result<LeftOut, StoreError> {
-        let may_name_events =
-            |query: &Query| query.id.is_some() || !query.search.topics.is_empty() || !query.search.keys.is_empty();
-        if selected.more || !self.query().is_none_or(may_name_events) {
+        // An operator who names messages by ID, topic or key may mean events, including their copies.
+        let may_name_events = match self.query() {
+            Some(query) => query.id.is_some() || !query.search.topics.is_empty() || !query.search.keys.is_empty(),
+            None => true,
+        };
+        // If the selection stopped at its limit, that may be why a copy is missing.
+        if selected.more || !may_name_events {
             return Ok(LeftOut::default());
         }
-        let mut ids = self.with_recipients(store).await?.select(store, selected.ids.len() + COUNT_MAX).await?.ids;
+        let with_copies = self.with_recipients(store).await?;
+        let mut ids = with_copies.select(store, selected.ids.len() + COUNT_MAX).await?.ids;
         ids.retain(|id| selected.ids.binary_search(id).is_err());
         LeftOut::of(store, &ids).await
     }
@@ -190,10 +204,12 @@ impl Plan {
     /// Counts the messages that match, but are not redriven because they are in doubt.
     #[doc(hidden)]
     pub async fn in_doubt_skipped(&self, store: &dyn OutboxAdmin) -> Result<u64, StoreError> {
-        let ids = match &self.target {
-            _ if !self.skips_in_doubt() => return Ok(0),
-            Target::Ids(ids) => ids.clone(),
-            Target::Matching(filter) => {
+        if !self.skips_in_doubt() {
+            return Ok(0);
+        }
+        let ids = match &self.scope {
+            Scope::Ids(ids) => ids.clone(),
+            Scope::Matching(filter) => {
                 find::all_of(store, &Filter { in_doubt: true, ..Filter::clone(filter) }, None, usize::MAX).await?
             }
         };
@@ -202,7 +218,8 @@ impl Plan {
 
     /// A redrive skips messages in doubt, unless its filter asks for them.
     fn skips_in_doubt(&self) -> bool {
-        self.action == Action::Redrive && !matches!(&self.target, Target::Matching(filter) if filter.in_doubt)
+        let asks_for_in_doubt = matches!(&self.scope, Scope::Matching(filter) if filter.in_doubt);
+        self.action == Action::Redrive && !asks_for_in_doubt
     }
 
     /// Returns the messages among `ids` that are in doubt, except those whose ID the operator
@@ -215,8 +232,9 @@ impl Plan {
         ids.retain(|id| self.explicit_ids.binary_search(id).is_err());
         let mut found = HashSet::new();
         for ids in ids.chunks(BATCH as usize) {
-            let listed = store.listed(ids, Extent::CAUSES).await?.into_iter().filter(|message| is_in_doubt(&message.summary));
-            found.extend(listed.filter_map(|message| message.summary.id.parse().ok().map(MessageId)));
+            let messages = store.listed(ids, Extent::CAUSES).await?;
+            let doubtful = messages.into_iter().filter(|message| is_in_doubt(&message.summary));
+            found.extend(doubtful.filter_map(|message| message.summary.id.parse().ok().map(MessageId)));
         }
         Ok(found)
     }
@@ -225,6 +243,7 @@ impl Plan {
     async fn statuses_without_in_doubt(&self, store: &dyn OutboxAdmin, ids: &[MessageId]) -> Result<Vec<MessageStatus>, StoreError> {
         let mut statuses = store.statuses(ids).await?;
         if self.skips_in_doubt() {
+            // Other dead letters have this reason too, so it only narrows down which ones to load.
             let maybe_in_doubt = statuses.iter().filter(|status| status.reason.as_deref() == Some(in_doubt::REASON.as_str()));
             let skipped = self.in_doubt_among(store, maybe_in_doubt.map(|status| status.id).collect()).await?;
             statuses.retain(|status| !skipped.contains(&status.id));
@@ -234,13 +253,13 @@ impl Plan {
 
     /// Returns the number of IDs to act on, or `None` if the plan has a filter.
     pub fn named(&self) -> Option<u64> {
-        if let Target::Ids(ids) = &self.target { Some(ids.len() as u64) } else { None }
+        if let Scope::Ids(ids) = &self.scope { Some(ids.len() as u64) } else { None }
     }
 
     /// Returns the filter, narrowed to the states that the action applies to, or `None` if the plan
     /// has IDs.
     pub fn query(&self) -> Option<&Query> {
-        if let Target::Matching(filter) = &self.target { Some(&filter.query) } else { None }
+        if let Scope::Matching(filter) = &self.scope { Some(&filter.query) } else { None }
     }
 
     /// Says what the action would do, as in `redrive 36 dead letters`.
@@ -258,8 +277,9 @@ impl Plan {
 
     /// Finds the oldest `limit` messages that the action applies to, and changes nothing.
     pub async fn select(&self, store: &dyn OutboxAdmin, limit: usize) -> Result<Selected, StoreError> {
-        match (self.action, &self.target) {
-            (Action::Redrive, Target::Matching(filter)) if limit < usize::MAX => {
+        let is_limited = limit < usize::MAX;
+        match (self.action, &self.scope) {
+            (Action::Redrive, Scope::Matching(filter)) if is_limited => {
                 self.select_earliest_deaths(store, filter, limit).await
             }
             _ => self.select_among(store, None, limit).await,
@@ -275,6 +295,7 @@ impl Plan {
         limit: usize,
     ) -> Result<Selected, StoreError> {
         let mut selected = Selected { at_ms: self.at_ms, ..Selected::default() };
+        // `earliest` keeps one message beyond the limit, which shows whether there are more.
         let (mut scan, mut earliest) = (Scan::new(store, filter, None).await?, Vec::new());
         while let Some(ids) = scan.next(limit + 1).await? {
             for status in self.statuses_without_in_doubt(store, &ids).await? {
@@ -289,8 +310,9 @@ impl Plan {
             earliest.truncate(limit + 1);
             // The scan is in publish order, and a message cannot die before it is published. So it
             // can stop once enough messages died before the last scanned one was published.
-            let published_ms = ids.last().and_then(|id| id.0.get_timestamp()).map(|time| time.to_unix().0 as i64 * 1000);
-            if earliest.get(limit).is_some_and(|last| last.dead_at_ms < published_ms) {
+            let time_in_last_id = ids.last().and_then(|id| id.0.get_timestamp());
+            let scanned_until_ms = time_in_last_id.map(|time| time.to_unix().0 as i64 * 1000);
+            if earliest.get(limit).is_some_and(|latest_kept| latest_kept.dead_at_ms < scanned_until_ms) {
                 break;
             }
         }
@@ -306,38 +328,35 @@ impl Plan {
         Ok(Selected { more: shown.more, ..self.select_among(store, Some(&shown.ids), usize::MAX).await? })
     }
 
-    /// Selects at most `limit` messages in the order of their IDs. If `among` is given, only those
-    /// sorted IDs are candidates.
+    /// Selects at most `limit` messages in the order of their IDs. If `candidates` is given, only those
+    /// IDs, which must be sorted, are considered.
     async fn select_among(
         &self,
         store: &dyn OutboxAdmin,
-        among: Option<&[MessageId]>,
+        candidates: Option<&[MessageId]>,
         limit: usize,
     ) -> Result<Selected, StoreError> {
         let mut selected = Selected { at_ms: self.at_ms, ..Selected::default() };
-        let mut filter = match &self.target {
-            Target::Matching(filter) => Filter::clone(filter),
-            Target::Ids(ids) => {
-                let mut ids = ids.clone();
-                if self.action == Action::StopRedrive {
-                    let listed = store.listed(&ids, Extent::CAUSES).await?;
-                    let redriven: HashSet<&str> =
-                        listed.iter().filter(|message| message.is_redriven()).map(|message| message.summary.id.as_str()).collect();
-                    ids.retain(|id| redriven.contains(id.to_string().as_str()));
-                }
-                self.add_all_applicable(store, &mut selected, ids, among, limit).await?;
-                return Ok(selected);
+        match &self.scope {
+            Scope::Ids(ids) => {
+                let ids = if self.action == Action::StopRedrive { redriven_among(store, ids).await? } else { ids.clone() };
+                self.add_all_applicable(store, &mut selected, ids, candidates, limit).await?;
             }
-        };
-        if let Some(among) = among {
-            let (Some(first), Some(last)) = (among.first(), among.last()) else { return Ok(selected) };
-            filter.query.search.ids = first.0..=last.0;
-        }
-        let mut scan = Scan::new(store, &filter, None).await?;
-        while !selected.more
-            && let Some(ids) = scan.next(limit.saturating_add(1)).await?
-        {
-            self.add_all_applicable(store, &mut selected, ids, among, limit).await?;
+            Scope::Matching(filter) => {
+                let mut filter = Filter::clone(filter);
+                // Scan only the range of IDs that the candidates are in.
+                if let Some(candidates) = candidates {
+                    let (Some(first), Some(last)) = (candidates.first(), candidates.last()) else { return Ok(selected) };
+                    filter.query.search.ids = first.0..=last.0;
+                }
+                let mut scan = Scan::new(store, &filter, None).await?;
+                // One message beyond the limit shows whether there are more.
+                while !selected.more
+                    && let Some(ids) = scan.next(limit.saturating_add(1)).await?
+                {
+                    self.add_all_applicable(store, &mut selected, ids, candidates, limit).await?;
+                }
+            }
         }
         Ok(selected)
     }
@@ -348,10 +367,10 @@ impl Plan {
         store: &dyn OutboxAdmin,
         selected: &mut Selected,
         mut ids: Vec<MessageId>,
-        among: Option<&[MessageId]>,
+        candidates: Option<&[MessageId]>,
         limit: usize,
     ) -> Result<(), StoreError> {
-        ids.retain(|id| among.is_none_or(|among| among.binary_search(id).is_ok()));
+        ids.retain(|id| candidates.is_none_or(|candidates| candidates.binary_search(id).is_ok()));
         for ids in ids.chunks(COUNT_MAX + 1) {
             for status in self.statuses_without_in_doubt(store, ids).await? {
                 self.add_if_applicable(selected, &status, limit);
@@ -365,12 +384,14 @@ impl Plan {
     fn add_if_applicable(&self, selected: &mut Selected, status: &MessageStatus, limit: usize) {
         let applies = match self.action {
             Action::Redrive => status.state == State::Dead,
-            // A dead letter at the head of an ordered key would block that key.
+            // Stopping makes a message a dead letter again. At the head of an ordered key's queue,
+            // that would block the key, so such a message is left alone.
             Action::StopRedrive => status.state == State::Pending && !status.is_head && !status.may_become_head,
             Action::RetryNow => status.state == State::Pending,
             Action::Discard => status.state != State::Delivered && !status.is_discarded(),
         };
         let is_expired = self.action == Action::Redrive && status.is_expired;
+        // Without the reason of a failure, a message isn't waiting for a retry, but for its delay.
         let is_scheduled = self.action == Action::RetryNow && !status.is_due && status.reason.is_none();
         if !applies || selected.more {
             return;
@@ -400,12 +421,22 @@ impl Plan {
             Action::RetryNow => Change::RetryNow,
             Action::Discard => Change::Discard,
         };
+        // With a filter, a message that has left the filter's states since must stay unchanged.
         let selection = match self.query() {
             Some(query) => Selection::InStates { ids: selected.ids.clone(), states: query.search.states.clone() },
             None => Selection::Ids(selected.ids.clone()),
         };
-        let change = bulk::change(store, change, &selection, u64::MAX, progress);
-        let done = person.changes(store, self.action.as_str(), &self.audit_description, change).await?;
+        // `changes` writes an entry to the audit log, and only then awaits the work.
+        let work = bulk::change(store, change, &selection, u64::MAX, progress);
+        let done = person.changes(store, self.action.as_str(), &self.audit_description, work).await?;
         Ok(Done { more: selected.more, ..done })
     }
+}
+
+/// Returns the messages among `ids` that were redriven, and have had no attempt since.
+async fn redriven_among(store: &dyn OutboxAdmin, ids: &[MessageId]) -> Result<Vec<MessageId>, StoreError> {
+    let messages = store.listed(ids, Extent::CAUSES).await?;
+    let redriven: HashSet<&str> =
+        messages.iter().filter(|message| message.is_redriven()).map(|message| message.summary.id.as_str()).collect();
+    Ok(ids.iter().copied().filter(|id| redriven.contains(id.to_string().as_str())).collect())
 }

@@ -60,8 +60,9 @@ impl Person {
             what: one_line(what, WHAT_CHARS_MAX),
             ..Intervention::default()
         };
-        // After a timeout, give up, because the change would time out too. Ignore any other error:
-        // a full disk fails at once, and must not prevent the purge that would free it.
+        // `keep` writes the entry. After a timeout, give up, because the change would time out too.
+        // Ignore any other error: a full disk fails at once, and must not prevent the purge that
+        // would free it.
         let started = Instant::now();
         if let Err(error @ StoreError::Unavailable(_)) = store.keep(&entry).await
             && started.elapsed() > TIMEOUT_MIN
@@ -70,6 +71,7 @@ impl Person {
         }
         let done = change.await;
         let changed = match &done {
+            // Nothing is known to have changed, so the entry stays without a count.
             Err(ChangeError { changed: 0, .. }) => return done,
             Ok(Done { changed, .. }) | Err(ChangeError { changed, .. }) => *changed,
         };
@@ -77,6 +79,7 @@ impl Person {
         let summary = format!("{action} of {} by {} ({via}): {changed} changed", entry.what, entry.who);
         match store.keep(&entry).await {
             Err(error) => warn!("{summary}; the change was made, but is missing from the audit log: {error}"),
+            // A command prints its own result.
             Ok(()) if self.via == Via::Command => {}
             Ok(()) => info!("{summary}"),
         }
@@ -99,7 +102,8 @@ impl Person {
         };
         let what = format!("topic {topic:?}{}", key.map(|key| format!(", key {key:?}")).unwrap_or_default());
         let done = self.changes(store, action, &what, async { Ok(change.await?.into()) }).await;
-        Ok(if done.map_err(|failure| failure.error)?.changed > 0 { Changed::Yes } else { Changed::No })
+        let done = done.map_err(|failure| failure.error)?;
+        Ok(if done.changed > 0 { Changed::Yes } else { Changed::No })
     }
 }
 

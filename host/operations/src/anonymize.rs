@@ -67,26 +67,14 @@ impl Redaction {
     /// that does not exist is an error: it is probably misspelt, and its value would stay in the file.
     pub(super) fn apply(&self, parts: &mut [&mut ExactJson]) -> Result<BTreeSet<String>, String> {
         let mut redacted = Redacted::default();
+        // A string outside any field is reported under the name `payload`.
         parts.iter_mut().for_each(|part| self.redact_fields("payload", part, &mut redacted));
         let was_found = |field: &&String| redacted.names.iter().any(|name| name.eq_ignore_ascii_case(field));
         if let Some(field) = self.fields.iter().find(|field| !was_found(field)) {
             return Err(format!("it has no field or header {field:?} to redact"));
         }
-        let mut values: Vec<&String> = redacted.values.iter().filter(|text| text.len() >= VALUE_BYTES_MIN).collect();
-        // The replacement text itself must stay intact.
-        values.retain(|value| !REDACTED_EMAIL.contains(*value));
-        // Longest first, because one value may contain another.
-        values.sort_by_key(|text| Reverse(text.len()));
-        for part in parts {
-            let redact_values = |text: &str| values.iter().fold(text.to_owned(), |text, value| text.replace(*value, REDACTED));
-            replace_strings(part, &mut |text| redact_values(text));
-            // A value can also be the name of a field, as in a map by email address.
-            rename_fields(part, &|name| match name {
-                _ if redacted.names.contains(name) && !is_email(name) => name.into(),
-                _ if self.usual && is_email(name) => REDACTED_EMAIL.into(),
-                _ => redact_values(name),
-            });
-        }
+        self.redact_values_elsewhere(parts, &redacted);
+        // The name of a field can itself be an email address, which must not be reported.
         Ok(redacted.names.into_iter().map(|name| if is_email(&name) { REDACTED_EMAIL.into() } else { name }).collect())
     }
 
@@ -104,9 +92,11 @@ impl Redaction {
             }
             ExactJson::Array(items) => items.iter_mut().for_each(|item| self.redact_fields(name, item, redacted)),
             ExactJson::String(text) => {
-                if edit_nested_json(text, &mut |json| self.redact_fields(name, json, redacted)) || !self.usual {
+                let is_json = edit_nested_json(text, &mut |json| self.redact_fields(name, json, redacted));
+                if is_json || !self.usual {
                     return;
                 }
+                // In plain text, redact configured secrets, credentials in URLs, and email addresses.
                 let masked = redact::text_with_urls(text).replace(redact::MASK, REDACTED);
                 if masked != *text {
                     redacted.names.insert(name.into());
@@ -120,12 +110,38 @@ impl Redaction {
         }
     }
 
+    /// The second pass: replaces the values that the first pass has found, wherever else they are.
+    fn redact_values_elsewhere(&self, parts: &mut [&mut ExactJson], redacted: &Redacted) {
+        let mut values: Vec<&String> = redacted.values.iter().filter(|text| text.len() >= VALUE_BYTES_MIN).collect();
+        // Skip a value such as `example`, because replacing it would damage the replacement text.
+        values.retain(|value| !REDACTED_EMAIL.contains(*value));
+        // Longest first, because one value may contain another.
+        values.sort_by_key(|text| Reverse(text.len()));
+        let redact_text = |text: &str| values.iter().fold(text.to_owned(), |text, value| text.replace(*value, REDACTED));
+        // A value can also be the name of a field, as in a map by email address. But a field such
+        // as `password`, whose value was redacted, keeps its name.
+        let redact_name = |name: &str| {
+            if redacted.names.contains(name) && !is_email(name) {
+                name.to_owned()
+            } else if self.usual && is_email(name) {
+                REDACTED_EMAIL.to_owned()
+            } else {
+                redact_text(name)
+            }
+        };
+        for part in parts {
+            replace_strings(part, &mut |text| redact_text(text));
+            rename_fields(part, &redact_name);
+        }
+    }
+
     /// Returns whether a field of this name must be redacted.
     fn is_sensitive(&self, name: &str) -> bool {
         let normalized = name.to_lowercase().replace(['-', '_'], "");
-        self.fields.iter().any(|field| field.eq_ignore_ascii_case(name))
-            || self.usual
-                && (outboxd_core::is_credential_name(name) || SENSITIVE_WORDS.iter().any(|word| normalized.contains(word)))
+        let is_listed = self.fields.iter().any(|field| field.eq_ignore_ascii_case(name));
+        let has_usual_name =
+            outboxd_core::is_credential_name(name) || SENSITIVE_WORDS.iter().any(|word| normalized.contains(word));
+        is_listed || (self.usual && has_usual_name)
     }
 }
 

@@ -18,6 +18,9 @@ use super::events::Recipients;
 use super::format::counted;
 use super::message_context::Story;
 
+/// What is shown in place of a body that was not recorded.
+const NOT_KEPT: &str = "(not kept)";
+
 /// A message with its context, its recipients, and what its attempts sent.
 #[derive(Serialize, ToSchema)]
 pub struct FullStory {
@@ -121,12 +124,14 @@ pub(super) async fn history_details(
 ) -> Result<Vec<EntryDetails>, StoreError> {
     let mut stored = match store.contents() {
         Ok(contents) => contents.histories(&[id]).await?.remove(&id).unwrap_or_default(),
+        // This kind of store can't read the details, so they stay empty.
         Err(_) => Vec::new(),
     };
     let is_for_endpoint = CopyTopic::is_for_endpoints(&message.summary.topic);
     let details = |entry: &HistoryEntry| {
         let index = stored.iter().position(|candidate| (candidate.entry.at_ms, candidate.entry.attempt) == (entry.at_ms, entry.attempt));
         let mut details = index.map(|index| stored.remove(index)).unwrap_or_default();
+        // A stored transcript leaves out the status and the response that its entry already has.
         details.transcript.expand(entry.http_status, entry.response.as_deref(), is_for_endpoint);
         details
     };
@@ -177,7 +182,10 @@ impl AttemptRecord {
     /// [kind](RecordedExchange::kind).
     pub fn details_of(&self, kind: &str, index: usize) -> Vec<(&'static str, String)> {
         // If exchanges were omitted before the last one, its index is unknown, so leave it out.
-        let indexed = &self.exchanges[..self.exchanges.len().saturating_sub(self.exchanges_omitted.min(1))];
+        let indexed = match self.exchanges.split_last() {
+            Some((_, before_last)) if self.exchanges_omitted > 0 => before_last,
+            _ => &self.exchanges[..],
+        };
         indexed
             .iter()
             .filter(|exchange| exchange.kind() == kind)
@@ -194,13 +202,19 @@ impl RecordedExchange {
             // its place, unless a repair has changed the payload since.
             let is_unchanged =
                 |sum| content.body_bytes == payload_bytes && payload.is_none_or(|payload| checksum(payload) == sum);
-            let body_is_payload = content.payload.is_some_and(is_unchanged);
-            let payload = payload.filter(|_| body_is_payload).and_then(|payload| str::from_utf8(payload).ok());
+            let payload_checksum = content.payload;
+            let body_is_payload = payload_checksum.is_some_and(is_unchanged);
+            let was_repaired = payload_checksum.is_some() && !body_is_payload;
+            let payload_text = match payload {
+                Some(payload) if body_is_payload => str::from_utf8(payload).ok(),
+                _ => None,
+            };
+            let redacted_payload = payload_text.map(|text| outboxd_base::redact::sent_payload(text).into_owned());
             RecordedContent {
-                body: content.body.or(payload.map(|payload| outboxd_base::redact::sent_payload(payload).into_owned())),
+                body: content.body.or(redacted_payload),
                 body_bytes: content.body_bytes,
                 body_is_payload,
-                body_cut: content.body_cut || content.payload.is_some() && !body_is_payload,
+                body_cut: content.body_cut || was_repaired,
                 key: content.key,
                 id: content.id,
                 headers: content.headers.into_iter().collect(),
@@ -254,7 +268,9 @@ impl RecordedExchange {
                 ("response headers", lines(&content.response_headers)),
             ]);
         }
-        details.push(("body", with_truncation_note(None, self.content_cut)));
+        if self.content_cut {
+            details.push(("body", NOT_KEPT.into()));
+        }
         details.push(("response", with_truncation_note(self.response.as_deref(), self.response_cut)));
         details.retain(|(_, text)| !text.is_empty());
         details
@@ -276,7 +292,7 @@ impl RecordedContent {
 fn with_truncation_note(text: Option<&str>, is_truncated: bool) -> String {
     match text {
         Some(text) if is_truncated => format!("{text} (truncated)"),
-        None if is_truncated => "(not kept)".into(),
+        None if is_truncated => NOT_KEPT.into(),
         text => text.unwrap_or_default().into(),
     }
 }

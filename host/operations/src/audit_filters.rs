@@ -52,8 +52,8 @@ impl AuditFilters {
     /// Returns the description with its erased values replaced, or `None` if it has none.
     pub fn rewrite(&self, description: &str) -> Option<String> {
         let erased = parse_filters(description).into_iter().filter(|filter| self.is_erased(filter));
-        let rewritten = erased.fold(description.to_owned(), |text, LoggedFilter { name, quoted, .. }| {
-            text.replace(&format!("{name} {quoted}"), &format!("{name} (erased)"))
+        let rewritten = erased.fold(description.to_owned(), |text, LoggedFilter { kind, quoted, .. }| {
+            text.replace(&format!("{kind} {quoted}"), &format!("{kind} (erased)"))
         });
         (rewritten != description).then_some(rewritten)
     }
@@ -62,20 +62,22 @@ impl AuditFilters {
         if filter.is_impersonal() {
             return false;
         }
+        if self.names.contains(filter.bare_value()) {
+            return true;
+        }
+        let Some(text) = filter.searched_text() else { return false };
+        let is_in_erased_message = !self.unmatched_searches.contains(&text);
         // A search that contains a name is erased even if no erased message matches it, because
         // retention may already have deleted the message that it found.
-        let contains_name = |text: &str| {
-            let mut names = self.names.iter().map(|name| normalized(name));
-            names.any(|name| name.chars().count() >= CONTAINED_CHARS_MIN && text.contains(&name))
-        };
-        self.names.contains(filter.bare_value())
-            || filter.searched_text().is_some_and(|text| !self.unmatched_searches.contains(&text) || contains_name(&text))
+        let is_in_search = |name: String| name.chars().count() >= CONTAINED_CHARS_MIN && text.contains(&name);
+        is_in_erased_message || self.names.iter().map(|name| normalized(name)).any(is_in_search)
     }
 }
 
 /// One filter in a description, such as `key "ann"`.
 struct LoggedFilter<'a> {
-    name: &'a str,
+    /// The word before the value, such as `key`.
+    kind: &'a str,
     /// The value as the description has it, with quotes and escapes.
     quoted: &'a str,
     value: String,
@@ -85,23 +87,25 @@ struct LoggedFilter<'a> {
 
 impl LoggedFilter<'_> {
     fn is_impersonal(&self) -> bool {
-        matches!(self.name, "topic" | "state" | "reason")
+        matches!(self.kind, "topic" | "state" | "reason")
     }
 
     /// The value, without the name of a header.
     fn bare_value(&self) -> &str {
-        if self.name == "header" { self.value.split_once('=').unwrap_or_default().1 } else { &self.value }
+        if self.kind == "header" { self.value.split_once('=').unwrap_or_default().1 } else { &self.value }
     }
 
     /// Returns the normalized text that a message must contain to match this filter, or `None` if
     /// the filter is not a search for text.
     fn searched_text(&self) -> Option<String> {
-        let text = match self.name {
+        let text = match self.kind {
+            // A search in one field of the payload is reduced to the value that it looks for.
             "text" => FieldSearch::parse(&self.value).map_or(self.value.clone(), |field| field.value),
             // A cause is `REASON: ERROR`, with a `#` for each masked value. Take the longest part
             // of the error that is not masked.
             "cause" => self.value.split_once(": ")?.1.split('#').max_by_key(|part| part.len())?.into(),
             "header" => self.bare_value().into(),
+            // The start of a key can't equal a name, so it is treated as a search.
             "key" if self.is_truncated => self.value.clone(),
             _ => return None,
         };
@@ -114,13 +118,16 @@ impl LoggedFilter<'_> {
 fn parse_filters(mut description: &str) -> Vec<LoggedFilter<'_>> {
     let mut filters = Vec::new();
     while let Some(start) = description.find('"') {
-        let (before, rest) = description.split_at(start);
-        let end = closing_quote(rest);
-        let (quoted, rest) = rest.split_at(end.map_or(rest.len(), |end| end + 1));
-        let escaped = end.map_or_else(|| quoted[1..].trim_end_matches('…'), |end| &quoted[1..end]);
-        let name = before.split_whitespace().next_back().unwrap_or_default();
-        filters.push(LoggedFilter { name, quoted, value: unescaped(escaped).into_owned(), is_truncated: end.is_none() });
-        description = rest;
+        let (before, from_quote) = description.split_at(start);
+        let kind = before.split_whitespace().next_back().unwrap_or_default();
+        let end = closing_quote(from_quote);
+        let (quoted, escaped) = match end {
+            Some(end) => (&from_quote[..=end], &from_quote[1..end]),
+            // The description was truncated, and ends with an ellipsis.
+            None => (from_quote, from_quote[1..].trim_end_matches('…')),
+        };
+        filters.push(LoggedFilter { kind, quoted, value: unescaped(escaped).into_owned(), is_truncated: end.is_none() });
+        description = &from_quote[quoted.len()..];
     }
     filters
 }

@@ -82,7 +82,11 @@ pub async fn change(
     for ids in ids.chunks(BATCH as usize) {
         let batch = Selection::InStates { ids: ids.into(), states: states.clone() };
         let count = match change {
-            Change::Redrive { spacing } => store.redrive(&batch, BATCH, times(spacing, changed), spacing).await,
+            Change::Redrive { spacing } => {
+                // This batch becomes due after the earlier ones, so the rate holds across batches.
+                let first_due_after = times(spacing, changed);
+                store.redrive(&batch, BATCH, first_due_after, spacing).await
+            }
             Change::StopRedrive => store.take_back(ids).await,
             Change::RetryNow => store.retry_now(&batch, BATCH).await,
             Change::Discard => store.discard(&batch, BATCH).await,

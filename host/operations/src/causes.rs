@@ -75,6 +75,7 @@ pub async fn causes_of(store: &dyn OutboxAdmin, activity: &Activity, filter: &Fi
     let (waiting, dead) = UNDELIVERED.split_at(UNDELIVERED.len() - 1);
     for states in [dead, waiting] {
         let search = Search { states: states.into(), topics: topics.clone(), failed: true, ..Search::default() };
+        // The two searches share `COUNT_MAX`. Each examines at most `WINDOW` messages.
         let limit = COUNT_MAX.saturating_sub(messages.len()).max(SEARCH_LIMIT_MIN);
         let (scanned, listed) = filter.recipients.scan_failures(store, &search, WINDOW, limit as u32).await?;
         more |= scanned.stopped_at.is_some();
@@ -83,6 +84,7 @@ pub async fn causes_of(store: &dyn OutboxAdmin, activity: &Activity, filter: &Fi
             add_other_reasons(store, search, &filter.recipients, scanned.stopped_at, &mut messages).await?;
         }
     }
+    // IDs grow with time, so this puts the newest first.
     messages.sort_by(|a, b| b.summary.id.cmp(&a.summary.id));
     Ok(Causes { groups: group(activity, &messages), more })
 }
@@ -91,13 +93,17 @@ pub async fn causes_of(store: &dyn OutboxAdmin, activity: &Activity, filter: &Fi
 /// It does not include endpoints' copies, because their rollups don't record the event's topic.
 #[doc(hidden)]
 pub fn activity_of(filter: &Filter, mut tallies: Tallies, period: Period, is_of_fleet: bool) -> Activity {
+    // Whether the store left out rollups depends on their number, so ask before removing any.
     let is_cut = tallies.is_cut();
-    let exact_topics = &filter.query.search.topics;
-    let patterns = &filter.recipients.topics;
+    let wanted_topics = &filter.query.search.topics;
+    let plugin_topics = &filter.recipients.topics;
     tallies.rows.retain(|(_, tally)| {
-        let topics = [Some(tally.topic.as_str()), CopyTopic::original_of(&tally.topic)];
-        (exact_topics.is_empty() || exact_topics.iter().any(|topic| topics.contains(&Some(topic))))
-            && (patterns.is_empty() || patterns.iter().any(|pattern| pattern.matches(&tally.topic)))
+        let original_topic = CopyTopic::original_of(&tally.topic);
+        let is_topic_or_original = |topic: &String| *topic == tally.topic || original_topic == Some(topic.as_str());
+        let matches_topics = wanted_topics.is_empty() || wanted_topics.iter().any(is_topic_or_original);
+        let matches_plugins =
+            plugin_topics.is_empty() || plugin_topics.iter().any(|pattern| pattern.matches(&tally.topic));
+        matches_topics && matches_plugins
     });
     Activity { is_cut, ..Activity::new(&tallies, period, &[], is_of_fleet) }
 }
@@ -112,15 +118,18 @@ async fn add_other_reasons(
     mut stopped_at: Option<MessageId>,
     messages: &mut Vec<Listed>,
 ) -> Result<(), StoreError> {
-    const WINDOWS_MAX: usize = 4;
-    for _ in 0..WINDOWS_MAX {
+    const SEARCHES_MAX: usize = 4;
+    const FEW_MATCHES: usize = SEARCH_LIMIT_MIN / 2;
+    for _ in 0..SEARCHES_MAX {
         let count = |reason: &Reason| {
             messages.iter().filter(|message| message.summary.reason.as_deref() == Some(reason.as_str())).count()
         };
-        let reasons = Vec::from_iter(Reason::ALL.iter().copied().filter(|reason| count(reason) < SEARCH_LIMIT_MIN / 2));
-        let Some(next_id) = stopped_at.and_then(|id| id.0.as_u128().checked_sub(1)).filter(|_| !reasons.is_empty()) else {
+        let reasons = Vec::from_iter(Reason::ALL.iter().copied().filter(|reason| count(reason) < FEW_MATCHES));
+        if reasons.is_empty() {
             break;
-        };
+        }
+        // A search goes from new to old, so it continues just below the ID at which it stopped.
+        let Some(next_id) = stopped_at.and_then(|id| id.0.as_u128().checked_sub(1)) else { break };
         let older = Search { ids: Uuid::nil()..=Uuid::from_u128(next_id), reasons, ..search.clone() };
         let (scanned, listed) = recipients.scan_failures(store, &older, WINDOW, SEARCH_LIMIT_MIN as u32).await?;
         stopped_at = scanned.stopped_at;

@@ -72,14 +72,15 @@ pub async fn choose(
     }
     // The store's list of topics may miss a topic that has only delivered messages. So if the
     // plugin has a topic pattern, all topics are searched, and `was_handled` filters them.
-    let exact_topics =
-        plugin.manifest.topics.iter().map(|pattern| Some(pattern.to_string()).filter(|topic| !topic.ends_with('*')));
-    if query.search.topics.is_empty() {
-        query.search.topics = exact_topics.collect::<Option<_>>().unwrap_or_default();
+    let plugin_topics: Vec<String> = plugin.manifest.topics.iter().map(ToString::to_string).collect();
+    let has_pattern = plugin_topics.iter().any(|topic| topic.ends_with('*'));
+    if query.search.topics.is_empty() && !has_pattern {
+        query.search.topics = plugin_topics;
     }
-    let was_handled = |Listed { summary, last, .. }: &Listed| {
+    let was_handled = |Listed { summary, last: last_attempt, .. }: &Listed| {
+        // With endpoints, the handler only gets the endpoints' copies. The host routes the rest.
         let is_only_routed = plugin.manifest.endpoints.is_some() && !CopyTopic::is_for_endpoints(&summary.topic);
-        last.is_some() && handles(plugin, &summary.topic) && !is_only_routed
+        last_attempt.is_some() && handles(plugin, &summary.topic) && !is_only_routed
     };
     let mut scan = Scan::new(store, &filter, None).await?;
     let mut chosen = Vec::new();
@@ -140,17 +141,13 @@ async fn compare_one(
     playback: &Playback,
 ) -> Result<BTreeMap<String, Difference>, String> {
     let summary = &recording.message.summary;
+    // Both versions get a clock that is stopped at the time of the last attempt.
     let at_ms = recording.message.history.last().map_or(summary.created_at_ms, |entry| entry.at_ms);
     let replay = Replay { time_ms: at_ms.max(0).unsigned_abs(), step_ms: 0, salt: "" };
     let mut claim = simulated_claim(old, id, recording)?;
+    // This fails if the new version would not get the message, because of its event type.
     new.check_type(&mut claim.message)?;
-    let old_run = run(old, &claim, playback, replay).await?;
-    // Most runs match the record exactly, and need no control run.
-    if check_against_record(&old_run, &old_run, playback).is_err() {
-        let later = Replay { time_ms: replay.time_ms + CONTROL_DELAY_MS, step_ms: CONTROL_STEP_MS, salt: "z" };
-        let control = run(old, &Claim { attempt: Attempt(2), ..claim.clone() }, playback, later).await?;
-        check_against_record(&old_run, &control, playback)?;
-    }
+    let old_run = reproduce_record(old, &claim, playback, replay).await?;
     if summary.state == "delivered"
         && old_run.invoked.outcome != Outcome::Success
         && first_missing_response(&old_run, playback).is_none()
@@ -158,7 +155,7 @@ async fn compare_one(
         return Err("the message was delivered, but the old version fails with its record".into());
     }
 
-    let new_run = if handles(new, &summary.topic) { Some(run(new, &claim, playback, replay).await?) } else { None };
+    let new_run = if handles(new, &summary.topic) { Some(run_plugin(new, &claim, playback, replay).await?) } else { None };
     let redactor = Redactor::default();
     let mut differences = Differences::new(RecordRedactor::new(&redactor, Some(&claim.message)));
     let Some(new_run) = new_run else {
@@ -168,23 +165,44 @@ async fn compare_one(
     // If a request has no complete recorded response, what the plugin does after it is meaningless.
     // The requests up to and including that one are still compared.
     let missing_response = [&old_run, &new_run].into_iter().filter_map(|run| first_missing_response(run, playback)).min();
-    let count = missing_response.map_or(usize::MAX, |(position, _)| position + 1);
-    differences.compare_lists("request", &requests(&old_run, count), &requests(&new_run, count));
+    let comparable = missing_response.map_or(usize::MAX, |(position, _)| position + 1);
+    differences.compare_lists("request", &requests(&old_run, comparable), &requests(&new_run, comparable));
     if missing_response.is_none() {
         differences.compare_values("signing keys", signing_keys(&old_run).as_deref(), signing_keys(&new_run).as_deref());
         differences.compare_lists("send", &sends(&old_run), &sends(&new_run));
         differences.compare_results(&old_run.invoked, &new_run.invoked);
     }
-    let uses_tcp = [old, new].iter().any(|plugin| !plugin.manifest.grants.tcp.is_empty());
-    match missing_response {
-        _ if !differences.by_field.is_empty() => Ok(differences.by_field),
-        Some((_, why)) => Err(why.into()),
-        None if uses_tcp => Err("raw TCP is not recorded".into()),
-        None => Ok(differences.by_field),
+
+    // Without a difference, the versions only count as the same if everything was compared.
+    if differences.by_field.is_empty() {
+        if let Some((_, why)) = missing_response {
+            return Err(why.into());
+        }
+        let uses_tcp = [old, new].iter().any(|plugin| !plugin.manifest.grants.tcp.is_empty());
+        if uses_tcp {
+            return Err("raw TCP is not recorded".into());
+        }
     }
+    Ok(differences.by_field)
 }
 
-async fn run(plugin: &OnePlugin, claim: &Claim, playback: &Playback, replay: Replay) -> Result<Run, String> {
+/// Runs the old version, and fails unless it sends what was recorded.
+async fn reproduce_record(old: &OnePlugin, claim: &Claim, playback: &Playback, replay: Replay) -> Result<Run, String> {
+    let old_run = run_plugin(old, claim, playback, replay).await?;
+    // Most runs match the record exactly, and need no control run. So first use the run as its own
+    // control, which excuses no value as a timestamp or as random.
+    if check_against_record(&old_run, &old_run, playback).is_err() {
+        // The control run has another clock and attempt number. Its salt is arbitrary, and gives it
+        // other signatures, secrets and stand-ins.
+        let later = Replay { time_ms: replay.time_ms + CONTROL_DELAY_MS, step_ms: CONTROL_STEP_MS, salt: "z" };
+        let control = run_plugin(old, &Claim { attempt: Attempt(2), ..claim.clone() }, playback, later).await?;
+        check_against_record(&old_run, &control, playback)?;
+    }
+    Ok(old_run)
+}
+
+/// Calls the plugin with the recorded responses, in which stand-ins replace the masked values.
+async fn run_plugin(plugin: &OnePlugin, claim: &Claim, playback: &Playback, replay: Replay) -> Result<Run, String> {
     let replies = playback.with_distinct_stand_ins(replay.salt);
     plugin
         .run(claim, None, Responses::Recorded { replies: &replies, confirms: &playback.confirms, replay: Some(replay) })
@@ -193,39 +211,49 @@ async fn run(plugin: &OnePlugin, claim: &Claim, playback: &Playback, replay: Rep
 
 /// Fails unless the old version has sent what was recorded, up to the first response that the record lacks.
 fn check_against_record(old: &Run, control: &Run, playback: &Playback) -> Result<(), String> {
-    let check = |recorded: &Exchange, exchanges_of: fn(&Run) -> Vec<&Exchange>, index: usize| {
-        let Some(replayed) = exchanges_of(old).get(index).copied() else { return Ok(()) };
-        match mismatch(recorded, replayed, exchanges_of(control).get(index).copied().unwrap_or(replayed)) {
-            Some(part) => Err(format!("the old version sends another {part} than was recorded")),
-            None => Ok(()),
-        }
-    };
     // For each request of the run, the index of the recorded reply that it got.
-    let used = Vec::from_iter(old.script.iter().flat_map(|script| script.used()));
-    let received = Vec::from_iter(old.script.iter().flat_map(|script| script.sent()));
-    let replayed = transcript_requests(old);
+    let used_replies = Vec::from_iter(old.script.iter().flat_map(|script| script.used()));
+    let unredacted_requests = Vec::from_iter(old.script.iter().flat_map(|script| script.sent()));
+    let old_requests = transcript_requests(old);
+    let control_requests = transcript_requests(control);
     let mut may_have_masked_id = false;
-    for (index, reply) in used.iter().enumerate() {
+    for (index, reply) in used_replies.iter().enumerate() {
         let reply = reply.ok_or("the old version makes a request that was not recorded")?;
-        let recorded = &playback.requests[reply].1;
-        check(recorded, transcript_requests, index)?;
+        let (_attempt, recorded) = &playback.requests[reply];
+        check_exchange(recorded, &old_requests, &control_requests, index)?;
         // After a response that may have had an ID masked, the plugin may have behaved differently,
         // so only an exact match is trusted.
-        if may_have_masked_id && !replayed.get(index).is_some_and(|replayed| is_identical(recorded, replayed)) {
+        if may_have_masked_id && !old_requests.get(index).is_some_and(|replayed| is_identical(recorded, replayed)) {
             return Err("an ID is masked in a response, and the record can't confirm the requests after it".into());
         }
         if playback.are_incomplete[reply] {
             return Ok(());
         }
-        may_have_masked_id |= received.get(index).is_some_and(|request| may_hide_known_id(recorded, &request.url));
+        may_have_masked_id |= unredacted_requests.get(index).is_some_and(|request| may_hide_known_id(recorded, &request.url));
     }
-    if used.len() < playback.requests.len() {
+    if used_replies.len() < playback.requests.len() {
         return Err("the old version doesn't make all the recorded requests".into());
     }
-    if transcript_sends(old).len() != playback.sends.len() {
+
+    let old_sends = transcript_sends(old);
+    let control_sends = transcript_sends(control);
+    if old_sends.len() != playback.sends.len() {
         return Err("the old version sends other broker messages than were recorded".into());
     }
-    playback.sends.iter().enumerate().try_for_each(|(index, recorded)| check(recorded, transcript_sends, index))
+    for (index, recorded) in playback.sends.iter().enumerate() {
+        check_exchange(recorded, &old_sends, &control_sends, index)?;
+    }
+    Ok(())
+}
+
+/// Fails if the old version's exchange at `index` differs from `recorded`, apart from the values
+/// that also differ in the control run.
+fn check_exchange(recorded: &Exchange, old: &[&Exchange], control: &[&Exchange], index: usize) -> Result<(), String> {
+    let Some(replayed) = old.get(index).copied() else { return Ok(()) };
+    match mismatch(recorded, replayed, control.get(index).copied().unwrap_or(replayed)) {
+        Some(part) => Err(format!("the old version sends another {part} than was recorded")),
+        None => Ok(()),
+    }
 }
 
 /// Returns the HTTP requests in a run's transcript, except those that the host denied.

@@ -25,15 +25,18 @@ pub struct FailedCopies<'a> {
 /// themselves. It judges only by the names of the topics, so check the result with [`confirmed`].
 pub fn failed<'a>(topics: &'a [TopicStats], named: &[impl AsRef<str>]) -> Vec<FailedCopies<'a>> {
     let is_named = |topic: &str| named.iter().any(|name| name.as_ref() == topic);
-    let copies = topics.iter().filter_map(|stats| {
-        let CopyTopic::Subscriber { name: subscriber, original } = CopyTopic::parse(&stats.topic)? else { return None };
+    let mut failed = Vec::new();
+    for stats in topics {
+        let Some(CopyTopic::Subscriber { name: subscriber, original }) = CopyTopic::parse(&stats.topic) else { continue };
         // A topic's last error may belong to a discarded message. So it proves that a message is
         // being retried only if none was discarded.
         let is_retrying = stats.live() > 0 && stats.last_error.is_some() && stats.discarded == 0;
-        let copies = FailedCopies { topic: &stats.topic, dead: stats.dead_letters(), subscriber, original };
-        (is_named(original) && !is_named(&stats.topic) && (copies.dead > 0 || is_retrying)).then_some(copies)
-    });
-    copies.collect()
+        let dead = stats.dead_letters();
+        if (dead > 0 || is_retrying) && is_named(original) && !is_named(&stats.topic) {
+            failed.push(FailedCopies { topic: &stats.topic, dead, subscriber, original });
+        }
+    }
+    failed
 }
 
 /// Keeps the items whose `topic` really holds copies. A producer's topic can have the same form, as `eu/orders` does.
@@ -51,11 +54,12 @@ pub async fn confirmed<T: Send>(
                 store.list(&filter, None, SAMPLE).await?.iter().filter_map(|summary| summary.id.parse().ok().map(MessageId)),
             );
         }
+        let sample = store.replays()?.replay_facts(&ids).await?;
         let is_copy = |headers: &[(String, String)]| {
             let header = |name: &str| headers.iter().find(|(known, _)| known == name).map(|(_, value)| value.as_str());
             Lineage::decode(topic, None, header) != Lineage::Original
         };
-        if store.replays()?.replay_facts(&ids).await?.iter().all(|message| is_copy(&message.headers)) {
+        if sample.iter().all(|message| is_copy(&message.headers)) {
             confirmed.push(item);
         }
     }

@@ -35,12 +35,13 @@ impl CopyInfo {
         let lineage = Lineage::decode(&summary.topic, summary.key.as_deref(), &header);
         let event = lineage.original()?;
         let endpoint = if let Lineage::EndpointCopy { endpoint, .. } = lineage { Some(endpoint) } else { None };
+        let tenant = if endpoint.is_some() { header(TENANT_HEADER) } else { None };
         Some(CopyInfo {
             event_id: event.id.into(),
             topic: event.topic.into(),
             key: event.key.map(Into::into),
             plugin: CopyTopic::parse(&summary.topic)?.plugin().into(),
-            tenant: endpoint.and(header(TENANT_HEADER)).map(Into::into),
+            tenant: tenant.map(Into::into),
             endpoint: endpoint.map(Into::into),
         })
     }

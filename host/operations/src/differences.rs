@@ -88,17 +88,22 @@ impl<'a> Differences<'a> {
     /// Compares how the calls ended, and what they would have stored.
     pub fn compare_results(&mut self, old: &Invoked, new: &Invoked) {
         let [old_outcome, new_outcome] = [old, new].map(|call| {
-            let (word, _, after) = call.outcome.parts();
-            after.map_or(word.into(), |after| format!("{word} after {} ms", after.as_millis()))
+            let (name, _, retry_delay) = call.outcome.parts();
+            match retry_delay {
+                Some(delay) => format!("{name} after {} ms", delay.as_millis()),
+                None => name.to_owned(),
+            }
         });
+        // The errors are only shown. A different error alone is not a difference.
         if old_outcome != new_outcome {
-            let with_error = |outcome: String, call: &Invoked| {
-                call.outcome.parts().1.map(|error| format!("{outcome}: {error}")).unwrap_or(outcome)
+            let with_error = |outcome: String, call: &Invoked| match call.outcome.parts() {
+                (_, Some(error), _) => format!("{outcome}: {error}"),
+                _ => outcome,
             };
             self.compare_values("outcome", Some(&with_error(old_outcome, old)), Some(&with_error(new_outcome, new)));
         }
         self.compare_bodies("checkpoint", old.saved.as_deref(), new.saved.as_deref());
-        let [old, new] = [old, new].map(|call| {
+        let [old_follow_ups, new_follow_ups] = [old, new].map(|call| {
             Vec::from_iter(call.published.iter().map(|draft| Output {
                 title: draft.topic.clone(),
                 fields: vec![
@@ -110,20 +115,21 @@ impl<'a> Differences<'a> {
                 body: Some(draft.payload.clone().into_bytes()),
             }))
         });
-        self.compare_lists("follow-up", &old, &new);
+        self.compare_lists("follow-up", &old_follow_ups, &new_follow_ups);
     }
 
     fn compare_outputs(&mut self, prefix: &str, old: &Output, new: &Output) {
         for ((name, old), (_, new)) in old.fields.iter().zip(&new.fields).filter(|(old, new)| old != new) {
-            // The `id` is an idempotency key, because a broker drops duplicates by it.
-            self.add(&format!("{prefix}{name}"), *name == "id", [old.clone(), new.clone()]);
+            // A broker drops duplicates by the `id`.
+            let is_idempotency_key = *name == "id";
+            self.add(&format!("{prefix}{name}"), is_idempotency_key, [old.clone(), new.clone()]);
         }
-        for name in
-            old.headers.keys().chain(new.headers.keys()).filter(|name| old.headers.get(*name) != new.headers.get(*name))
-        {
+        let header_names = old.headers.keys().chain(new.headers.keys());
+        for name in header_names.filter(|name| old.headers.get(*name) != new.headers.get(*name)) {
+            let is_idempotency_key = is_idempotency_header(name) || name == "webhook-id";
             let values =
                 [old, new].map(|output| output.headers.get(name).map(|value| self.redactor.header(name, value)));
-            self.add(&format!("{prefix}header.{name}"), is_idempotency_header(name) || name == "webhook-id", values);
+            self.add(&format!("{prefix}header.{name}"), is_idempotency_key, values);
         }
         let is_form = |output: &Output| {
             output.headers.get("content-type").is_some_and(|kind| kind.contains("x-www-form-urlencoded"))
@@ -141,10 +147,12 @@ impl<'a> Differences<'a> {
 
     /// JSON that differs only in its spacing or the order of its fields counts as equal.
     fn compare_bodies(&mut self, field: &str, old: Option<&[u8]>, new: Option<&[u8]>) {
+        if old == new {
+            return;
+        }
         let texts = [old, new]
             .map(|body| body.map(|body| str::from_utf8(body).map_or_else(|_| binary::to_base64(body), Into::into)));
         match texts.each_ref().map(|text| text.as_ref()?.parse::<ExactJson>().ok()) {
-            _ if old == new => {}
             [Some(old), Some(new)] => self.compare_json(field, Some(&old), Some(&new)),
             _ => self.add(field, false, texts),
         }
@@ -173,15 +181,17 @@ impl<'a> Differences<'a> {
     pub fn compare_values(&mut self, field: &str, old: Option<&str>, new: Option<&str>) {
         if old != new {
             let name = field.to_lowercase().replace(['-', '_'], "");
-            let is_key = name.ends_with("idempotencykey") || name.ends_with("deduplicationid");
+            let is_idempotency_key = name.ends_with("idempotencykey") || name.ends_with("deduplicationid");
             let shown = |value: &str| if is_credential_name(field) { MASK } else { value }.to_owned();
-            self.add(field, is_key, [old.map(shown), new.map(shown)]);
+            self.add(field, is_idempotency_key, [old.map(shown), new.map(shown)]);
         }
     }
 
+    /// Records the old and the new value, unless the field already has a difference.
     fn add(&mut self, field: &str, is_idempotency_key: bool, values: [Option<String>; 2]) {
         self.by_field.entry(field.into()).or_insert_with(|| {
-            let [old, new] = excerpts(values.map(|value| Some(self.redactor.body(&value?).0)));
+            let redacted = values.map(|value| value.map(|value| self.redactor.body(&value).0));
+            let [old, new] = excerpts(redacted);
             Difference { field: one_line(&redact::text(field), VALUE_CHARS_MAX), is_idempotency_key, old, new }
         });
     }
@@ -189,13 +199,19 @@ impl<'a> Differences<'a> {
 
 /// Shortens two redacted values, so that the place where they differ is visible.
 fn excerpts(values: [Option<String>; 2]) -> [Option<String>; 2] {
-    let [Some(old), Some(new)] = &values else { return values.map(|value| Some(one_line(&value?, VALUE_CHARS_MAX))) };
-    let common = old.chars().zip(new.chars()).take_while(|(old, new)| old == new).count();
-    let skipped = if common < VALUE_CHARS_MAX - CONTEXT_CHARS { 0 } else { common - CONTEXT_CHARS };
-    let excerpt = |value: &str| {
-        let rest = String::from_iter((skipped > 0).then_some('…').into_iter().chain(value.chars().skip(skipped)));
-        one_line(&rest, VALUE_CHARS_MAX)
+    let [Some(old), Some(new)] = &values else {
+        return values.map(|value| value.map(|value| one_line(&value, VALUE_CHARS_MAX)));
     };
+    let common_chars = old.chars().zip(new.chars()).take_while(|(old, new)| old == new).count();
+    let differs_early = common_chars < VALUE_CHARS_MAX - CONTEXT_CHARS;
+    let excerpt = |value: &str| {
+        if differs_early {
+            return one_line(value, VALUE_CHARS_MAX);
+        }
+        let rest = String::from_iter(value.chars().skip(common_chars - CONTEXT_CHARS));
+        one_line(&format!("…{rest}"), VALUE_CHARS_MAX)
+    };
+    // The real values differ. If their excerpts look the same, say what hides the difference.
     let note = if old == new {
         " (with another masked value)"
     } else if excerpt(old) == excerpt(new) {

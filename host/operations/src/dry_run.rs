@@ -111,7 +111,9 @@ pub async fn choose_by(
 ) -> Result<Vec<MessageId>, StoreError> {
     // Narrow the search to this plugin's topics. That isn't needed for a plain `Query`, or for a
     // store that can't compare patterns, because neither finds other plugins' copies.
-    if filter.recipients.copies != Copies::None && filter.recipients.topics.is_empty() && store.contents().is_ok() {
+    let finds_copies = filter.recipients.copies != Copies::None;
+    let can_compare_patterns = store.contents().is_ok();
+    if finds_copies && can_compare_patterns && filter.recipients.topics.is_empty() {
         filter.recipients.topics = plugin.manifest.topics.clone();
     }
     let query = &mut filter.query;
@@ -119,8 +121,10 @@ pub async fn choose_by(
     if search.states.is_empty() && !search.failed {
         search.states = vec![State::Dead];
     }
-    // Skip discarded messages, unless the query names a reason or an ID.
-    search.failed |= search.states == [State::Dead] && search.reasons.is_empty() && query.id.is_none();
+    // `failed` excludes discarded messages. Skip those unless the query names a reason or an ID.
+    if search.states == [State::Dead] && search.reasons.is_empty() && query.id.is_none() {
+        search.failed = true;
+    }
     if search.topics.is_empty() {
         let topics = store.bounded_stats().await?.into_iter().map(|stats| stats.topic);
         search.topics = topics.filter(|topic| handles(plugin, topic)).collect();
@@ -156,10 +160,10 @@ impl DryRun {
     /// Like [`Tried::details`], with the headers and bodies below each request and send.
     pub fn details(&self) -> Vec<(&str, String)> {
         let mut details = Vec::<(&str, String)>::new();
-        for (name, value) in self.tried.details() {
-            let index = details.iter().filter(|(earlier, _)| *earlier == name).count();
-            details.push((name, value.clone()));
-            details.extend(self.record.details_of(name, index));
+        for (label, value) in self.tried.details() {
+            let index_within_label = details.iter().filter(|(earlier, _)| *earlier == label).count();
+            details.push((label, value.clone()));
+            details.extend(self.record.details_of(label, index_within_label));
         }
         details
     }
@@ -195,38 +199,45 @@ pub async fn try_with_record(
             Err(why) => Err(why),
         },
     };
-    let is_live = matches!(response_source, ResponseSource::Live);
-    let lacks_body = match &*response_source {
-        ResponseSource::Assumed(simulated) => simulated.lacks_body(),
-        _ => !is_live,
-    };
-    let (Run { invoked, transcript, .. }, recorded) = match call_result {
+    let (Run { invoked, transcript, .. }, recorded_positions) = match call_result {
         Ok(call_result) => call_result,
         Err(why) => return Ok(DryRun::skipped(skipped, why)),
     };
+    // What a relay would do with the message after this call.
     let transition = decide(invoked.outcome, None, Attempt(1), &plugin.manifest.retry, Jitter::new(0.0));
-    let request = |(index, Exchange { line, answer, .. }): (usize, &Exchange)| {
-        let source = match recorded.get(&index) {
-            Some(_) => " (recorded)",
-            _ if is_live || answer.starts_with("denied") => "",
-            _ => " (assumed)",
+
+    let may_lack_bodies = match &*response_source {
+        ResponseSource::Live => false,
+        ResponseSource::Recorded => true,
+        ResponseSource::Assumed(simulated) => simulated.lacks_body(),
+    };
+    let ends_with_incomplete_success = invoked.requests.last().is_some_and(|last| {
+        let is_success = last.answer.starts_with('2');
+        let is_complete = recorded_positions.get(&(invoked.requests.len() - 1)) == Some(&true);
+        is_success && !is_complete
+    });
+
+    let is_live = matches!(response_source, ResponseSource::Live);
+    let describe_request = |(position, Exchange { line, answer, .. }): (usize, &Exchange)| {
+        let source = if recorded_positions.contains_key(&position) {
+            " (recorded)"
+        } else if is_live || answer.starts_with("denied") {
+            ""
+        } else {
+            " (assumed)"
         };
         format!("{line} -> {answer}{source}")
     };
-    let send = |BrokerSend { broker, destination, answer, .. }: &BrokerSend| {
+    let describe_send = |BrokerSend { broker, destination, answer, .. }: &BrokerSend| {
         let source = if !is_live && *answer == "confirmed" { " (assumed)" } else { "" };
         format!("{broker} {destination} -> {answer}{source}")
     };
-    let is_incomplete_success =
-        |(index, exchange): (usize, &Exchange)| recorded.get(&index) != Some(&true) && exchange.answer.starts_with('2');
     let tried = Tried {
-        may_need_a_body: lacks_body
-            && transition != Transition::Delivered
-            && invoked.requests.iter().enumerate().next_back().is_some_and(is_incomplete_success),
-        sends: invoked.sends.iter().map(send).collect(),
+        may_need_a_body: transition != Transition::Delivered && may_lack_bodies && ends_with_incomplete_success,
+        sends: invoked.sends.iter().map(describe_send).collect(),
         result: if matches!(transition, Transition::Released { .. }) { "retry" } else { transition.result() },
         error: transition.cause().map(|(_, error)| error.into()),
-        requests: invoked.requests.iter().enumerate().map(request).collect(),
+        requests: invoked.requests.iter().enumerate().map(describe_request).collect(),
         published: invoked.published.into_iter().map(|draft| draft.topic).collect(),
         ..skipped
     };
@@ -270,18 +281,26 @@ async fn call_as_recorded(
     let first_run =
         call(plugin, id, recording, Responses::Recorded { replies: &playback.replies, confirms: &[], replay: None })
             .await?;
+    // A request that the host denied has a position, but uses no reply.
     let requests = first_run.transcript.exchanges.iter().filter(|exchange| exchange.broker.is_none()).enumerate();
     let allowed_requests = Vec::from_iter(
         requests.filter(|(_, exchange)| exchange.failure.as_ref().is_none_or(|failure| failure.kind != "denied")),
     );
-    let used = allowed_requests.iter().zip(first_run.script.iter().flat_map(|script| script.used()));
-    let positions =
-        RecordedPositions::from_iter(used.filter_map(|((position, _), reply)| Some((*position, !playback.are_incomplete[reply?]))));
+    let used_replies = first_run.script.as_ref().map(|script| script.used()).unwrap_or_default();
+    let mut positions = RecordedPositions::new();
+    for ((position, _), used_reply) in allowed_requests.iter().zip(used_replies) {
+        if let Some(index) = used_reply {
+            positions.insert(*position, !playback.are_incomplete[index]);
+        }
+    }
+    if !positions.is_empty() {
+        return Ok((first_run, positions));
+    }
 
-    // If no request got a recorded response, the history may be from an older relay. Those stored
+    // No request got a recorded response, so the history may be from an older relay. Those stored
     // only the last response, and its request line only if the request failed. Find that request in
     // the first run, and run again with the stored response in its position.
-    let Some((attempt, reply)) = recording.answer().filter(|_| positions.is_empty()) else {
+    let Some((attempt, reply)) = recording.answer() else {
         return Ok((first_run, positions));
     };
     let Some(index) = allowed_requests.iter().rposition(|(_, exchange)| {
@@ -291,7 +310,8 @@ async fn call_as_recorded(
     };
     let mut replies = with_last_repeated(vec![json!({ "status": 200 })]);
     replies[index] = reply;
-    let positions = RecordedPositions::from([(allowed_requests[index].0, recording.has_whole_response())]);
+    let (position, _) = allowed_requests[index];
+    let positions = RecordedPositions::from([(position, recording.has_whole_response())]);
     Ok((call(plugin, id, recording, Responses::InOrder(&replies)).await?, positions))
 }
 

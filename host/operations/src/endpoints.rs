@@ -1,8 +1,8 @@
 //! The operations on customers' webhook endpoints: list, add, update, rotate, disable, enable, test
 //! and delete.
 //!
-//! Every change is recorded in the audit log, which names the endpoint and its tenant but never a
-//! URL, a header or a secret. Only [`add`] and [`rotate`] return a secret.
+//! [`Person::changes`] records every change in the audit log, which names the endpoint and its
+//! tenant but never a URL, a header or a secret. Only [`add`] and [`rotate`] return a secret.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -91,16 +91,16 @@ pub async fn list_by_state(
     after: Option<&str>,
     limit: u32,
 ) -> Result<EndpointPage, OperationError> {
-    let is_failing = state == Some(FAILING);
     let parse = |text: &str| {
         let unknown = format!("unknown endpoint state {:?}; use enabled, failing or disabled", one_line(text, 40));
-        text.parse().map_err(|_| OperationError::Invalid(unknown))
+        text.parse::<EndpointState>().map_err(|_| OperationError::Invalid(unknown))
     };
-    let state = if is_failing { Some(EndpointState::Enabled) } else { state.map(parse).transpose()? };
-    let filter = EndpointFilter { tenant: tenant.map(Into::into), state };
-    if !is_failing {
+    if state != Some(FAILING) {
+        let filter = EndpointFilter { tenant: tenant.map(Into::into), state: state.map(parse).transpose()? };
         return list(store, &filter, after, limit).await;
     }
+    // The store cannot filter by failure, so read enabled endpoints until enough of them are failing.
+    let filter = EndpointFilter { tenant: tenant.map(Into::into), state: Some(EndpointState::Enabled) };
     let (mut endpoints, mut after) = (Vec::new(), after.map(String::from));
     loop {
         let page = list(store, &filter, after.as_deref(), 1000).await?;
@@ -206,7 +206,10 @@ pub async fn update(
     let (detail, has_url) = (format!(": {}", fields.join(", ")), url.is_some());
     change_and_audit(store, person, endpoint, "update-endpoint", &detail, EndpointChange::Update { url, topics, headers })
         .await?;
-    if has_url && store.endpoint(&endpoint.id).await?.is_some_and(|new| new.revision != endpoint.revision) {
+    // A new URL raises the revision. Passing the same URL again doesn't.
+    let has_url_changed =
+        has_url && store.endpoint(&endpoint.id).await?.is_some_and(|updated| updated.revision != endpoint.revision);
+    if has_url_changed {
         close_circuit_breaker(store, endpoint).await?;
     }
     Ok(())
@@ -282,8 +285,8 @@ pub async fn resend(
     spacing: Duration,
     types: PluginTypes,
 ) -> Result<Resent, OperationError> {
-    // Pause the endpoint first. In an ordered topic, new events would otherwise overtake the missed
-    // ones.
+    // Pause the endpoint first, by pausing the key of its copies, which is its ID. In an ordered
+    // topic, new events would otherwise overtake the missed ones.
     let topics = store.bounded_stats().await?.into_iter().map(|stats| stats.topic);
     for topic in topics.filter(|topic| CopyTopic::is_for_endpoints(topic)) {
         store.pause_key(&topic, &endpoint.id, RESEND_PAUSE_MAX).await?;
@@ -292,15 +295,19 @@ pub async fn resend(
         wait_for_attempts(store, endpoint).await?;
     }
     change_and_audit(store, person, endpoint, "enable-endpoint", "", EndpointChange::Enable).await?;
+
+    // The resend is a replay of the endpoint's dead letters and waiting retries.
     let terms = [("state", "dead"), ("state", "pending")].into_iter().collect();
     let request = Request { terms, endpoint: Some(endpoint.id.clone()), missed: true, spacing, ..Request::default() };
     let replay = Replay::new(store, request, Vec::new(), now_ms()).await?.with_types(types);
     let selection = replay.select(store, usize::MAX).await?;
-    let blockers = blockers_not_resent(store, endpoint, &selection.ids()).await?;
+    let blocker_ids = blockers_not_resent(store, endpoint, &selection.ids()).await?;
     let count = replay.carry_out(store, &selection, person, &|_| {}).await?.changed;
-    // Skip the dead letters that would still block the endpoint. A message in doubt keeps blocking
-    // it, because an operator may yet redrive it, and later events must not overtake it.
-    for blocker in store.listed(&blockers, Extent::CAUSES).await?.into_iter().filter(|message| !is_in_doubt(&message.summary)) {
+
+    // Let the endpoint continue past the dead letters that still block it. A message in doubt keeps
+    // blocking it, because an operator may yet redrive it, and later events must not overtake it.
+    let blockers = store.listed(&blocker_ids, Extent::CAUSES).await?;
+    for blocker in blockers.into_iter().filter(|message| !is_in_doubt(&message.summary)) {
         person.switches(store, &blocker.summary.topic, Switch::Skip(&endpoint.id)).await?;
     }
     close_circuit_breaker(store, endpoint).await?;
@@ -395,7 +402,7 @@ async fn wait_for_attempts(store: &dyn OutboxAdmin, endpoint: &Endpoint) -> Resu
 fn truncate_to_page<T>(items: &mut Vec<T>, limit: u32) -> Option<&T> {
     let has_more = items.len() > limit as usize;
     items.truncate(limit as usize);
-    items.last().filter(|_| has_more)
+    if has_more { items.last() } else { None }
 }
 
 /// Redacts the endpoint's URL, because customers put tokens into their URLs.

@@ -16,7 +16,10 @@ pub const NAME_CHARS_MAX: usize = 100;
 
 /// Fails unless a relay of `environment` may deliver from the outbox.
 pub async fn check(store: &dyn OutboxAdmin, environment: Option<&str>) -> Result<(), StoreError> {
-    foreign_stamp(store, environment).await?.map_or(Ok(()), |stamp| Err(refusal(&stamp, environment)))
+    match foreign_stamp(store, environment).await? {
+        Some(stamp) => Err(refusal(&stamp, environment)),
+        None => Ok(()),
+    }
 }
 
 /// The environment that an outbox belongs to, relative to the configured one.
@@ -47,10 +50,11 @@ impl Owner {
     }
 
     /// Returns the owner of a discovered outbox that has no stamp, given the owners of the outboxes
-    /// that were discovered with it. If some of those are ours and some are not, it has no owner.
+    /// that were discovered with it. If those include both us and another environment, it has none.
     pub fn inherited<'a>(mut siblings: impl Iterator<Item = &'a Owner> + Clone) -> Owner {
         let other = siblings.clone().find(|owner| matches!(owner, Owner::Other(_)));
-        match (siblings.find(|owner| **owner == Owner::Us), other) {
+        let us = siblings.find(|owner| **owner == Owner::Us);
+        match (us, other) {
             (Some(owner), None) | (None, Some(owner)) => owner.clone(),
             _ => Owner::Nobody,
         }

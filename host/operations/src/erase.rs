@@ -2,14 +2,14 @@
 //! `erase_plan.rs` builds a complete erasure from these steps.
 //!
 //! A copy has another topic or key than its original, and the original may already be deleted. So
-//! copies are not found through their originals. Instead, broad searches find candidates, and each
-//! candidate is checked against the original's topic and key as its own row records them.
+//! copies are not found through their originals. Instead, broad searches find candidates. A copy's
+//! own row tells its original's topic and key, and those are compared with the filter.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use outboxd_core::endpoint_rules::TENANT_HEADER;
 use outboxd_core::{Lineage, MessageId, Routing, State, TenantSource};
-use outboxd_store::{Extent, OutboxAdmin, RecipientSearch, Search, Selection, StoreError};
+use outboxd_store::{OutboxAdmin, RecipientSearch, Search, Selection, StoreError};
 
 use super::bulk::{BATCH, ChangeError};
 use super::filter::Filter;
@@ -41,13 +41,13 @@ impl Erasure {
         self.visit(store, &RecipientSearch::default(), progress, &mut |_| {}).await
     }
 
-    /// Like [`Self::find`], but also passes each match to `visit`, possibly more than once.
+    /// Like [`Self::find`], but also passes each match to `on_match`, possibly more than once.
     pub(super) async fn visit(
         &self,
         store: &dyn OutboxAdmin,
         recipients: &RecipientSearch,
         progress: &(dyn Fn(u64) + Sync),
-        visit: &mut (dyn FnMut(&LinkedMessage) + Send),
+        on_match: &mut (dyn FnMut(&LinkedMessage) + Send),
     ) -> Result<Matches, StoreError> {
         let mut matches = Matches::default();
         for search in self.candidate_searches() {
@@ -55,7 +55,7 @@ impl Erasure {
             let mut scan = Scan::new(store, &filter, None).await?;
             while let Some(ids) = scan.next(usize::MAX).await? {
                 for ids in ids.chunks(BATCH as usize) {
-                    for message in LinkedMessage::load(store, ids, Extent::CAUSES).await? {
+                    for message in LinkedMessage::load_without_payloads(store, ids).await? {
                         let summary = &message.listed.summary;
                         if self.matches(&summary.topic, summary.key.as_deref(), &message.headers) {
                             if message.is_finished() {
@@ -63,7 +63,7 @@ impl Erasure {
                             } else {
                                 matches.waiting.insert(message.id);
                             }
-                            visit(&message);
+                            on_match(&message);
                         }
                     }
                 }
@@ -76,6 +76,7 @@ impl Erasure {
     /// Returns searches that together find every match. They may also find other messages, which
     /// [`Self::matches`] rejects.
     fn candidate_searches(&self) -> Vec<Search> {
+        // The filter without its topics and keys, which may differ in a copy.
         let base = Search { topics: vec![], keys: vec![], ..self.search.clone() };
         let by_header = |(name, value): (String, String)| {
             let headers = BTreeMap::from_iter([(name, value)].into_iter().chain(base.headers.clone()));
@@ -84,22 +85,24 @@ impl Erasure {
         // An endpoint's copy has the endpoint's ID as its key, and its original's key in a header.
         let by_key =
             |key: &String| [Search { keys: vec![key.clone()], ..base.clone() }, by_header(Lineage::header_of_key(key))];
-        let mut searches: Vec<Search> = match &self.tenant {
-            _ if !self.search.keys.is_empty() => self.search.keys.iter().flat_map(by_key).collect(),
-            Some((tenant, plugins)) => {
-                let by_source =
-                    plugins.iter().filter_map(|plugin| plugin.tenant.as_ref()).flat_map(|source| match source {
-                        TenantSource::Header(name) => vec![by_header((name.clone(), tenant.clone()))],
-                        TenantSource::Key => by_key(tenant).into(),
-                    });
-                by_source.chain([by_header((TENANT_HEADER.into(), tenant.clone()))]).collect()
+        let mut searches = Vec::new();
+        if !self.search.keys.is_empty() {
+            searches.extend(self.search.keys.iter().flat_map(by_key));
+        } else if let Some((tenant, plugins)) = &self.tenant {
+            for source in plugins.iter().filter_map(|plugin| plugin.tenant.as_ref()) {
+                match source {
+                    TenantSource::Header(name) => searches.push(by_header((name.clone(), tenant.clone()))),
+                    TenantSource::Key => searches.extend(by_key(tenant)),
+                }
             }
+            searches.push(by_header((TENANT_HEADER.into(), tenant.clone())));
+        } else if !self.search.headers.is_empty() {
+            searches.push(base);
+        } else {
             // Without a key, a tenant or a header to search for, every copy is a candidate.
-            None if base.headers.is_empty() => {
-                vec![self.search.clone(), Search { text: Some(Lineage::text_of_copies().into()), ..base.clone() }]
-            }
-            None => vec![base.clone()],
-        };
+            searches.push(self.search.clone());
+            searches.push(Search { text: Some(Lineage::text_of_copies().into()), ..base });
+        }
         searches.dedup();
         searches
     }
@@ -110,28 +113,32 @@ impl Erasure {
         let header = |name: &str| headers.iter().find(|(known, _)| known == name).map(|(_, value)| value.as_str());
         let (original_topic, original_key) =
             Lineage::decode(topic, key, header).original().map_or((topic, key), |original| (original.topic, original.key));
-        let is_among = |wanted: &[String], values: [Option<&str>; 2]| {
+        let accepts_either = |wanted: &[String], values: [Option<&str>; 2]| {
             wanted.is_empty() || wanted.iter().any(|value| values.contains(&Some(value)))
         };
-        let belongs_to_tenant = |(tenant, plugins): &(String, Vec<Routing>)| {
-            let handles = |plugin: &Routing| {
-                plugin.tenant.is_some() && (plugin.owns(original_topic) || plugin.subscribes_to(original_topic))
-            };
-            // If no plugin with endpoints gets this topic, a tenant header is still trusted. The
-            // key is not, because it may mean something other than a tenant there.
-            let is_unhandled = !plugins.iter().any(handles);
-            let names_tenant = |plugin: &Routing| {
-                let applies =
-                    |source: &&TenantSource| handles(plugin) || (is_unhandled && **source != TenantSource::Key);
-                plugin.tenant.as_ref().filter(applies).and_then(|source| source.of(original_key, headers)) == Some(tenant)
-            };
+        let belongs_to_tenant = |(tenant, plugins): &(String, Vec<Routing>)| match header(TENANT_HEADER) {
             // An endpoint's copy always has its tenant in this header.
-            header(TENANT_HEADER).map_or_else(|| plugins.iter().any(names_tenant), |named| named == tenant)
+            Some(tenant_of_copy) => tenant_of_copy == tenant,
+            None => tenant_sources(plugins, original_topic)
+                .iter()
+                .any(|source| source.of(original_key, headers) == Some(tenant.as_str())),
         };
-        is_among(&self.search.topics, [Some(topic), Some(original_topic)])
-            && is_among(&self.search.keys, [key, original_key])
+        accepts_either(&self.search.topics, [Some(topic), Some(original_topic)])
+            && accepts_either(&self.search.keys, [key, original_key])
             && self.tenant.as_ref().is_none_or(belongs_to_tenant)
     }
+}
+
+/// Returns the places where a message of `topic` may name its tenant.
+fn tenant_sources<'a>(plugins: &'a [Routing], topic: &str) -> Vec<&'a TenantSource> {
+    let plugins_of_topic = plugins.iter().filter(|plugin| plugin.owns(topic) || plugin.subscribes_to(topic));
+    let sources = Vec::from_iter(plugins_of_topic.filter_map(|plugin| plugin.tenant.as_ref()));
+    if !sources.is_empty() {
+        return sources;
+    }
+    // No plugin with endpoints gets this topic. The tenant header of any plugin is still trusted.
+    // The key is not, because it may mean something other than a tenant here.
+    plugins.iter().filter_map(|plugin| plugin.tenant.as_ref()).filter(|source| **source != TenantSource::Key).collect()
 }
 
 /// Deletes the messages, and returns how many. Each is discarded first, so that the other messages

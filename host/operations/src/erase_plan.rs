@@ -8,12 +8,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use outboxd_core::endpoint_rules::TENANT_HEADER;
 use outboxd_core::{Lineage, MessageId, Routing};
-use outboxd_store::{Extent, Intervention, OutboxAdmin, RecipientSearch, Search, StoreError};
+use outboxd_store::{Intervention, OutboxAdmin, RecipientSearch, Search, StoreError};
 use serde_json::Value;
 
 use super::actor::Person;
 use super::bulk::{ChangeError, Done};
-use super::erase::{Erasure, erase};
+use super::erase::{Erasure, Matches, erase};
 use super::fields::PAYLOADS_AT_ONCE;
 use super::filter::{find_plugin, topics_of};
 use super::linked::LinkedMessage;
@@ -24,6 +24,7 @@ use super::{OperationError, find};
 /// subscriber, and then copy that copy for an endpoint.
 const PASSES_MAX: usize = 3;
 
+/// The action of an erasure in the audit log, and how its description starts.
 const ACTION: &str = "purge";
 const DESCRIPTION_START: &str = "messages by ";
 
@@ -82,8 +83,8 @@ impl ErasePlan {
         Ok(self.find(store, progress).await?)
     }
 
-    /// Deletes the messages and their remnants. It also returns a warning for each kind of remnant
-    /// that could not be erased.
+    /// Deletes the messages and their remnants, and records that in the audit log. It also returns
+    /// a warning for each kind of remnant that could not be erased.
     pub async fn carry_out(
         &self,
         store: &dyn OutboxAdmin,
@@ -111,16 +112,19 @@ impl ErasePlan {
         for _ in 0..PASSES_MAX {
             let changed_before = changed;
             remnants.collect_from(store, &found.matches, &found.keys_and_endpoints).await.map_err(|error| ChangeError { changed, error })?;
-            if self.includes_waiting || found.waiting == 0 {
+            let leaves_none_waiting = self.includes_waiting || found.waiting == 0;
+            if leaves_none_waiting {
                 remnants.add_replace_keys(&found.matches);
             }
+            // Dead-letter events are deleted in any state.
             for (ids, includes_waiting) in [(&found.events, true), (&found.matches, self.includes_waiting)] {
                 let erased = erase(store, ids, includes_waiting, &|count| progress(changed + count)).await;
                 changed += erased.map_err(|failure| ChangeError { changed: changed + failure.changed, ..failure })?;
             }
-            // Another pass is needed only if a relay may have copied a message meanwhile: some were
-            // waiting, or not all were deleted.
-            if !self.includes_waiting || (found.waiting == 0 && changed - changed_before == found.count()) {
+            // A relay may have copied a message meanwhile if some were waiting, or if not all were
+            // deleted. New copies are waiting, so another pass helps only if it may delete those.
+            let may_have_new_copies = found.waiting > 0 || changed - changed_before != found.count();
+            if !(may_have_new_copies && self.includes_waiting) {
                 return Ok(Done { changed, more: false });
             }
             found = self.find(store, &|_| {}).await.map_err(|error| ChangeError { changed, error })?;
@@ -135,11 +139,13 @@ impl ErasePlan {
                 keys_and_endpoints.add(message);
             }
         };
-        let found = self.filter.visit(store, &self.recipients, progress, &mut on_match).await?;
-        let mut matches = found.finished;
-        matches.extend(found.waiting.iter().filter(|_| self.includes_waiting));
+        let Matches { finished, waiting } = self.filter.visit(store, &self.recipients, progress, &mut on_match).await?;
+        let mut matches = finished;
+        if self.includes_waiting {
+            matches.extend(waiting.iter());
+        }
         let events = self.dead_letter_events(store, &matches).await?;
-        Ok(ToErase { matches: Vec::from_iter(matches), events, keys_and_endpoints, waiting: found.waiting.len() as u64 })
+        Ok(ToErase { matches: Vec::from_iter(matches), events, keys_and_endpoints, waiting: waiting.len() as u64 })
     }
 
     /// Finds the dead-letter events that are about one of `matches`, or that match the filter by
@@ -153,7 +159,7 @@ impl ErasePlan {
         let mut events = Vec::new();
         for ids in find::all(store, &search.into(), None, usize::MAX).await?.chunks(PAYLOADS_AT_ONCE) {
             let payloads = store.contents()?.payloads(ids).await?;
-            for event in LinkedMessage::load(store, ids, Extent::CAUSES).await? {
+            for event in LinkedMessage::load_without_payloads(store, ids).await? {
                 let Some(dead_letter) = Lineage::dead_letter_of(|name| event.header(name)) else { continue };
                 let is_about_a_match = matches.contains(&dead_letter)
                     || payloads.get(&event.id).is_some_and(|payload| self.describes_a_match(payload, matches));
@@ -170,18 +176,24 @@ impl ErasePlan {
     /// key and tenant. For an endpoint's copy, the topic and the key are not the original's, so the
     /// message ID in the payload decides.
     fn describes_a_match(&self, payload: &[u8], matches: &BTreeSet<MessageId>) -> bool {
-        let event: Value = serde_json::from_slice(payload).unwrap_or_default();
-        let field = |name: &str| event["data"][name].as_str();
-        let headers = Vec::from_iter(field("tenant").map(|tenant| (TENANT_HEADER.into(), tenant.into())));
+        // The payload cannot be checked against any other filter, such as a state or a time.
         let search = &self.filter.search;
         let other_filters = Search { topics: vec![], keys: vec![], headers: BTreeMap::new(), ..search.clone() };
-        let is_copy_of_a_match =
-            field("message_id").and_then(|id| id.parse().ok()).is_some_and(|id| matches.contains(&MessageId(id)));
-        let is_match = search.headers.is_empty()
-            && !self.recipients.narrows()
-            && field("topic").is_some_and(|topic| self.filter.matches(topic, field("key"), &headers));
-        // The payload cannot be checked against any other filter, such as a state or a time.
-        other_filters == Search::default() && (is_copy_of_a_match || is_match)
+        if other_filters != Search::default() {
+            return false;
+        }
+        let event: Value = serde_json::from_slice(payload).unwrap_or_default();
+        let field = |name: &str| event["data"][name].as_str();
+        let message_id = field("message_id").and_then(|id| id.parse().ok()).map(MessageId);
+        if message_id.is_some_and(|id| matches.contains(&id)) {
+            return true;
+        }
+        // Only the topic, the key and the tenant are compared, which is not enough for these filters.
+        if !search.headers.is_empty() || self.recipients.narrows() {
+            return false;
+        }
+        let headers = Vec::from_iter(field("tenant").map(|tenant| (TENANT_HEADER.into(), tenant.into())));
+        field("topic").is_some_and(|topic| self.filter.matches(topic, field("key"), &headers))
     }
 
     /// Describes the erasure for the audit log. It names only the kinds of filters, because their

@@ -19,7 +19,8 @@ impl PluginTypes {
     }
 
     pub fn of_plugin(&self, name: &str) -> Option<&EventTypes> {
-        self.0.iter().find(|(plugin, _)| plugin.plugin == name)?.1.as_ref()
+        let (_, types) = self.0.iter().find(|(plugin, _)| plugin.plugin == name)?;
+        types.as_ref()
     }
 
     /// Returns the plugin that owns the topic.

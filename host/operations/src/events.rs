@@ -6,6 +6,8 @@
 //! that plugin's endpoints. Then the endpoints' copies are the recipients, and the copy in between
 //! is not.
 //!
+//! Lists show every message as an [`Event`], even one that was not routed or is a copy itself.
+//!
 //! No index leads from a message to its copies, so they are searched for in a short range of IDs,
 //! as in `message_context.rs`.
 
@@ -23,12 +25,12 @@ use super::copy_info::CopyInfo;
 use super::event_types::PluginTypes;
 use super::linked::LinkedMessage;
 use super::merged::HasStore;
-use super::message_context::{SPREAD_MS, SPREAD_MS_BUSY, WINDOW, ids_around};
+use super::message_context::{EXAMINED_MESSAGES_MAX, NARROW_SPREAD_MS, WIDE_SPREAD_MS, ids_around};
 
 /// The most levels of copies between an event and a recipient.
 const DEPTH_MAX: usize = 4;
 
-/// The most searches with the wide range of IDs, [`SPREAD_MS`], for one level of copies. They are
+/// The most searches with the wide range of IDs, [`WIDE_SPREAD_MS`], for one level of copies. They are
 /// limited because they find nothing if the copies were deleted.
 const WIDE_SEARCHES_MAX: usize = 10;
 
@@ -121,15 +123,19 @@ impl Event {
         messages: Vec<Listed>,
         types: &PluginTypes,
     ) -> Result<Vec<Event>, StoreError> {
-        let mut found = load_recipients(store, &Vec::from_iter(messages.iter().filter_map(id_if_maybe_routed))).await?;
-        let ids = messages.iter().filter_map(|listed| id_if_headers_needed(listed, types)).filter(|_| store.replays().is_ok());
-        let linked = LinkedMessage::load(store, &Vec::from_iter(ids), Extent::CAUSES).await?;
+        let maybe_routed = Vec::from_iter(messages.iter().filter_map(id_if_maybe_routed));
+        let mut recipients = load_recipients(store, &maybe_routed).await?;
+        let needing_headers = Vec::from_iter(messages.iter().filter_map(|listed| id_if_headers_needed(listed, types)));
+        // Headers are read with the query for replays, which not every store has.
+        let can_read_headers = store.replays().is_ok();
+        let linked =
+            if can_read_headers { LinkedMessage::load_without_payloads(store, &needing_headers).await? } else { Vec::new() };
         let linked: HashMap<_, _> = linked.iter().map(|message| (message.id.to_string(), message)).collect();
         let event = |listed: Listed| {
             let linked = linked.get(&listed.summary.id);
             Event {
                 event_type: linked.and_then(|message| types.of_row(&listed.summary.topic, message.lineage(), &message.headers)),
-                recipients: found.remove(&listed.summary.id),
+                recipients: recipients.remove(&listed.summary.id),
                 copy: linked.and_then(|message| message.copy_info()),
                 ..Event::without_details(listed)
             }
@@ -144,12 +150,12 @@ impl Event {
         messages: Vec<Named<Listed>>,
         types: &PluginTypes,
     ) -> Result<Vec<Named<Event>>, StoreError> {
+        // A `Target` is an outbox to query, and its `handle` is passed to the query. Here, that is
+        // the outbox together with those of its messages that have details to load.
         let mut targets_to_query = Vec::new();
         for target in &outboxes.targets {
             let own_messages = messages.iter().filter(|message| message.outbox == target.name).map(|message| &message.item);
-            let to_load = Vec::from_iter(
-                own_messages.filter(|listed| id_if_maybe_routed(listed).or(id_if_headers_needed(listed, types)).is_some()).cloned(),
-            );
+            let to_load = Vec::from_iter(own_messages.filter(|listed| may_have_details(listed, types)).cloned());
             if !to_load.is_empty() {
                 targets_to_query.push(Target {
                     name: target.name.clone(),
@@ -158,19 +164,21 @@ impl Event {
                 });
             }
         }
-        let mut found = HashMap::new();
+        // The events with their details, by outbox and ID.
+        let mut loaded = HashMap::new();
         if !targets_to_query.is_empty() {
-            let mut queried = Across { patience: outboxes.patience, ..Across::new(targets_to_query, Vec::new()) };
+            let timeout = outboxes.patience;
+            let mut queried = Across { patience: timeout, ..Across::new(targets_to_query, Vec::new()) };
             let load_events =
                 |(outbox, to_load): (S, Vec<Listed>)| async move { Event::all(outbox.store(), to_load, types).await };
             let add_events = |target: Target<_>, events: Vec<Event>| {
-                found.extend(events.into_iter().map(|event| ((target.name.clone(), event.summary.id.clone()), event)));
+                loaded.extend(events.into_iter().map(|event| ((target.name.clone(), event.summary.id.clone()), event)));
             };
             queried.each(load_events, add_events).await?;
             outboxes.unavailable.extend(queried.unavailable);
         }
         let event = |Named { outbox, item }: Named<Listed>| Named {
-            item: found.remove(&(outbox.clone(), item.summary.id.clone())).unwrap_or_else(|| Event::without_details(item)),
+            item: loaded.remove(&(outbox.clone(), item.summary.id.clone())).unwrap_or_else(|| Event::without_details(item)),
             outbox,
         };
         Ok(messages.into_iter().map(event).collect())
@@ -197,18 +205,24 @@ impl Event {
     }
 }
 
-/// Returns the message's ID if it may have been routed: it is delivered, and its last attempt names
-/// no plugin version.
+fn may_have_details(listed: &Listed, types: &PluginTypes) -> bool {
+    id_if_maybe_routed(listed).is_some() || id_if_headers_needed(listed, types).is_some()
+}
+
+/// Returns the message's ID if it may have been routed. The host routes a message without calling
+/// a plugin, so that attempt has no plugin digest. Some lists omit the last attempt, and then any
+/// delivered message may have been routed.
 fn id_if_maybe_routed(Listed { summary, last, .. }: &Listed) -> Option<MessageId> {
-    let is_candidate = summary.state == "delivered" && last.as_ref().is_none_or(|last| last.digest.is_none());
-    summary.id.parse().ok().filter(|_| is_candidate).map(MessageId)
+    let was_handled_by_plugin = last.as_ref().is_some_and(|last| last.digest.is_some());
+    if summary.state == "delivered" && !was_handled_by_plugin { summary.id.parse().ok().map(MessageId) } else { None }
 }
 
 /// Returns the message's ID if it may be a copy or have an event type. Both are read from its
 /// headers.
 fn id_if_headers_needed(Listed { summary, .. }: &Listed, types: &PluginTypes) -> Option<MessageId> {
-    let is_candidate = CopyTopic::parse(&summary.topic).is_some() || types.of_topic(&summary.topic).is_some();
-    summary.id.parse().ok().filter(|_| is_candidate).map(MessageId)
+    let may_be_copy = CopyTopic::parse(&summary.topic).is_some();
+    let may_have_type = types.of_topic(&summary.topic).is_some();
+    if may_be_copy || may_have_type { summary.id.parse().ok().map(MessageId) } else { None }
 }
 
 /// Returns the recipients of each message among `ids` that was routed, by its ID.
@@ -217,11 +231,16 @@ pub(super) async fn load_recipients(
     ids: &[MessageId],
 ) -> Result<HashMap<String, Recipients>, StoreError> {
     let mut found = HashMap::new();
-    for ids in ids.chunks(BATCH as usize).filter(|_| store.contents().is_ok()) {
+    let can_find_copies = store.contents().is_ok();
+    if !can_find_copies {
+        return Ok(found);
+    }
+    for ids in ids.chunks(BATCH as usize) {
         let tree = CopyTree::load(store, ids).await?;
         for id in ids.iter().filter(|id| tree.was_routed(id)) {
             let mut recipients = Recipients::default();
             tree.collect(id, 0, &mut recipients);
+            // Undelivered copies come first, and among equals, those with an error.
             recipients
                 .copies
                 .sort_by_key(|copy| (copy.summary.state == "delivered", copy.summary.last_error.is_none()));
@@ -251,13 +270,15 @@ impl CopyTree {
                 break;
             }
             for (id, history) in store.contents()?.histories(&level).await? {
-                tree.copy_counts.extend(history.last().and_then(copies_made).map(|count| (id, count)));
+                if let Some(count) = history.last().and_then(copies_made) {
+                    tree.copy_counts.insert(id, count);
+                }
             }
             // Search a narrow range of IDs first, and a wide one only for the messages that still
             // lack copies.
-            let mut next = tree.search(store, &level, SPREAD_MS_BUSY, usize::MAX).await?;
-            level.retain(|id| tree.children_of(id).len() < tree.copy_counts.get(id).copied().unwrap_or(1));
-            next.extend(tree.search(store, &level, SPREAD_MS, WIDE_SEARCHES_MAX).await?);
+            let mut next = tree.search(store, &level, NARROW_SPREAD_MS, usize::MAX).await?;
+            level.retain(|id| tree.lacks_copies(id));
+            next.extend(tree.search(store, &level, WIDE_SPREAD_MS, WIDE_SEARCHES_MAX).await?);
             level = next;
         }
         Ok(tree)
@@ -276,13 +297,18 @@ impl CopyTree {
         let mut searches = BTreeMap::<i64, Vec<MessageId>>::new();
         for parent in parents.iter().map(|id| &self.messages[id]) {
             let interval = parent.listed.summary.delivered_at_ms.unwrap_or_default() / spread_ms;
-            searches.entry(interval).or_default().extend([parent.id].into_iter().chain(parent.original()));
+            // Copies are found by the original that their header names. If the parent is a copy
+            // itself, its copies name the parent's original.
+            let originals = searches.entry(interval).or_default();
+            originals.push(parent.id);
+            originals.extend(parent.original());
         }
         let mut ids = Vec::new();
         for (interval, originals) in searches.into_iter().take(searches_max) {
             // The range covers the interval, and `spread_ms` on either side of it.
-            let id_range = ids_around((interval * spread_ms).saturating_add(spread_ms / 2), spread_ms * 3 / 2);
-            ids.extend(store.contents()?.copies(&originals, id_range, WINDOW).await?);
+            let middle_ms = (interval * spread_ms).saturating_add(spread_ms / 2);
+            let id_range = ids_around(middle_ms, spread_ms * 3 / 2);
+            ids.extend(store.contents()?.copies(&originals, id_range, EXAMINED_MESSAGES_MAX).await?);
         }
         self.add(store, ids).await
     }
@@ -295,7 +321,10 @@ impl CopyTree {
         ids.dedup();
         let mut routed = Vec::new();
         for message in LinkedMessage::load(store, &ids, Extent::ROWS).await? {
-            routed.extend(id_if_maybe_routed(&message.listed).filter(|_| message.listed.last.is_some()));
+            // This query does load the last attempt, so a message without one was not routed.
+            if message.listed.last.is_some() {
+                routed.extend(id_if_maybe_routed(&message.listed));
+            }
             if let Some(parent) = message.parent() {
                 self.children.entry(parent).or_default().push(message.id);
             }
@@ -306,6 +335,12 @@ impl CopyTree {
 
     fn children_of(&self, id: &MessageId) -> &[MessageId] {
         self.children.get(id).map_or(&[], Vec::as_slice)
+    }
+
+    /// Returns whether fewer copies were found than were made. Without a count, one is expected.
+    fn lacks_copies(&self, id: &MessageId) -> bool {
+        let expected = self.copy_counts.get(id).copied().unwrap_or(1);
+        self.children_of(id).len() < expected
     }
 
     fn was_routed(&self, id: &MessageId) -> bool {
@@ -326,9 +361,13 @@ impl CopyTree {
     }
 }
 
-/// Returns how many copies an attempt made, if that is known. Released relays store no count. But
-/// if they made no copy, they store the reason as a response without an HTTP status.
+/// Returns how many copies an attempt made, if that is known.
 fn copies_made(last: &EntryDetails) -> Option<usize> {
-    let has_reason = last.entry.http_status.is_none() && last.entry.response.is_some();
-    last.copies.map(|copies| copies as usize).or(has_reason.then_some(0))
+    if let Some(count) = last.copies {
+        return Some(count as usize);
+    }
+    // Released relays store no count. But if they made no copy, they explain why in the entry's
+    // response, which then has no HTTP status.
+    let made_no_copy = last.entry.response.is_some() && last.entry.http_status.is_none();
+    made_no_copy.then_some(0)
 }

@@ -49,14 +49,16 @@ impl<'a> FieldSearch<'a> {
         if candidates.ids.is_empty() {
             return Ok((found, size));
         }
-        let literal = HashSet::<MessageId>::from_iter(recipients.scan(store, search, size, size).await?.ids);
-        let mut bytes = 0;
+        let literal_matches = HashSet::<MessageId>::from_iter(recipients.scan(store, search, size, size).await?.ids);
+        let mut loaded_bytes = 0;
         for (chunk_count, ids) in (1..).zip(candidates.ids.chunks(PAYLOADS_AT_ONCE)) {
             let payloads = store.contents()?.payloads(ids).await?;
             let has_field = |id| payloads.get(id).is_some_and(|payload: &Vec<u8>| self.matches(payload));
-            found.ids.extend(ids.iter().filter(|id| literal.contains(id) || has_field(*id)));
-            bytes += payloads.values().map(Vec::len).sum::<usize>();
-            if bytes > LOADED_BYTES_MAX && ids.last() != candidates.ids.last() {
+            found.ids.extend(ids.iter().filter(|id| literal_matches.contains(id) || has_field(*id)));
+            loaded_bytes += payloads.values().map(Vec::len).sum::<usize>();
+            let is_last_chunk = ids.last() == candidates.ids.last();
+            if loaded_bytes > LOADED_BYTES_MAX && !is_last_chunk {
+                // End the window here. Only the candidates so far count toward its size.
                 found.stopped_at = ids.last().copied();
                 size = chunk_count * PAYLOADS_AT_ONCE as u32;
                 break;
@@ -68,7 +70,9 @@ impl<'a> FieldSearch<'a> {
     /// Returns the text that the database searches for: the longest part of the value that every
     /// match contains, however its JSON is escaped.
     fn database_text(&self, search: &Search) -> Option<String> {
+        // JSON escapes backslashes and control characters, so only the parts between them are certain.
         let parts = without_trailing_zeros(&self.value).split(|char: char| char == '\\' || char.is_control());
+        // The part must also find the messages that literally contain the search text.
         let is_in_search_text = |part: &&str| search.text.as_ref().is_some_and(|text| text.contains(part));
         parts
             .map(str::trim)
@@ -80,19 +84,24 @@ impl<'a> FieldSearch<'a> {
 
     fn matches(&self, payload: &[u8]) -> bool {
         let Ok(json) = serde_json::from_slice(payload) else { return false };
+        if self.has_value_at(json, self.path, 0) {
+            return true;
+        }
         // Also accept `items[0]`, as JavaScript writes it, and `items[]`, as the comparison of two
         // plugin versions shows it.
         let dotted = || self.path.replace("[]", "").replace('[', ".").replace(']', "");
-        self.has_value_at(json, self.path, 0) || self.path.contains('[') && self.has_value_at(json, &dotted(), 0)
+        self.path.contains('[') && self.has_value_at(json, &dotted(), 0)
     }
 
     /// Returns whether `json` has the value at `path`. In an array, a number in the path selects
     /// one element. Without a number, any element may match.
     fn has_value_at(&self, json: &RawValue, path: &str, depth: usize) -> bool {
+        if depth > DEPTH_MAX {
+            return false;
+        }
         let text = json.get();
         let child_matches = |name: &str, value| path_after(path, name).is_some_and(|rest| self.has_value_at(value, rest, depth + 1));
         match text.as_bytes().first() {
-            _ if depth > DEPTH_MAX => false,
             Some(b'{') => {
                 let fields: BTreeMap<String, &RawValue> = serde_json::from_str(text).unwrap_or_default();
                 fields.into_iter().any(|(name, value)| child_matches(&name, value))
@@ -104,6 +113,7 @@ impl<'a> FieldSearch<'a> {
                     if is_numbered { child_matches(&index.to_string(), item) } else { self.has_value_at(item, path, depth + 1) }
                 })
             }
+            // Anything else has no children, so the path must end here.
             _ if !path.is_empty() => false,
             Some(b'"') => serde_json::from_str::<String>(text).is_ok_and(|text| text == self.value),
             _ => without_trailing_zeros(text) == without_trailing_zeros(&self.value),
@@ -113,7 +123,10 @@ impl<'a> FieldSearch<'a> {
 
 /// Returns the rest of a path that starts with `name`, which may contain dots itself.
 fn path_after<'a>(path: &'a str, name: &str) -> Option<&'a str> {
-    let rest = path.strip_prefix(name).filter(|_| !name.is_empty())?;
+    if name.is_empty() {
+        return None;
+    }
+    let rest = path.strip_prefix(name)?;
     if rest.is_empty() { Some(rest) } else { rest.strip_prefix('.') }
 }
 

@@ -27,6 +27,8 @@ const VALUE_BYTES_MAX: usize = 4096;
 const TOPIC_BYTES_MAX: usize = 1000;
 /// The length of a short ID. Hexadecimal digits.
 pub const SHORT_ID_DIGITS: usize = 8;
+/// The length of a full ID. Hexadecimal digits.
+const FULL_ID_DIGITS: usize = 32;
 
 /// Each filter's name, whether it can be repeated, and what it matches.
 pub const FILTERS: [(&str, bool, &str); 11] = [
@@ -123,6 +125,8 @@ impl Terms {
 
     /// Parses the terms as of `now_ms`, from which times such as `2h` count back.
     pub fn query_at(&self, now_ms: i64) -> Result<Query, String> {
+        // No plugins are passed, so the filter `plugin` already fails here, and only `endpoint` can
+        // narrow the recipients.
         let Filter { query, recipients, in_doubt } = self.filter_at(now_ms, &[])?;
         if in_doubt {
             return Err("the filter in_doubt is not supported here".into());
@@ -171,8 +175,8 @@ impl Terms {
                 "reason" => search.reasons.append(&mut parse_list(value)?),
                 "topic" => search.topics.push(value.into()),
                 "key" => search.keys.push(value.into()),
-                // A message that the plugin only copied for its endpoints doesn't count as
-                // delivered.
+                // A message that the plugin only copied for its endpoints has the state `delivered`
+                // too. Leave those topics out of a search for the plugin's deliveries.
                 "plugin" if self.values("state") == [State::Delivered.as_str()] => {
                     recipients.topics.extend(delivered_topics_of(find_plugin(value, plugins)?));
                 }
@@ -192,7 +196,9 @@ impl Terms {
                 }
                 // The remaining filters cannot be repeated.
                 _ if self.values(name).len() > 1 => return Err(format!("{name} is given twice; give it once")),
-                "tenant" => drop(search.headers.insert(TENANT_HEADER.into(), value.into())),
+                "tenant" => {
+                    search.headers.insert(TENANT_HEADER.into(), value.into());
+                }
                 "id" => query.id = Some(value.parse()?),
                 "failed" if value == "true" => search.failed = true,
                 "in_doubt" if value == "true" => in_doubt = true,
@@ -210,16 +216,9 @@ impl Terms {
             let [since, until] = [query.search.time_ms.start, query.search.time_ms.end].map(times::moment);
             return Err(format!("since must be before until, but they are {since} and {until}"));
         }
-        query.search.failed |= !query.causes.is_empty();
-        if query.search.states.is_empty() && in_doubt {
-            query.search.states = vec![State::Dead];
-        }
-        // Only undelivered messages can have failed. Naming their states lets the database use the
-        // small indexes of those states.
-        if query.search.states.is_empty() && (query.search.failed || !query.search.reasons.is_empty()) {
-            query.search.states = UNDELIVERED.into();
-        }
-        Ok(Filter { query, recipients, in_doubt })
+        let mut filter = Filter { query, recipients, in_doubt };
+        filter.add_implied_conditions();
+        Ok(filter)
     }
 }
 
@@ -227,10 +226,9 @@ impl Terms {
 #[doc(hidden)]
 pub fn find_plugin<'a>(name: &str, plugins: &'a [Routing]) -> Result<&'a Routing, String> {
     plugins.iter().find(|plugin| plugin.plugin == name).ok_or_else(|| {
-        let known = match Vec::from_iter(plugins.iter().map(|plugin| plugin.plugin.as_str())).join(", ") {
-            names if names.is_empty() => "the plugin directory has no valid one".into(),
-            names => format!("the plugins are {names}"),
-        };
+        let names = Vec::from_iter(plugins.iter().map(|plugin| plugin.plugin.as_str())).join(", ");
+        let known =
+            if names.is_empty() { "the plugin directory has no valid one".into() } else { format!("the plugins are {names}") };
         format!("there is no plugin {name:?}; {known}")
     })
 }
@@ -238,11 +236,12 @@ pub fn find_plugin<'a>(name: &str, plugins: &'a [Routing]) -> Result<&'a Routing
 /// Returns the topics that a plugin handles. For a subscriber, one pattern covers all of its
 /// copies, because it may have subscribed to other topics in the past.
 pub(crate) fn topics_of(plugin: &Routing) -> Vec<TopicPattern> {
-    let copies = TopicPattern::Prefix(plugin.topic_of_copy(""));
     let mut topics = plugin.topics.clone();
-    if !plugin.subscriptions.is_empty() {
-        topics.retain(|pattern| !copies.matches(&pattern.to_string()));
-        topics.push(copies);
+    let is_subscriber = !plugin.subscriptions.is_empty();
+    if is_subscriber {
+        let all_copies = TopicPattern::Prefix(plugin.topic_of_copy(""));
+        topics.retain(|pattern| !all_copies.matches(&pattern.to_string()));
+        topics.push(all_copies);
     }
     topics
 }
@@ -250,11 +249,12 @@ pub(crate) fn topics_of(plugin: &Routing) -> Vec<TopicPattern> {
 /// Like [`topics_of`], but without the topics whose messages the plugin only copies for its
 /// endpoints.
 pub(crate) fn delivered_topics_of(plugin: &Routing) -> Vec<TopicPattern> {
-    if plugin.tenant.is_none() {
+    let has_endpoints = plugin.tenant.is_some();
+    if !has_endpoints {
         return topics_of(plugin);
     }
-    // A renamed plugin may also own the copies of its former name, so collect every `NAME` from its
-    // topics of the form `NAME/TOPIC`.
+    // The plugin really delivers only `NAME/@endpoints`. If it was renamed, it may also own that topic
+    // under its former name, so try every `NAME` from its topics of the form `NAME/TOPIC`.
     let names = plugin.topics.iter().filter_map(|pattern| Some(pattern.to_string().split_once('/')?.0.to_owned()));
     let topics = BTreeSet::from_iter(names.map(|name| endpoint_topic(&name)));
     topics.into_iter().filter(|topic| plugin.owns(topic)).map(TopicPattern::Exact).collect()
@@ -301,7 +301,7 @@ impl Query {
     /// Narrows the query to `states`. Returns `None` if it matches none of them.
     pub fn within(mut self, states: &[State]) -> Option<Query> {
         self.search.states = states.iter().copied().filter(|state| self.search.takes(*state)).collect();
-        Some(self).filter(|query| !query.search.states.is_empty())
+        if self.search.states.is_empty() { None } else { Some(self) }
     }
 }
 
@@ -324,6 +324,24 @@ pub struct Filter {
 impl Filter {
     pub fn within(self, states: &[State]) -> Option<Filter> {
         Some(Filter { query: self.query.within(states)?, ..self })
+    }
+
+    /// Adds the conditions that follow from the others. Naming the states lets the database use the
+    /// small indexes of those states.
+    fn add_implied_conditions(&mut self) {
+        let search = &mut self.query.search;
+        if !self.query.causes.is_empty() {
+            search.failed = true;
+        }
+        if !search.states.is_empty() {
+            return;
+        }
+        if self.in_doubt {
+            search.states = vec![State::Dead];
+        } else if search.failed || !search.reasons.is_empty() {
+            // Only undelivered messages can have failed.
+            search.states = UNDELIVERED.into();
+        }
     }
 
     /// Returns the same filter with another search.
@@ -354,7 +372,8 @@ impl FromStr for IdPart {
         let full_id = text.parse::<Uuid>().map(|id| id.simple().to_string());
         let hex = full_id.unwrap_or_else(|_| text.trim().replace(['-', '…'], ""));
         match u128::from_str_radix(&hex, 16) {
-            Ok(value) if (SHORT_ID_DIGITS..=32).contains(&hex.len()) && !hex.starts_with('+') => {
+            // `from_str_radix` accepts a leading `+`, which is not a digit.
+            Ok(value) if (SHORT_ID_DIGITS..=FULL_ID_DIGITS).contains(&hex.len()) && !hex.starts_with('+') => {
                 Ok(IdPart { value, digits: hex.len() })
             }
             _ => Err(format!(
@@ -367,14 +386,15 @@ impl FromStr for IdPart {
 impl IdPart {
     /// Returns the ID if all of its digits were given.
     pub fn whole(&self) -> Option<MessageId> {
-        (self.digits == 32).then_some(MessageId(Uuid::from_u128(self.value)))
+        (self.digits == FULL_ID_DIGITS).then_some(MessageId(Uuid::from_u128(self.value)))
     }
 
     /// Returns the range of the IDs that start with these digits.
     pub fn as_start(&self) -> RangeInclusive<Uuid> {
-        let free_bits = 4 * (32 - self.digits);
-        let first = self.value << free_bits;
-        Uuid::from_u128(first)..=Uuid::from_u128(first | ((1 << free_bits) - 1))
+        let missing_bits = 4 * (FULL_ID_DIGITS - self.digits);
+        let first = self.value << missing_bits;
+        let last = first | ((1 << missing_bits) - 1);
+        Uuid::from_u128(first)..=Uuid::from_u128(last)
     }
 
     /// Formats the digits as the end of an ID, with the hyphens that a UUID has there.

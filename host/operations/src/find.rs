@@ -89,8 +89,9 @@ impl Rows {
         ids: Vec<MessageId>,
         enough: usize,
     ) -> Result<Vec<MessageId>, StoreError> {
+        let can_find_originals = store.contents().is_ok();
         match self {
-            Rows::Events if store.contents().is_ok() => without_copies(store, &ids, enough).await,
+            Rows::Events if can_find_originals => without_copies(store, &ids, enough).await,
             _ => Ok(ids),
         }
     }
@@ -109,47 +110,51 @@ pub async fn page_of(
     let started = Instant::now();
     let filter = resolve_filter(store, filter).await?;
     let query = &filter.query;
-    let (Scanned { mut ids, mut stopped_at }, mut size) = scan_window(store, &filter, after, COUNT_MAX + 1).await?;
+    let (Scanned { mut ids, mut stopped_at }, mut searched) = scan_window(store, &filter, after, COUNT_MAX + 1).await?;
     while ids.len() < limit && stopped_at.is_some() && started.elapsed() < time_limit {
-        let (more, searched) = scan_window(store, &filter, stopped_at, COUNT_MAX + 1).await?;
-        ids.extend(more.ids);
-        stopped_at = more.stopped_at;
-        size = size.saturating_add(searched);
+        let (scanned, window_size) = scan_window(store, &filter, stopped_at, COUNT_MAX + 1).await?;
+        ids.extend(scanned.ids);
+        stopped_at = scanned.stopped_at;
+        searched = searched.saturating_add(window_size);
     }
+    let has_unsearched = stopped_at.is_some();
     let count = Count::of(ids.len());
     let mut ids = rows.select_rows(store, ids, limit.saturating_add(1)).await?;
-    let is_full = ids.len() > limit;
+    let has_more_rows = ids.len() > limit;
     ids.truncate(limit);
     let mut found = Found {
         messages: load_rows(store, &ids).await?,
         count,
-        next: if is_full { ids.last().copied() } else { stopped_at },
-        searched: stopped_at.filter(|_| !count.more).map(|_| size),
+        next: if has_more_rows { ids.last().copied() } else { stopped_at },
+        searched: if has_unsearched && !count.more { Some(searched) } else { None },
         older_undelivered: vec![],
     };
-    // The text may be a key. If keys have an index, fill the page with older delivered messages of
-    // that key.
-    if let Some(key) = query.search.text.clone().filter(|_| after.is_none() && query.search.keys.is_empty())
-        && ids.len() < limit
-        && stopped_at.is_some()
+    let free_rows = limit - ids.len();
+    if free_rows == 0 || !has_unsearched {
+        return Ok(found);
+    }
+
+    // The page has room, so try the searches that an index makes cheap on the older messages.
+    // First, the text may be a key. If keys have an index, add that key's delivered messages.
+    let is_first_page = after.is_none();
+    if is_first_page
+        && query.search.keys.is_empty()
+        && let Some(text) = query.search.text.clone()
         && let Some(mut by_key) = filter.clone().within(&[State::Delivered])
         && store.finds_keys().await?
     {
-        by_key.query.search.keys = vec![key];
+        by_key.query.search.keys = vec![text];
         let (mut older, _) = scan_window(store, &by_key, stopped_at, limit).await?;
-        older.ids.truncate(limit - ids.len());
+        older.ids.truncate(free_rows);
         found.count.count += older.ids.len() as u64;
         older.ids = rows.select_rows(store, older.ids, limit).await?;
         found.messages.extend(store.listed(&older.ids, Extent::ROWS).await?);
     }
-    // If the page has room, look for undelivered matches beyond the windows that were searched.
-    if ids.len() < limit
-        && stopped_at.is_some()
-        && query.search.takes(State::Delivered)
-        && let Some(undelivered) = filter.clone().within(&UNDELIVERED)
-    {
+    // Second, delivered messages may have filled the windows, so search again without them.
+    let includes_delivered = query.search.takes(State::Delivered);
+    if includes_delivered && let Some(undelivered) = filter.clone().within(&UNDELIVERED) {
         let (mut older, _) = scan_window(store, &undelivered, stopped_at, limit).await?;
-        older.ids.truncate(limit - ids.len());
+        older.ids.truncate(free_rows);
         found.older_undelivered = store.listed(&older.ids, Extent::ROWS).await?;
     }
     Ok(found)
@@ -241,33 +246,30 @@ async fn scan_window(
     enough: usize,
 ) -> Result<(Scanned, u32), StoreError> {
     let size = if query.search.text.is_some() { TEXT_WINDOW } else { WINDOW };
-    let remaining = match after.map(|after| after.0.as_u128()) {
-        None => Some((0, u128::MAX)),
-        Some(after) if query.search.oldest_first => after.checked_add(1).map(|first| (first, u128::MAX)),
-        Some(after) => after.checked_sub(1).map(|last| (0, last)),
-    };
-    let Some((first, last)) = remaining else { return Ok((Scanned::default(), size)) };
-    let ids = overlap(&query.search.ids, &(Uuid::from_u128(first)..=Uuid::from_u128(last)));
-    let mut search = Search { ids, ..query.search.clone() };
+    let Some(remaining) = ids_after(after, query.search.oldest_first) else { return Ok((Scanned::default(), size)) };
+    let mut search = Search { ids: overlap(&query.search.ids, &remaining), ..query.search.clone() };
     if *in_doubt && search.reasons.is_empty() {
         search.reasons = vec![in_doubt::REASON];
     }
-    // The database cannot evaluate these filters. They need each message's last failure, and are
-    // applied at the end.
-    let needs_failures = !query.causes.is_empty() || query.redriven || *in_doubt;
-    let (mut scanned, mut listed, size) = if let Some(field) = search.text.as_deref().and_then(FieldSearch::parse) {
+    let field_search = search.text.as_deref().and_then(FieldSearch::parse);
+    let filters_by_failure = !query.causes.is_empty() || query.redriven || *in_doubt;
+    if !filters_by_failure {
+        let limit = enough.min(size as usize) as u32;
+        return match field_search {
+            Some(field) => field.scan(store, &search, recipients, size).await,
+            None => Ok((recipients.scan(store, &search, size, limit).await?, size)),
+        };
+    }
+
+    // The database cannot evaluate those filters, so load each match's last failure, and apply them here.
+    let (mut scanned, mut listed, size) = if let Some(field) = field_search {
         let (scanned, size) = field.scan(store, &search, recipients, size).await?;
-        if !needs_failures {
-            return Ok((scanned, size));
-        }
         let listed = store.listed(&scanned.ids, Extent::CAUSES).await?;
         (scanned, listed, size)
-    } else if needs_failures {
-        let (scanned, listed) = recipients.scan_failures(store, &search, size, COUNT_MAX as u32).await?;
-        let size = if scanned.ids.len() == COUNT_MAX { COUNT_MAX as u32 } else { size };
-        (scanned, listed, size)
     } else {
-        return Ok((recipients.scan(store, &search, size, enough.min(size as usize) as u32).await?, size));
+        let (scanned, listed) = recipients.scan_failures(store, &search, size, COUNT_MAX as u32).await?;
+        let has_ended_early = scanned.ids.len() == COUNT_MAX;
+        (scanned, listed, if has_ended_early { COUNT_MAX as u32 } else { size })
     };
     listed.retain(|message| !in_doubt || is_in_doubt(&message.summary));
     listed.retain(|message| !query.redriven || message.is_redriven());
@@ -275,6 +277,15 @@ async fn scan_window(
     let matches: HashSet<Uuid> = listed.iter().filter_map(|message| message.summary.id.parse().ok()).collect();
     scanned.ids.retain(|id| matches.contains(&id.0));
     Ok((scanned, size))
+}
+
+/// Returns the IDs that follow `after` in the order of the search, or `None` if no ID can.
+fn ids_after(after: Option<MessageId>, oldest_first: bool) -> Option<RangeInclusive<Uuid>> {
+    match after.map(|after| after.0.as_u128()) {
+        None => Some(Uuid::nil()..=Uuid::max()),
+        Some(after) if oldest_first => Some(Uuid::from_u128(after.checked_add(1)?)..=Uuid::max()),
+        Some(after) => Some(Uuid::nil()..=Uuid::from_u128(after.checked_sub(1)?)),
+    }
 }
 
 fn overlap(a: &RangeInclusive<Uuid>, b: &RangeInclusive<Uuid>) -> RangeInclusive<Uuid> {
@@ -286,21 +297,26 @@ fn overlap(a: &RangeInclusive<Uuid>, b: &RangeInclusive<Uuid>) -> RangeInclusive
 async fn resolve_filter(store: &dyn OutboxAdmin, given: &Filter) -> Result<Filter, StoreError> {
     let query = &given.query;
     let mut filter = Filter { query: resolve_id(store, query).await?, ..given.clone() };
-    if given.recipients.copies == Copies::None {
+    let finds_copies = given.recipients.copies != Copies::None;
+    if !finds_copies {
         return Ok(filter);
     }
     let search = &mut filter.query.search;
-    if search.takes(State::Delivered) && !search.keys.is_empty() {
-        // If the role may not read the endpoints, assume that there are some.
+    let includes_delivered = search.takes(State::Delivered);
+    if includes_delivered && !search.keys.is_empty() {
+        // Without endpoints, every copy has its event's key, so the index of keys can find it. If
+        // the role may not read the endpoints, assume that there are some.
         filter.recipients.outbox_has_no_endpoints = !store.schema().await?.has_endpoints
             || store.list_endpoints(&EndpointFilter::default(), None, 1).await.is_ok_and(|found| found.is_empty());
     }
     // A routed event is delivered or deleted. So if the filter names its ID together with other
     // states, the operator means its copies, and those are searched for instead.
-    if let Some(part) = query.id.as_ref().filter(|_| !search.takes(State::Delivered))
+    if !includes_delivered
+        && let Some(part) = &query.id
         && let Some(id) = identified_id(store, part).await?
         && store.statuses(&[row_id(store, id).await?]).await?.iter().all(|status| status.state == State::Delivered)
     {
+        // Undo the conditions that `resolve_id` has added, since the copies have other IDs.
         search.ids = query.search.ids.clone();
         search.id_end = None;
         search.headers.extend([Lineage::header_of_copies(id)]);
@@ -324,14 +340,16 @@ async fn identified_id(store: &dyn OutboxAdmin, part: &IdPart) -> Result<Option<
 /// as that ID too, because the primary key finds it at any age.
 async fn resolve_id(store: &dyn OutboxAdmin, query: &Query) -> Result<Query, StoreError> {
     let mut query = query.clone();
-    let Some(part) = query.id.clone().or_else(|| query.search.text.as_ref()?.parse().ok()) else { return Ok(query) };
+    let text_as_id = || query.search.text.as_ref()?.parse::<IdPart>().ok();
+    let Some(part) = query.id.clone().or_else(text_as_id) else { return Ok(query) };
     let by_prefix = Search { ids: id_range(store, &part).await?, ..Search::default() };
     let is_prefix = !store.scan(&by_prefix, 1, 1).await?.ids.is_empty();
-    let ids = overlap(&query.search.ids, &by_prefix.ids);
+    let ids_with_prefix = overlap(&query.search.ids, &by_prefix.ids);
     match query.id.take() {
-        Some(_) if is_prefix || part.whole().is_some() => query.search.ids = ids,
+        Some(_) if is_prefix || part.whole().is_some() => query.search.ids = ids_with_prefix,
         Some(_) => query.search.id_end = Some(part.as_end()),
-        None if is_prefix => (query.search.ids, query.search.text) = (ids, None),
+        // The digits came from the text, which stays an ordinary search unless it starts an ID.
+        None if is_prefix => (query.search.ids, query.search.text) = (ids_with_prefix, None),
         None => {}
     }
     Ok(query)
@@ -350,11 +368,12 @@ pub struct NotOne(IdPart, Vec<MessageId>);
 
 impl fmt::Display for NotOne {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match &self.1[..] {
+        let NotOne(part, matches) = self;
+        match &matches[..] {
             [one, other, ..] => {
-                write!(f, "{} fits several messages, among them {one} and {other}; give more of the id", self.0)
+                write!(f, "{part} fits several messages, among them {one} and {other}; give more of the id")
             }
-            _ => write!(f, "there is no message whose id starts or ends with {}", self.0),
+            _ => write!(f, "there is no message whose id starts or ends with {part}"),
         }
     }
 }
@@ -405,8 +424,8 @@ pub fn field_advice(query: &Query) -> Option<String> {
     let name = name.trim().trim_start_matches("payload.").trim_matches('"');
     let is_name = name.starts_with(char::is_alphabetic)
         && name.chars().all(|char| char.is_alphanumeric() || "._-[]".contains(char));
-    (is_name && !value.starts_with("//"))
-        .then(|| format!("to match a field of the payload, search for payload.{name}={}", value.trim()))
+    let is_url = value.starts_with("//");
+    (is_name && !is_url).then(|| format!("to match a field of the payload, search for payload.{name}={}", value.trim()))
 }
 
 /// Says how to speed up a search that may be for a key, if the outbox lacks the index.

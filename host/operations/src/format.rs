@@ -15,6 +15,7 @@ pub(crate) const IN_DOUBT: &str = "in doubt: it may have arrived, so it is not r
 /// Writes a number as `12,345`.
 pub fn number(number: impl Into<i128>) -> String {
     let mut text = number.into().max(0).to_string();
+    // Insert a comma before every third digit from the right, unless that is the first digit.
     for at in (1..text.len()).rev().skip(2).step_by(3) {
         text.insert(at, ',');
     }
@@ -117,7 +118,8 @@ pub fn describe_reason(reason: &str) -> Option<&str> {
 /// Returns `REASON: ERROR`, or only the error if the reason adds nothing.
 #[doc(hidden)]
 pub fn error_with_reason(reason: Option<&str>, error: &str) -> String {
-    match shown_reason(reason, Some(error)).filter(|reason| !error.starts_with(reason)).and_then(describe_reason) {
+    let reason = shown_reason(reason, Some(error)).filter(|reason| !error.starts_with(reason));
+    match reason.and_then(describe_reason) {
         Some(reason) => format!("{reason}: {error}"),
         None => error.into(),
     }
@@ -128,10 +130,12 @@ pub fn error_with_reason(reason: Option<&str>, error: &str) -> String {
 #[doc(hidden)]
 pub fn cause_title(cause: &str) -> String {
     match cause.split_once(": ") {
+        // The only response that disables an endpoint is a 410.
         Some((_, error)) if is_disabled_endpoint(cause) && error.starts_with("responded") => {
             "410, which disables the endpoint".into()
         }
         Some(_) if is_disabled_endpoint(cause) => "endpoint disabled".into(),
+        // A cause has `#` in place of the values that differ between messages.
         Some((reason, error)) => error_with_reason(Some(reason), &error.replace('#', "…")),
         None => cause.into(),
     }
@@ -158,9 +162,9 @@ pub fn pretty_json(text: &str, bytes_max: usize) -> String {
     while let Some(char) = chars.find(|char| !char.is_ascii_whitespace()) {
         let closes = matches!(char, '}' | ']');
         depth -= usize::from(closes);
-        // Start a new line after a comma, after an opening bracket and before a closing one. An
-        // empty object or array stays on one line.
-        if previous == ',' || matches!(previous, '{' | '[') != closes {
+        let follows_opening = matches!(previous, '{' | '[');
+        let is_empty_container = follows_opening && closes;
+        if previous == ',' || ((follows_opening || closes) && !is_empty_container) {
             pretty.push('\n');
             pretty.push_str(&"  ".repeat(depth));
         }
@@ -193,8 +197,12 @@ fn copy_rest_of_string(chars: &mut Chars, to: &mut String) {
 /// Returns the trace ID that was recorded for an attempt, or else the one in the producer's
 /// `traceparent` header.
 pub fn trace_id<'a>(message: &'a MessageDetail, attempt: &'a HistoryEntry) -> Option<&'a str> {
-    let header = || message.headers.as_object()?.iter().find(|(name, _)| name.eq_ignore_ascii_case("traceparent"));
-    attempt.trace_id.as_deref().or_else(|| header()?.1.as_str()?.split('-').nth(1))
+    if let Some(recorded) = &attempt.trace_id {
+        return Some(recorded.as_str());
+    }
+    let (_, traceparent) = message.headers.as_object()?.iter().find(|(name, _)| name.eq_ignore_ascii_case("traceparent"))?;
+    // Its format is `VERSION-TRACE_ID-SPAN_ID-FLAGS`.
+    traceparent.as_str()?.split('-').nth(1)
 }
 
 #[cfg(test)]

@@ -21,14 +21,21 @@ impl LinkedMessage {
     pub async fn load(store: &dyn OutboxAdmin, ids: &[MessageId], extent: Extent) -> Result<Vec<LinkedMessage>, StoreError> {
         let mut messages = Vec::new();
         for ids in ids.chunks(BATCH as usize) {
+            // The query for replays is the one that returns headers.
             let facts = store.replays()?.replay_facts(ids).await?;
-            let mut by_id: HashMap<_, _> = facts.into_iter().map(|facts| (facts.id.to_string(), facts)).collect();
+            let mut facts_by_id: HashMap<_, _> = facts.into_iter().map(|facts| (facts.id.to_string(), facts)).collect();
             for listed in store.listed(ids, extent).await? {
-                let facts = by_id.remove(&listed.summary.id);
-                messages.extend(facts.map(|facts| LinkedMessage { id: facts.id, listed, headers: facts.headers }));
+                if let Some(facts) = facts_by_id.remove(&listed.summary.id) {
+                    messages.push(LinkedMessage { id: facts.id, listed, headers: facts.headers });
+                }
             }
         }
         Ok(messages)
+    }
+
+    /// Like [`Self::load`], with no payloads and only the start of each error.
+    pub async fn load_without_payloads(store: &dyn OutboxAdmin, ids: &[MessageId]) -> Result<Vec<LinkedMessage>, StoreError> {
+        LinkedMessage::load(store, ids, Extent::CAUSES).await
     }
 
     pub fn is_finished(&self) -> bool {
@@ -75,7 +82,7 @@ pub(super) async fn without_copies(
     };
     let mut remaining = Vec::new();
     for ids in ids.chunks(BATCH as usize) {
-        let messages = LinkedMessage::load(store, ids, Extent::CAUSES).await?;
+        let messages = LinkedMessage::load_without_payloads(store, ids).await?;
         let copies = BTreeSet::from_iter(messages.iter().filter(has_ancestor_in_list).map(|copy| copy.id));
         remaining.extend(ids.iter().filter(|id| !copies.contains(id)));
         if remaining.len() >= enough {

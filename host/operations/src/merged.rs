@@ -59,10 +59,10 @@ impl Matches {
     /// Moves the cursor to `id` if that is newer. The next page must start at the newest position
     /// where any outbox has more to show.
     fn continue_at(&mut self, id: Option<MessageId>) {
-        self.next = self.next.into_iter().chain(id).max_by_key(|id| id.0);
+        self.next = self.next.max(id);
     }
 
-    /// Sorts the matches newest first, and keeps about `limit` of them.
+    /// Sorts the matches newest first and then by outbox, and keeps about `limit` of them.
     fn sort_and_truncate(&mut self, limit: usize) {
         for list in [&mut self.messages, &mut self.older] {
             list.sort_by(|a, b| (&b.item.summary.id, &a.outbox).cmp(&(&a.item.summary.id, &b.outbox)));
@@ -82,16 +82,19 @@ impl Matches {
     /// Moves the matches beyond the cursor to `older`. Not every outbox was searched that far, and
     /// the next page will list them.
     fn finish(&mut self, limit: usize) {
-        let next = self.next.map(|id| id.to_string()).unwrap_or_default();
-        let complete = self.messages.partition_point(|message| message.item.summary.id >= next);
-        self.older.extend(self.messages.drain(complete..));
+        if let Some(cursor) = self.next.map(|id| id.to_string()) {
+            let page_len = self.messages.partition_point(|message| message.item.summary.id >= cursor);
+            self.older.extend(self.messages.drain(page_len..));
+        }
         self.sort_and_truncate(limit);
+        // The preview only fills the rest of the page.
         self.older.truncate(limit.saturating_sub(self.messages.len()));
     }
 }
 
 impl<S: HasStore> Across<S> {
-    /// Merges the pages that `page` finds, each with at most `limit` messages.
+    /// Merges the pages that `page` finds, each with at most `limit` messages. The page of a single
+    /// outbox is returned as it is.
     pub async fn search<Work>(&mut self, limit: usize, page: impl Fn(S) -> Work) -> Result<Matches, StoreError>
     where
         Work: Future<Output = Result<Found, StoreError>>,
@@ -150,6 +153,7 @@ impl<S: HasStore> Across<S> {
     }
 }
 
+/// Adds one outbox's failures of a cause to those of the other outboxes.
 fn add_group(sum: &mut Group, outbox: &str, group: Group) {
     sum.cause = group.cause;
     sum.attempts += group.attempts;
@@ -159,9 +163,11 @@ fn add_group(sum: &mut Group, outbox: &str, group: Group) {
     sum.dead += group.dead;
     sum.waiting += group.waiting;
     sum.topics.extend(group.topics);
+    // An example is a message's ID, so the greater one is newer.
     if group.example > sum.example {
         (sum.example, sum.error) = (group.example, group.error);
     }
+    // An outbox has no name if the configuration has a single database.
     if !outbox.is_empty() {
         sum.outboxes.insert(outbox.into(), group.dead + group.waiting);
     }

@@ -20,13 +20,13 @@ use super::stable_ids::row_id_before;
 /// The most copies or follow-ups that are listed.
 const CHILDREN_MAX: u32 = 100;
 /// The most messages that one search for children examines.
-pub(super) const WINDOW: u32 = 20_000;
+pub(super) const EXAMINED_MESSAGES_MAX: u32 = 20_000;
 /// How far the time in a child's ID may be from its parent's delivery. Both are written in one transaction, which may
 /// wait for a lock.
-pub(super) const SPREAD_MS: i64 = 10_000;
-/// A narrower spread, for an outbox so busy that [`SPREAD_MS`] covers more than [`WINDOW`]
+pub(super) const WIDE_SPREAD_MS: i64 = 10_000;
+/// A narrower spread, for an outbox so busy that [`WIDE_SPREAD_MS`] covers more than [`EXAMINED_MESSAGES_MAX`]
 /// messages.
-pub(super) const SPREAD_MS_BUSY: i64 = 200;
+pub(super) const NARROW_SPREAD_MS: i64 = 200;
 const UNDELIVERED: [State; 4] = [State::Pending, State::Processing, State::Held, State::Dead];
 
 /// One message with its context.
@@ -92,10 +92,11 @@ impl Story {
             step: checkpoint.step,
             text: redact::stored_by_plugin(&String::from_utf8_lossy(&checkpoint.bytes)).into_owned(),
         });
-        story.original = parent(store, lineage(&story.message).original().map(|original| original.id), id).await?;
+        let original_id = lineage(&story.message).original().map(|original| original.id);
+        story.original = load_parent(store, original_id, id).await?;
         // A copy is not a follow-up, although it inherits its original's cause header.
         if story.original.is_none() {
-            story.cause = parent(store, story.message.headers[Draft::CAUSE_HEADER].as_str(), id).await?;
+            story.cause = load_parent(store, story.message.headers[Draft::CAUSE_HEADER].as_str(), id).await?;
         }
         if let Some(at_ms) = story.message.summary.delivered_at_ms {
             // A follow-up's header has the ID that the handler saw. For a copy, that is its stable
@@ -164,24 +165,32 @@ pub fn is_redriven_before(message: &MessageDetail, index: usize) -> bool {
     if is_replayed_before(message, index) {
         return false;
     }
-    let summary = &message.summary;
-    let previous = index.checked_sub(1).and_then(|index| message.history.get(index));
+    let previous = entry_before(message, index);
+    let previous_is_dead = previous.is_some_and(|previous| previous.result == "dead");
     // A released attempt doesn't count.
-    let attempts_used = |entry: &HistoryEntry| entry.attempt.saturating_sub(u32::from(entry.result == "released"));
+    let attempts_used = previous.map(|previous| previous.attempt.saturating_sub(u32::from(previous.result == "released")));
     if let Some(next) = message.history.get(index) {
-        return previous.is_some_and(|previous| previous.result == "dead" || next.attempt <= attempts_used(previous));
+        let has_count_restarted = attempts_used.is_some_and(|used| next.attempt <= used);
+        return previous_is_dead || has_count_restarted;
     }
-    let was_dead = summary.reason.as_deref() == Some(Reason::Discarded.as_str())
-        || previous.is_some_and(|previous| previous.result == "dead");
-    was_dead && summary.state != "dead" || previous.is_some_and(|previous| summary.attempts < attempts_used(previous))
+    // No attempt follows, so compare with the message's current state.
+    let summary = &message.summary;
+    let was_dead = previous_is_dead || summary.reason.as_deref() == Some(Reason::Discarded.as_str());
+    let has_continued = was_dead && summary.state != "dead";
+    let has_count_restarted = attempts_used.is_some_and(|used| summary.attempts < used);
+    has_continued || has_count_restarted
 }
 
 /// Returns whether the message was replayed just before the attempt `history[index]`. Only a replay
 /// makes a message continue after a delivery.
 pub fn is_replayed_before(message: &MessageDetail, index: usize) -> bool {
-    let previous = index.checked_sub(1).and_then(|index| message.history.get(index));
-    previous.is_some_and(|previous| previous.result == "delivered")
-        && (index < message.history.len() || message.summary.state != "delivered")
+    let was_delivered = entry_before(message, index).is_some_and(|previous| previous.result == "delivered");
+    let has_continued = index < message.history.len() || message.summary.state != "delivered";
+    was_delivered && has_continued
+}
+
+fn entry_before(message: &MessageDetail, index: usize) -> Option<&HistoryEntry> {
+    message.history.get(index.checked_sub(1)?)
 }
 
 fn lineage(message: &MessageDetail) -> Lineage<'_> {
@@ -190,9 +199,11 @@ fn lineage(message: &MessageDetail) -> Lineage<'_> {
 
 /// Loads the message that a header of `child` refers to. `id` is the header's value, which may be a
 /// stable ID.
-async fn parent(store: &dyn OutboxAdmin, id: Option<&str>, child: MessageId) -> Result<Option<Parent>, StoreError> {
+async fn load_parent(store: &dyn OutboxAdmin, id: Option<&str>, child: MessageId) -> Result<Option<Parent>, StoreError> {
     let Some(id) = id.and_then(|id| id.parse().ok()).map(MessageId) else { return Ok(None) };
-    let id = row_id_before(store, id, *ids_around(child.time_ms(), SPREAD_MS).end()).await?;
+    // A parent is older than its child, so the search for its row can end around the child's time.
+    let last_possible_id = *ids_around(child.time_ms(), WIDE_SPREAD_MS).end();
+    let id = row_id_before(store, id, last_possible_id).await?;
     let message = store.listed(&[id], Extent::ROWS).await?.pop().map(|listed| listed.summary);
     Ok(Some(Parent { id: id.to_string(), message }))
 }
@@ -212,17 +223,19 @@ impl Children {
         at_ms: i64,
     ) -> Result<Children, StoreError> {
         let near = |spread_ms| Search { ids: ids_around(at_ms, spread_ms), ..Search::default() };
-        let undelivered = Search { states: UNDELIVERED.into(), ..near(SPREAD_MS) };
-        let children = Children::find(store, id, shown_id, &[near(SPREAD_MS)]).await?;
+        let undelivered = Search { states: UNDELIVERED.into(), ..near(WIDE_SPREAD_MS) };
+        let children = Children::find(store, id, shown_id, &[near(WIDE_SPREAD_MS)]).await?;
         if !children.related_incomplete {
             return Ok(children);
         }
-        // The search reached its limit. Try two narrower ones, and use the result that has more
-        // children.
-        let narrower = Children::find(store, id, shown_id, &[undelivered, near(SPREAD_MS_BUSY)]).await?;
-        Ok(Children { related_incomplete: true, ..if narrower.len() > children.len() { narrower } else { children } })
+        // The search reached its limit. Search again among fewer messages: the undelivered ones, and
+        // those in the narrow range. Keep the result that has more children.
+        let narrower = Children::find(store, id, shown_id, &[undelivered, near(NARROW_SPREAD_MS)]).await?;
+        let best = if narrower.len() > children.len() { narrower } else { children };
+        Ok(Children { related_incomplete: true, ..best })
     }
 
+    /// Finds the children of `id` among the messages that match one of `scopes`.
     async fn find(
         store: &dyn OutboxAdmin,
         id: MessageId,
@@ -237,6 +250,7 @@ impl Children {
         }
         let (caused, related_incomplete) =
             find_by_header(store, scopes, (Draft::CAUSE_HEADER.into(), shown_id.to_string())).await?;
+        // The copies of a follow-up inherit its cause header, so leave those out.
         let mut follow_ups = Vec::new();
         for message in caused {
             if !is_copy(store, &message).await? {
@@ -264,7 +278,7 @@ async fn find_by_header(
     let (mut ids, mut is_incomplete) = (Vec::new(), false);
     for scope in scopes {
         let search = Search { headers: [header.clone()].into(), ..scope.clone() };
-        let found = store.scan(&search, WINDOW, CHILDREN_MAX).await?;
+        let found = store.scan(&search, EXAMINED_MESSAGES_MAX, CHILDREN_MAX).await?;
         is_incomplete |= found.stopped_at.is_some();
         ids.extend(found.ids);
     }
@@ -277,14 +291,15 @@ async fn find_by_header(
 /// Returns whether the message is a copy. Its headers are loaded only if its topic has the form
 /// that copies have.
 async fn is_copy(store: &dyn OutboxAdmin, message: &MessageSummary) -> Result<bool, StoreError> {
-    let Some(id) = message.id.parse().ok().filter(|_| CopyTopic::parse(&message.topic).is_some()) else {
+    if CopyTopic::parse(&message.topic).is_none() {
         return Ok(false);
-    };
+    }
+    let Ok(id) = message.id.parse() else { return Ok(false) };
     Ok(store.show(MessageId(id)).await?.is_some_and(|message| lineage(&message) != Lineage::Original))
 }
 
 /// Returns the range of the IDs whose time is within `spread_ms` of `at_ms`. A version 7 UUID
-/// starts with 48 bits of time.
+/// has 48 bits of time, followed by 80 other bits.
 pub(super) fn ids_around(at_ms: i64, spread_ms: i64) -> RangeInclusive<Uuid> {
     let first_at = |ms: i64| Uuid::from_u128((ms.clamp(0, (1 << 48) - 1) as u128) << 80);
     first_at(at_ms.saturating_sub(spread_ms))..=first_at(at_ms.saturating_add(spread_ms))
@@ -302,7 +317,7 @@ mod tests {
         let id = |ms, n: u32| Some(MessageId(Uuid::from_u128(ids_around(ms, 0).start().as_u128() + u128::from(n))));
         let headers = [Lineage::header_of_copies(parent)].into();
         store.put(MemoryMessage { id: id(at_ms, 0), topic: "crm/orders".into(), headers, ..MemoryMessage::default() });
-        for n in 0..=WINDOW {
+        for n in 0..=EXAMINED_MESSAGES_MAX {
             store.put(MemoryMessage { id: id(at_ms + 5000, n), topic: "other".into(), ..MemoryMessage::default() });
         }
 

@@ -1,4 +1,5 @@
-//! Pauses and resumes topics and plugins.
+//! Pauses and resumes topics and plugins. A [`Person`] makes the change, which records it in the
+//! audit log.
 //!
 //! Pausing a plugin stores two kinds of [`PluginPause`] records:
 //!
@@ -69,7 +70,8 @@ pub async fn check_is_topic(
         let handles = |topic| plugin.owns(topic) || plugin.subscribes_to(topic);
         handles(name) && !handles("*")
     });
-    if is_handled || find_plugin(name, plugins).is_err() || has_messages(store, name).await? {
+    let is_plugin = find_plugin(name, plugins).is_ok();
+    if is_handled || !is_plugin || has_messages(store, name).await? {
         return Ok(());
     }
     Err(OperationError::Invalid(format!(
@@ -100,15 +102,16 @@ pub async fn extend_to_new_topics(store: &dyn OutboxAdmin, plugins: &[Routing]) 
         let own_pauses =
             Vec::from_iter(pauses.iter().filter(|pause| pause.plugin == plugin.plugin).map(|pause| &pause.paused));
         let is_new = |pattern: TopicPattern| !own_pauses.contains(&&Paused::Pattern(pattern));
-        if !own_pauses.is_empty() && delivered_topics_of(plugin).into_iter().any(is_new) {
+        let is_paused = !own_pauses.is_empty();
+        if is_paused && delivered_topics_of(plugin).into_iter().any(is_new) {
             add_pauses(store, plugin).await?;
         }
     }
     Ok(())
 }
 
-/// Stores a plugin's pause, and returns whether anything was added. A plugin with endpoints
-/// continues to make their copies, so that the waiting webhooks can be found by their tenant.
+/// Stores a plugin's pause, and returns whether anything was added. For a plugin with endpoints, it
+/// pauses only the endpoints' copies. Those are still made, so that they can be found by tenant.
 async fn add_pauses(store: &dyn OutboxAdmin, plugin: &Routing) -> Result<bool, StoreError> {
     let deploys = store.deploys()?;
     let existing = deploys.plugin_pauses().await?;
@@ -138,6 +141,7 @@ pub async fn resume_plugin(
 ) -> Result<Changed, OperationError> {
     let mut own_pauses = load_pauses(store).await?;
     own_pauses.retain(|pause| pause.plugin == name);
+    // Without a pause to lift, report a name that no plugin has.
     if own_pauses.is_empty() {
         find_plugin(name, plugins).map_err(OperationError::Invalid)?;
     }
@@ -157,6 +161,7 @@ pub async fn paused_plugins(store: &dyn OutboxAdmin) -> Result<BTreeSet<String>,
     Ok(load_pauses(store).await?.into_iter().map(|pause| pause.plugin).collect())
 }
 
+/// Loads the pause records of all plugins. A store that keeps nothing about plugins has none.
 async fn load_pauses(store: &dyn OutboxAdmin) -> Result<Vec<PluginPause>, StoreError> {
     match store.deploys() {
         Ok(deploys) => deploys.plugin_pauses().await,
@@ -169,9 +174,11 @@ async fn load_pauses(store: &dyn OutboxAdmin) -> Result<Vec<PluginPause>, StoreE
 async fn unpaused_topics(store: &dyn OutboxAdmin, patterns: &[TopicPattern]) -> Result<BTreeSet<String>, StoreError> {
     let topic_stats = store.bounded_stats().await?;
     let rollups = match store.tallies(Period::Day).await {
+        // The outbox has no rollups, or the role may not read them.
         Err(StoreError::Broken(_)) => Vec::new(),
         tallies => tallies?.rows,
     };
+    // A pattern without `*` names a topic too. `check_pausable` rejects the other patterns below.
     let mut topics = BTreeSet::from_iter(patterns.iter().map(ToString::to_string));
     topics.extend(rollups.into_iter().map(|(_, tally)| tally.topic));
     topics.extend(topic_stats.iter().map(|stats| stats.topic.clone()));

@@ -58,12 +58,15 @@ impl Playback {
         let mut unique_suffixes = (0..).map(|count| format!("{count}{salt}"));
         let mut replies = self.replies.clone();
         for ((_, reply), (attempt, exchange)) in replies.iter_mut().zip(&self.requests) {
+            // `masks` numbers the first masked values of the body. Within an attempt, equal values
+            // have the same number. Any further values, and those in headers, get unique suffixes.
             let recurring_suffixes = exchange.masks.iter().map(|number| format!("{attempt}x{number}{salt}"));
             if let Some(body) = reply.get_mut("body") {
                 add_suffixes(body, &mut recurring_suffixes.chain(&mut unique_suffixes));
             }
-            let headers = reply.get_mut("headers").and_then(Value::as_object_mut);
-            headers.into_iter().flatten().for_each(|(_, value)| add_suffixes(value, &mut unique_suffixes));
+            if let Some(headers) = reply.get_mut("headers").and_then(Value::as_object_mut) {
+                headers.values_mut().for_each(|value| add_suffixes(value, &mut unique_suffixes));
+            }
         }
         replies
     }
@@ -72,25 +75,28 @@ impl Playback {
     /// its requests over several attempts, so each step is taken from the last attempt that ran it.
     fn of(history: &[EntryDetails], first_step: u32) -> Playback {
         let mut playback = Playback::default();
-        // The prelude and the steps are each kept with the index of their attempt.
-        let mut prelude: (usize, &[Exchange]) = (0, &[]);
+        let mut prelude: &[Exchange] = &[];
+        let mut attempt_of_prelude = 0;
+        // For each step, the index of its attempt and its exchanges.
         let mut steps = BTreeMap::<u32, (usize, &[Exchange])>::new();
-        let last_with_prelude = history.iter().rposition(|details| !split_prelude(&details.transcript).0.is_empty());
+        let last_with_prelude = history.iter().rposition(|details| has_prelude(&details.transcript));
         for (index, EntryDetails { entry, transcript, .. }) in history.iter().enumerate() {
-            // An older relay made this attempt: it sent a request, but stored no transcript. The
-            // earlier transcripts are out of date.
-            if transcript.is_empty() && (entry.http_status.is_some() || entry.unanswered) {
-                prelude.1 = &[];
+            // An older relay sends requests without storing a transcript. After such an attempt,
+            // the earlier transcripts are out of date.
+            let has_sent_request = entry.http_status.is_some() || entry.unanswered;
+            if has_sent_request && transcript.is_empty() {
+                prelude = &[];
                 steps.clear();
             }
             let (own_prelude, after_prelude) = split_prelude(transcript);
-            // An attempt that has no prelude, although a later one has, failed before it read its
-            // checkpoint.
+            // Exchanges are marked as the prelude only once the handler reads its checkpoint. So an
+            // attempt that has no prelude, although a later one has, failed before that.
             let has_failed_in_prelude = own_prelude.is_empty() && last_with_prelude.is_some_and(|last| index < last);
             if transcript.is_empty() || has_failed_in_prelude {
                 continue;
             }
-            prelude = (index, own_prelude);
+            prelude = own_prelude;
+            attempt_of_prelude = index;
             playback.omitted = transcript.exchanges_omitted;
             for exchanges in after_prelude.chunk_by(|a, b| a.step == b.step) {
                 // Running a step again makes the records of that step and of all later ones
@@ -99,11 +105,13 @@ impl Playback {
                 steps.insert(exchanges[0].step, (index, exchanges));
             }
         }
-        for (attempt, exchanges) in [prelude].into_iter().chain(steps.split_off(&first_step).into_values()) {
+        prelude.iter().for_each(|exchange| playback.add(attempt_of_prelude, exchange));
+        for (attempt, exchanges) in steps.split_off(&first_step).into_values() {
             exchanges.iter().for_each(|exchange| playback.add(attempt, exchange));
         }
         if let Some(is_incomplete) = playback.are_incomplete.last_mut() {
-            // An omitted request with the same line would get the last response.
+            // A request that the record left out may get the last reply in place of its own, so
+            // that reply is unreliable.
             *is_incomplete |= playback.omitted > 0;
         }
         playback
@@ -123,13 +131,15 @@ impl Playback {
             (None, _) => return,
         };
         self.requests.push((attempt, exchange.clone()));
+        // A handler addresses every endpoint by one fixed URL, which the host replaces.
         let line = match exchange.to.split_once(' ') {
             Some((method, _)) if exchange.endpoint => format!("{method} {ENDPOINT_URL}"),
             _ => exchange.to.clone(),
         };
         self.replies.push((line, reply));
         let has_truncated_header = exchange.response_headers().iter().any(is_truncated_header);
-        self.are_incomplete.push(exchange.cut || exchange.content_cut || has_truncated_header);
+        let is_incomplete = exchange.cut || exchange.content_cut || has_truncated_header;
+        self.are_incomplete.push(is_incomplete);
     }
 
     pub fn is_empty(&self) -> bool {
@@ -139,8 +149,10 @@ impl Playback {
     /// Makes the last request and all broker sends succeed. This is for a test case that expects a
     /// failed message to succeed.
     pub fn accept(&mut self) {
+        // A send that has no confirm succeeds.
         self.confirms.clear();
-        if let Some(((_, reply), is_incomplete)) = self.replies.last_mut().zip(self.are_incomplete.last_mut())
+        if let Some((_, reply)) = self.replies.last_mut()
+            && let Some(is_incomplete) = self.are_incomplete.last_mut()
             && !matches!(reply["status"].as_u64(), Some(200..300))
         {
             *reply = json!({ "status": 200 });
@@ -158,6 +170,11 @@ impl Playback {
         }
         replies
     }
+}
+
+fn has_prelude(transcript: &Transcript) -> bool {
+    let (prelude, _) = split_prelude(transcript);
+    !prelude.is_empty()
 }
 
 /// Splits the exchanges into the prelude and the rest.
@@ -187,14 +204,17 @@ fn add_suffixes(value: &mut Value, suffixes: &mut impl Iterator<Item = String>) 
 
 /// Builds the reply for a recorded response.
 fn reply(status: u16, exchange: &Exchange) -> Value {
+    let is_truncated_success = exchange.cut && status < 300;
     let body = exchange.response.as_ref().map(|stored| {
-        let completed = (exchange.cut && status < 300).then(|| parseable_body(stored)).flatten();
+        // A handler would fail to parse truncated JSON, so close it.
+        let completed = if is_truncated_success { parseable_body(stored) } else { None };
         completed.as_ref().unwrap_or(stored).replace(MASK, STAND_IN)
     });
     let mut reply = json!({ "status": status, "body": body });
     let headers = exchange.response_headers();
-    // Many clients parse JSON only if the response declares it.
-    if exchange.content.is_none() && headers.is_empty() && status < 300 && body.as_deref().is_some_and(is_json) {
+    // Many clients parse JSON only if the response declares it, so guess the content type.
+    let are_headers_unknown = exchange.content.is_none() && headers.is_empty();
+    if are_headers_unknown && status < 300 && body.as_deref().is_some_and(is_json) {
         reply["headers"]["content-type"] = json!("application/json");
     }
     for (name, value) in headers.iter().filter(|(name, _)| !DROPPED_HEADERS.contains(&name.as_str())) {

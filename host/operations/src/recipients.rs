@@ -14,8 +14,8 @@ use super::find;
 use super::format::counted;
 use super::linked::LinkedMessage;
 
-/// The most events of one request for which all undelivered messages are searched. That is the
-/// fallback if the quick search misses copies.
+/// The most events of one request whose copies are searched for among all undelivered messages.
+/// That is the slow fallback if `load_recipients` misses copies.
 const SEARCHES_MAX: usize = 20;
 
 /// The most recipients that a sentence names.
@@ -30,7 +30,7 @@ pub struct LeftOut {
 
 impl LeftOut {
     pub(crate) async fn of(store: &dyn OutboxAdmin, ids: &[MessageId]) -> Result<LeftOut, StoreError> {
-        let copies = Vec::from_iter(LinkedMessage::load(store, ids, Extent::CAUSES).await?.iter().filter_map(LinkedMessage::copy_info));
+        let copies = Vec::from_iter(LinkedMessage::load_without_payloads(store, ids).await?.iter().filter_map(LinkedMessage::copy_info));
         Ok(LeftOut { count: copies.len() as u64, names: copies.iter().map(|copy| copy.recipient().into()).collect() })
     }
 
@@ -60,25 +60,32 @@ pub async fn replace_events_with_copies(
     ids: &[MessageId],
     states: &[State],
 ) -> Result<Vec<MessageId>, StoreError> {
-    let mut all = BTreeSet::from_iter(ids.iter().copied());
+    let mut result = BTreeSet::from_iter(ids.iter().copied());
     // Only a message that is delivered or deleted can be a routed event.
-    let mut events = all.clone();
+    let mut possible_events = result.clone();
     let mut delivered = Vec::new();
     for status in store.statuses(ids).await? {
-        match status.state {
-            State::Delivered => delivered.push(status.id),
-            _ => _ = events.remove(&status.id),
+        if status.state == State::Delivered {
+            delivered.push(status.id);
+        } else {
+            possible_events.remove(&status.id);
         }
     }
-    let mut routed = load_recipients(store, &delivered).await?;
+    let mut recipients_by_event = load_recipients(store, &delivered).await?;
     let mut searches_left = SEARCHES_MAX;
-    for event in events {
-        let found = routed.remove(&event.to_string());
-        let is_complete = found.as_ref().map_or(delivered.contains(&event), |found| found.unknown == 0);
-        let mut copies = Vec::from_iter(found.into_iter().flat_map(|found| found.copies).map(|copy| copy.summary));
-        // The quick search may have missed copies: the event was deleted when it was routed, or its
-        // copies' IDs are outside the usual range. Search for them by their header.
-        if !is_complete && searches_left > 0 && !states.contains(&State::Delivered) {
+    for event in possible_events {
+        let mut copies: Vec<MessageSummary> = Vec::new();
+        // `load_recipients` misses copies whose IDs are outside the usual range, and all copies of
+        // an event that was deleted.
+        let may_lack_copies = match recipients_by_event.remove(&event.to_string()) {
+            Some(recipients) => {
+                copies.extend(recipients.copies.into_iter().map(|copy| copy.summary));
+                recipients.unknown > 0
+            }
+            None => !delivered.contains(&event),
+        };
+        // Search for those by their header, unless that would read all delivered messages.
+        if may_lack_copies && searches_left > 0 && !states.contains(&State::Delivered) {
             searches_left -= 1;
             let search = Search {
                 states: states.into(),
@@ -92,9 +99,9 @@ pub async fn replace_events_with_copies(
             |copy: &MessageSummary| copy.state == "dead" && copy.reason.as_deref() == Some(Reason::Discarded.as_str());
         copies.retain(|copy| states.iter().any(|state| state.as_str() == copy.state) && !is_discarded(copy));
         if !copies.is_empty() {
-            all.remove(&event);
-            all.extend(copies.iter().filter_map(|copy| copy.id.parse().ok().map(MessageId)));
+            result.remove(&event);
+            result.extend(copies.iter().filter_map(|copy| copy.id.parse().ok().map(MessageId)));
         }
     }
-    Ok(Vec::from_iter(all))
+    Ok(Vec::from_iter(result))
 }

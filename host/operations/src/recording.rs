@@ -73,11 +73,13 @@ impl Recording {
     /// case's reply.
     pub fn answer(&self) -> Option<(&HistoryEntry, Value)> {
         let attempt = self.message.history.iter().rfind(|entry| entry.unanswered || entry.http_status.is_some())?;
-        let reply = match (attempt.unanswered, attempt.http_status, attempt.response.as_deref().and_then(parseable_body)) {
-            // The request got no response.
-            (true, ..) => json!({ "error": "connect" }),
-            (_, Some(status @ 200..300), Some(body)) => json!({ "status": status, "body": body }),
-            (_, status, _) => json!({ "status": status, "body": attempt.response }),
+        if attempt.unanswered {
+            return Some((attempt, json!({ "error": "connect" })));
+        }
+        // A handler parses the body of a success, so that must be valid even if it was truncated.
+        let reply = match (attempt.http_status, attempt.response.as_deref().and_then(parseable_body)) {
+            (Some(status @ 200..300), Some(body)) => json!({ "status": status, "body": body }),
+            (status, _) => json!({ "status": status, "body": attempt.response }),
         };
         Some((attempt, reply))
     }
@@ -108,38 +110,45 @@ impl Recording {
         replies: &[Value],
         redaction: &Redaction,
     ) -> Result<(ExactJson, BTreeSet<String>), String> {
+        // Turn each part that may contain private data into JSON.
         let id = self.message.summary.id.parse().map_err(|_| "its ID is not a UUID")?;
         let handled = self.message_for_plugin(MessageId(id))?;
         let bytes = self.payload()?;
-        let mut payload = match &self.message.content_type {
-            Some(_) if redaction.usual || !redaction.fields.is_empty() => {
-                return Err("its payload is binary and cannot be redacted; record it without redaction".into());
-            }
-            Some(_) => ExactJson::Null,
-            None => {
-                String::from_utf8_lossy(&bytes).parse().map_err(|error| format!("its payload is not JSON: {error}"))?
-            }
+        let is_binary = self.message.content_type.is_some();
+        let wants_redaction = redaction.usual || !redaction.fields.is_empty();
+        if is_binary && wants_redaction {
+            return Err("its payload is binary and cannot be redacted; record it without redaction".into());
+        }
+        let mut payload: ExactJson = if is_binary {
+            // It is written from `bytes` instead.
+            ExactJson::Null
+        } else {
+            String::from_utf8_lossy(&bytes).parse().map_err(|error| format!("its payload is not JSON: {error}"))?
         };
         let mut headers = BTreeMap::from_iter(handled.headers);
         let content_type = headers.remove(binary::CONTENT_TYPE_HEADER);
-        let saved = self.checkpoint.as_ref().map(|saved| str::from_utf8(&saved.bytes)).transpose();
-        let mut saved = saved.map_err(|_| "its checkpoint is not text")?.map(ExactJson::structured).unwrap_or_default();
+        let mut checkpoint = match &self.checkpoint {
+            Some(saved) => ExactJson::structured(str::from_utf8(&saved.bytes).map_err(|_| "its checkpoint is not text")?),
+            None => ExactJson::default(),
+        };
         let (mut key, mut headers) = (ExactJson::of(json!({ "key": handled.key })), ExactJson::of(headers));
         let mut replies: Vec<Reply> = replies.iter().map(Reply::of).collect();
 
-        // A handler may have saved a response that echoes a secret.
-        replace_strings(&mut saved, &mut |text| redact::text(text).into_owned());
-        let mut parts = vec![&mut payload, &mut key, &mut headers, &mut saved];
+        // Redact those parts. Secrets are always removed from the checkpoint, because a handler may
+        // have saved a response that echoes one.
+        replace_strings(&mut checkpoint, &mut |text| redact::text(text).into_owned());
+        let mut parts = vec![&mut payload, &mut key, &mut headers, &mut checkpoint];
         parts.extend(replies.iter_mut().flat_map(|reply| reply.headers.iter_mut().chain(&mut reply.body)));
-        let redacted = redaction.apply(&mut parts)?;
+        let redacted_fields = redaction.apply(&mut parts)?;
         // A response that is truncated or not JSON has no fields to redact one by one, so its whole
         // body is redacted.
-        if redaction.usual || !redacted.is_empty() {
+        if redaction.usual || !redacted_fields.is_empty() {
             let bodies = replies.iter_mut().filter_map(|reply| reply.body.as_mut());
             bodies.filter(|body| matches!(body, ExactJson::String(_))).for_each(|body| *body = ExactJson::of(REDACTED));
         }
 
-        let payload = match content_type {
+        // Assemble the test case. `merged` adds the fields of another object.
+        let payload_fields = match content_type {
             Some(content_type) => {
                 ExactJson::of(json!({ "payload_base64": binary::to_base64(&bytes), "content_type": content_type }))
             }
@@ -152,11 +161,12 @@ impl Recording {
             ("created_at_ms", ExactJson::of(handled.created_at_ms)),
         ]);
         let test_case = ExactJson::object([
-            ("message", message.merged(Some(key)).merged(Some(payload))),
+            ("message", message.merged(Some(key)).merged(Some(payload_fields))),
             ("replies", ExactJson::Array(replies.into_iter().map(Reply::into_json).collect())),
             ("expect", ExactJson::of(json!({ "outcome": outcome }))),
         ]);
-        Ok((test_case.merged(self.checkpoint.is_some().then(|| ExactJson::object([("saved", saved)]))), redacted))
+        let saved_field = self.checkpoint.is_some().then(|| ExactJson::object([("saved", checkpoint)]));
+        Ok((test_case.merged(saved_field), redacted_fields))
     }
 }
 

@@ -33,7 +33,9 @@ pub(super) struct KeysAndEndpoints {
 impl KeysAndEndpoints {
     pub fn add(&mut self, message: &LinkedMessage) {
         match message.lineage() {
-            Lineage::EndpointCopy { endpoint, .. } => _ = self.endpoints.insert(endpoint.into()),
+            Lineage::EndpointCopy { endpoint, .. } => {
+                self.endpoints.insert(endpoint.into());
+            }
             _ => self.keys.extend(message.listed.summary.key.clone()),
         }
     }
@@ -51,12 +53,17 @@ pub(super) struct Remnants {
     /// The messages whose replace keys are erased.
     replaced: Vec<MessageId>,
     audit_log: Vec<Intervention>,
+    /// Decides which filter values in the entries of `audit_log` must be erased.
     audit_filters: AuditFilters,
 }
 
 impl Remnants {
     pub async fn new(store: &dyn OutboxAdmin, Erasure { search, tenant }: &Erasure) -> Result<Remnants, StoreError> {
-        let keys = BTreeSet::from_iter(search.keys.iter().chain(tenant.iter().map(|(tenant, _)| tenant)).cloned());
+        let mut keys = BTreeSet::from_iter(search.keys.iter().cloned());
+        // A tenant's name may be the key of its messages.
+        if let Some((tenant, _)) = tenant {
+            keys.insert(tenant.clone());
+        }
         if keys.is_empty() && search.headers.is_empty() {
             return Ok(Remnants::default());
         }
@@ -70,8 +77,9 @@ impl Remnants {
         Ok(Remnants { is_personal: true, keys, audit_log, audit_filters, ..Remnants::default() })
     }
 
-    /// Collects what is needed from messages that are about to be deleted. Their content is read
-    /// only while the audit log has searches that it might match.
+    /// Collects what is needed from messages that are about to be deleted. An operator may have
+    /// searched for text from them, which the audit log then quotes. So their content is read too,
+    /// for as long as some search in the audit log has not matched.
     pub async fn collect_from(
         &mut self,
         store: &dyn OutboxAdmin,
@@ -109,18 +117,22 @@ impl Remnants {
     pub async fn erase(&self, store: &dyn OutboxAdmin) -> Vec<String> {
         let keys = Vec::from_iter(self.keys.iter().cloned());
         let endpoints = Vec::from_iter(self.endpoints.iter().cloned());
-        let can_replace = store.schema().await.map_or(true, |schema| schema.has_features);
-        let replaced = if can_replace { &self.replaced[..] } else { &[] };
-        let rewritten = Vec::from_iter(
-            self.audit_log.iter().filter_map(|entry| Some((&entry.id, self.audit_filters.rewrite(&entry.what)?))),
-        );
+        // The table of replace keys exists only if the schema has the optional features.
+        let may_have_replace_keys = store.schema().await.map_or(true, |schema| schema.has_features);
+        let replaced = if may_have_replace_keys { &self.replaced[..] } else { &[] };
+        let mut rewritten_entries = Vec::new();
+        for entry in &self.audit_log {
+            if let Some(description) = self.audit_filters.rewrite(&entry.what) {
+                rewritten_entries.push((&entry.id, description));
+            }
+        }
         let kinds: [(&str, Vec<Remnant>); 5] = [
             ("the keys", keys.chunks(COUNT_MAX).map(Remnant::Keys).collect()),
             ("the replace keys", replaced.chunks(COUNT_MAX).map(Remnant::ReplaceKeys).collect()),
             ("the endpoints' errors", endpoints.chunks(COUNT_MAX).map(Remnant::EndpointErrors).collect()),
             (
                 "the audit log",
-                rewritten.iter().map(|(id, replacement)| Remnant::AuditEntry { id, replacement }).collect(),
+                rewritten_entries.iter().map(|(id, replacement)| Remnant::AuditEntry { id, replacement }).collect(),
             ),
             ("the WAL", vec![Remnant::Wal]),
         ];
@@ -129,10 +141,13 @@ impl Remnants {
         for (location, remnants) in kinds {
             results.push((location, erase_all(store, remnants).await));
         }
-        results
-            .into_iter()
-            .filter_map(|(location, result)| Some(format!("data may remain in {location}: {}", result.err()?)))
-            .collect()
+        let mut warnings = Vec::new();
+        for (location, result) in results {
+            if let Err(error) = result {
+                warnings.push(format!("data may remain in {location}: {error}"));
+            }
+        }
+        warnings
     }
 }
 
@@ -152,13 +167,15 @@ pub struct LiveCauses(BTreeSet<String>);
 
 impl LiveCauses {
     pub async fn load(store: &dyn OutboxAdmin) -> Result<LiveCauses, StoreError> {
+        // Without any activity, the groups come only from the messages that exist, in all topics.
         let groups = causes(store, &Activity::empty(Period::Hour), &[]).await?.groups;
         Ok(LiveCauses(groups.into_iter().map(|group| group.cause).collect()))
     }
 
     /// If `cause` must be erased, returns its reason, which is the part that may stay.
     pub fn reason_if_erased<'a>(&self, cause: &'a str) -> Option<&'a str> {
-        reason_of_quoting_cause(cause).filter(|_| !self.0.contains(cause))
+        let is_live = self.0.contains(cause);
+        if is_live { None } else { reason_of_quoting_cause(cause) }
     }
 
     /// Renames the causes in the rollups that must be erased. Each gets a unique name, so that no

@@ -18,9 +18,11 @@ const TRACE_HEADERS: [&str; 2] = ["traceparent", "tracestate"];
 /// if it matches.
 pub(super) fn mismatch(recorded: &Exchange, replayed: &Exchange, control: &Exchange) -> Option<&'static str> {
     let all = [recorded, replayed, control];
+    // Split each URL into words, so that its segments are compared one by one.
     let destinations = all.map(|exchange| exchange.to.replace(['/', '?'], " "));
-    // A replay doesn't know an endpoint's URL.
-    if recorded.broker != replayed.broker || !recorded.endpoint && !texts_match(destinations.each_ref().map(String::as_str)) {
+    // A replay doesn't know an endpoint's URL, so that is not compared.
+    let has_same_url = recorded.endpoint || texts_match(destinations.each_ref().map(String::as_str));
+    if recorded.broker != replayed.broker || !has_same_url {
         return Some("destination");
     }
     // `sent` is a checksum of the body. It can only be compared if both replays send the same body.
@@ -47,19 +49,20 @@ pub(super) fn mismatch(recorded: &Exchange, replayed: &Exchange, control: &Excha
 }
 
 /// Returns whether the recorded response may have masked an ID that the handler knows from
-/// elsewhere, such as a setting. The sign of that is a masked ID in the recorded URL that the
-/// replay didn't take from a stand-in. The handler would not recognize that ID in the replayed
-/// response.
+/// elsewhere, such as a setting. The handler would not recognize that ID in the replayed response.
 pub(super) fn may_hide_known_id(recorded: &Exchange, replayed_url: &str) -> bool {
-    recorded.to.contains("/***")
-        && !replayed_url.contains(STAND_IN)
-        && recorded.response.as_ref().is_some_and(|response| response.contains(MASK))
+    let has_id_in_url = recorded.to.contains("/***");
+    // An ID that the handler took from an earlier response would be a stand-in in the replay.
+    let is_id_from_elsewhere = !replayed_url.contains(STAND_IN);
+    let has_masked_response = recorded.response.as_ref().is_some_and(|response| response.contains(MASK));
+    has_id_in_url && is_id_from_elsewhere && has_masked_response
 }
 
 /// Returns whether a request is certainly the recorded one. Unlike [`mismatch`], it tolerates
 /// neither a timestamp nor a masked query parameter.
 pub(super) fn is_identical(recorded: &Exchange, replayed: &Exchange) -> bool {
-    recorded.to == replayed.to && !recorded.to.contains("=***") && recorded.sent == replayed.sent
+    let has_masked_parameter = recorded.to.contains("=***");
+    recorded.to == replayed.to && !has_masked_parameter && recorded.sent == replayed.sent
 }
 
 fn header<'a>(content: &'a Content, wanted: &str) -> &'a str {
@@ -73,23 +76,25 @@ fn texts_match(texts: [&str; 3]) -> bool {
     let is_separator = |char: char| char.is_whitespace() || "\",<>&;|".contains(char);
     let is_truncated = |text: &str| text.ends_with('…');
     let is_masked = |word: &str| word.contains(MASK) || word.contains("***");
-    let [recorded, replayed, control] =
+    let [recorded_text, replayed_text, _] = texts;
+    let [recorded_words, replayed_words, control_words] =
         texts.map(|text| Vec::from_iter(text.split(is_separator).filter(|word| !word.is_empty())));
     // A fully masked value matches anything but a missing value, such as `undefined`.
-    if recorded == [MASK] {
-        return !is_missing_credential(texts[1]);
+    if recorded_words == [MASK] {
+        return !is_missing_credential(replayed_text);
     }
     // A word may differ from the record if it also differs between the replays, or if it is
     // truncated or masked.
-    let words_match = recorded.iter().zip(&replayed).enumerate().all(|(index, (recorded, replayed))| {
+    let words_match = recorded_words.iter().zip(&replayed_words).enumerate().all(|(index, (recorded, replayed))| {
         recorded == replayed
-            || control.get(index) != Some(replayed)
+            || control_words.get(index) != Some(replayed)
             || is_truncated(recorded)
             || is_truncated(replayed)
             || is_masked(replayed)
-            || is_masked(recorded) && !is_missing_credential(replayed)
+            || (is_masked(recorded) && !is_missing_credential(replayed))
     });
-    words_match && (recorded.len() == replayed.len() || is_truncated(texts[0]) || is_truncated(texts[1]))
+    let may_differ_in_length = is_truncated(recorded_text) || is_truncated(replayed_text);
+    words_match && (recorded_words.len() == replayed_words.len() || may_differ_in_length)
 }
 
 #[cfg(test)]

@@ -85,7 +85,7 @@ impl Simulated {
                 return Ok(Ok(bodies.iter().map(|body| self.reply(200, Some(body))).collect()));
             }
             (Body::Empty | Body::Given(_), _) => return Ok(Ok(vec![self.reply(200, None)])),
-            (_, Some(known)) => known.clone(),
+            (_, Some(cached)) => cached.clone(),
             (Body::Of(id), None) => Sample::load(store, *id).await?,
             (Body::OfDelivered, None) => Sample::of_topic(store, topic).await?,
         };
@@ -135,10 +135,11 @@ impl Sample {
         // The history entry has a truncated response. With `record = "full"`, the transcript has
         // more of it, so prefer that.
         for (details, entry) in history_details(store, id, &message).await?.into_iter().zip(&mut message.history) {
-            let start = entry.response.as_deref().and_then(|response| response.strip_suffix('…'));
+            let Some(start) = entry.response.as_deref().and_then(|response| response.strip_suffix('…')) else { continue };
             let mut responses = details.transcript.exchanges.into_iter().filter_map(|exchange| exchange.response);
-            let longer = responses.rfind(|response| start.is_some_and(|start| response.starts_with(start)));
-            entry.response = longer.or(entry.response.take());
+            if let Some(longer) = responses.rfind(|response| response.starts_with(start)) {
+                entry.response = Some(longer);
+            }
         }
         Ok(Sample::of(&message))
     }
@@ -146,15 +147,16 @@ impl Sample {
     /// Takes the latest successful response with a body from the message's history.
     fn of(message: &MessageDetail) -> Result<Sample, String> {
         let id = message.summary.id.clone();
-        let mut responses = message.history.iter().rev().filter(|entry| !entry.unanswered);
-        let found = responses.find_map(|entry| {
-            Some((entry.http_status.filter(|status| (200..300).contains(status))?, entry.response.clone()?))
+        let mut answered = message.history.iter().rev().filter(|entry| !entry.unanswered);
+        let found = answered.find_map(|entry| match (entry.http_status, &entry.response) {
+            (Some(status @ 200..300), Some(body)) => Some((status, body.clone())),
+            _ => None,
         });
         let advice = "give a response body instead";
         let (status, stored) =
             found.ok_or(format!("message {id} has no successful response with a body; {advice}"))?;
-        let truncated = format!("only the first 256 bytes of the response to message {id} were stored; {advice}");
-        Ok(Sample { body: parseable_body(&stored).ok_or(truncated)?, is_partial: is_truncated(&stored), id, status })
+        let truncation_error = format!("only the first 256 bytes of the response to message {id} were stored; {advice}");
+        Ok(Sample { body: parseable_body(&stored).ok_or(truncation_error)?, is_partial: is_truncated(&stored), id, status })
     }
 }
 
@@ -171,23 +173,23 @@ pub(super) fn parseable_body(stored: &str) -> Option<String> {
     if !is_truncated(stored) {
         return Some(body);
     }
-    // `closers` holds the brackets that would close the JSON at the current position, and `closed`
+    // `closing_brackets` holds the brackets that would close the JSON at the current position, and `closed_json`
     // is the JSON up to the last comma, with those brackets added.
-    let (mut closers, mut closed, mut in_string) = (String::new(), None, false);
+    let (mut closing_brackets, mut closed_json, mut in_string) = (String::new(), None, false);
     let mut chars = body.char_indices();
     while let Some((at, char)) = chars.next() {
         match char {
             '"' => in_string = !in_string,
             '\\' => _ = chars.next(),
             _ if in_string => {}
-            '{' => closers.insert(0, '}'),
-            '[' => closers.insert(0, ']'),
-            '}' | ']' if !closers.is_empty() => _ = closers.remove(0),
-            ',' => closed = Some(format!("{}{closers}", &body[..at])),
+            '{' => closing_brackets.insert(0, '}'),
+            '[' => closing_brackets.insert(0, ']'),
+            '}' | ']' if !closing_brackets.is_empty() => _ = closing_brackets.remove(0),
+            ',' => closed_json = Some(format!("{}{closing_brackets}", &body[..at])),
             _ => {}
         }
     }
-    closed.filter(|closed| is_json(closed))
+    closed_json.filter(|closed_json| is_json(closed_json))
 }
 
 pub(super) fn is_json(body: &str) -> bool {

@@ -36,13 +36,16 @@ impl ShownOnce {
 /// next to it.
 pub fn without_quoted_response(error: &str, response: Option<&str>) -> String {
     let response = response.unwrap_or_default().trim();
-    let start =
-        response.get(..response.ceil_char_boundary(QUOTE_BYTES_MIN)).filter(|start| start.len() >= QUOTE_BYTES_MIN);
-    let Some((before, quote)) = start.and_then(|start| error.find(start)).map(|at| error.split_at(at)) else {
+    let start = &response[..response.ceil_char_boundary(QUOTE_BYTES_MIN)];
+    if start.len() < QUOTE_BYTES_MIN {
         return error.into();
-    };
-    let common = quote.chars().zip(response.chars()).take_while(|(quoted, own)| quoted == own);
-    let after_quote = &quote[common.map(|(char, _)| char.len_utf8()).sum::<usize>()..];
+    }
+    let Some(quote_position) = error.find(start) else { return error.into() };
+    let (before, rest) = error.split_at(quote_position);
+    // The quote ends where the error and the response first differ.
+    let quote = rest.chars().zip(response.chars()).take_while(|(in_error, in_response)| in_error == in_response);
+    let quote_bytes: usize = quote.map(|(char, _)| char.len_utf8()).sum();
+    let after_quote = &rest[quote_bytes..];
     format!("{}{}", before.trim_end_matches([':', ' ']), after_quote.trim_start_matches('…'))
 }
 

@@ -49,7 +49,7 @@ pub(crate) async fn row_id_before(store: &dyn OutboxAdmin, id: MessageId, last: 
         window = WINDOW_MAX.min(window * 4);
     }
     // Finally, search backward: a producer may have written a creation time that was ahead of the
-    // database's clock.
+    // database's clock. This search lists the newest first, so the copy is its last match.
     let earlier = Search { ids: Uuid::nil()..=published, oldest_first: false, ..search };
     Ok(store.scan(&earlier, WINDOW_MAX, WINDOW_MAX).await?.ids.pop().unwrap_or(id))
 }

@@ -45,9 +45,11 @@ async fn had_attempts(store: &dyn OutboxAdmin, topic: &str, within: Duration) ->
         Err(error) if error.is_missing_object() => return Ok(false),
         rollups => rollups?,
     };
-    let curves = Activity::new(&rollups, Period::Hour, &[topic.into()], true).total;
-    let slots = within.as_millis() as usize / Period::Hour.slot_ms() as usize;
-    Ok([curves.delivered, curves.failed].iter().any(|curve| curve.iter().rev().take(slots).any(|count| *count > 0)))
+    let covers_all_relays = true;
+    let total = Activity::new(&rollups, Period::Hour, &[topic.into()], covers_all_relays).total;
+    // Each of these lists has a count for each minute of the last hour, with the newest last.
+    let minutes = within.as_millis() as usize / Period::Hour.slot_ms() as usize;
+    Ok([total.delivered, total.failed].iter().any(|counts| counts.iter().rev().take(minutes).any(|count| *count > 0)))
 }
 
 async fn write_audit_entry(store: &dyn OutboxAdmin, topic: &str, count: u64) {

@@ -37,7 +37,10 @@ impl Candidates {
     /// file can be loaded until the returned guard is dropped.
     pub async fn load(&self, file: &str) -> Result<(MutexGuard<'_, ()>, OnePlugin), String> {
         let is_listed = self.files().await.iter().any(|listed| listed == file);
-        let options = self.options.as_ref().filter(|_| is_listed).ok_or("it is not in the plugins folder")?;
+        let options = match &self.options {
+            Some(options) if is_listed => options,
+            _ => return Err("it is not in the plugins folder".into()),
+        };
         let running = self
             .running
             .try_lock()

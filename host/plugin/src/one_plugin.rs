@@ -64,6 +64,7 @@ pub enum Responses<'a> {
     Recorded {
         replies: &'a [(String, Value)],
         confirms: &'a [Value],
+        /// If set, the guest's clock and random numbers are the same in every run.
         replay: Option<Replay>,
     },
 }
@@ -77,18 +78,21 @@ pub struct Run {
 }
 
 impl Run {
-    fn new(report: Report, exchanges: &Exchanges, script: Option<Arc<Script>>) -> Run {
+    fn new(report: Report, exchanges: &Exchanges, mocks: Option<Arc<Script>>) -> Run {
         let invoked = Invoked {
             outcome: report.verdict.outcome,
             requests: exchanges.take(),
-            sends: script.as_ref().map_or_else(|| exchanges.take_sends(), |script| script.confirmed()),
+            sends: match &mocks {
+                Some(mocks) => mocks.confirmed(),
+                None => exchanges.take_sends(),
+            },
             response_excerpt: report.response_excerpt,
             published: report.published,
             saved: report.saved,
             cpu: report.cpu,
             memory_bytes: report.memory as u64,
         };
-        Run { invoked, transcript: report.transcripts.shared, script }
+        Run { invoked, transcript: report.transcripts.shared, script: mocks }
     }
 }
 
@@ -157,7 +161,8 @@ impl OnePlugin {
 
     /// Like [`Self::invoke`], with the checkpoint of an earlier attempt.
     pub async fn resume(&self, claim: &Claim, saved: Option<Vec<u8>>) -> Result<Invoked, String> {
-        self.replay(claim, saved.and_then(|bytes| Checkpoint::after(None, bytes)), None).await
+        let first_checkpoint = saved.and_then(|bytes| Checkpoint::after(None, bytes));
+        self.replay(claim, first_checkpoint, None).await
     }
 
     /// Like [`Self::invoke`], with a real message's checkpoint. If `replies` is given, in the format of a test case,
@@ -180,17 +185,23 @@ impl OnePlugin {
         responses: Responses<'_>,
     ) -> Result<Run, String> {
         let VersionHandler { sandbox, version, .. } = &*self.version_handler;
-        let script = self.mock_targets(responses).map_err(|error| format!("a reply is not valid: {error}"))?.map(Arc::new);
+        let mocks = self.mock_targets(responses).map_err(|error| format!("a reply is not valid: {error}"))?.map(Arc::new);
+        // A gateway is a call's network access. A *rehearsal* gateway sends to mock targets instead,
+        // and a *watched* one lists what it sends in `exchanges`.
         let live_gateway = &version.code.setup.gateway;
-        let gateway = script.clone().map_or_else(|| live_gateway.clone(), |script| live_gateway.rehearsal(script));
+        let gateway = match &mocks {
+            Some(mocks) => live_gateway.rehearsal(mocks.clone()),
+            None => live_gateway.clone(),
+        };
         let exchanges = Arc::new(Exchanges::default());
         let (gateway, control) = (gateway.watched(exchanges.clone()), control_with_checkpoint(checkpoint));
         let report = version.code.call(sandbox, Arc::new(claim.clone()), control, Some(gateway)).await?;
-        Ok(Run::new(report, &exchanges, script))
+        Ok(Run::new(report, &exchanges, mocks))
     }
 
     /// Builds the mock targets for `responses`. Returns `None` if the requests are really sent.
     fn mock_targets(&self, responses: Responses<'_>) -> serde_json::Result<Option<Script>> {
+        // A mock broker has the protocol of the real one that the manifest's grant names.
         let protocol = |name: &String| Some((name.clone(), self.brokers.get(name)?.options().protocol));
         let protocols = self.manifest.grants.brokers.keys().filter_map(protocol).collect();
         Ok(match responses {
@@ -232,15 +243,16 @@ impl OnePlugin {
     /// Lists the component's imports and exports, and times its instantiation.
     pub async fn measure(&self) -> Result<Measured, String> {
         let VersionHandler { sandbox, version, .. } = &*self.version_handler;
-        let mut start = Duration::MAX;
+        let mut fastest_start = Duration::MAX;
         for _ in 0..TIMED_STARTS {
-            start = start.min(version.code.test_start(sandbox).await?);
+            fastest_start = fastest_start.min(version.code.test_start(sandbox).await?);
         }
         let component = &version.code.component;
         let (exports, imports) = compile::exports_and_imports(component);
         let memory_bytes_at_start = compile::memory_at_start(component);
-        let compile = self.load_time.saturating_sub(start);
-        Ok(Measured { exports, imports, memory_bytes_at_start, compile, start })
+        // The load included a start. The rest of it counts as compilation.
+        let compile_time = self.load_time.saturating_sub(fastest_start);
+        Ok(Measured { exports, imports, memory_bytes_at_start, compile: compile_time, start: fastest_start })
     }
 
     /// Runs a test case. The error describes how the result differs from the expected one.

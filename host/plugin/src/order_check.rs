@@ -41,7 +41,8 @@ enum SourceTopics {
 pub(crate) struct OrderCheck {
     plugin: String,
     is_ordered: bool,
-    /// The topic of each recent key, by the key's hash. `None` if there is nothing to warn about.
+    /// The topic of each recent key, by the key's hash. `None` if the plugin isn't ordered, or once
+    /// the warning has been logged.
     topics_of_keys: Mutex<Option<HashMap<u64, String>>>,
     warnings: Arc<OrderWarnings>,
 }
@@ -61,15 +62,17 @@ impl OrderCheck {
         if topics.len() >= KEYS_MAX {
             topics.clear();
         }
-        let other = topics.entry(topics.hasher().hash_one(key)).or_insert_with(|| topic.into());
-        if other == topic {
+        let key_hash = topics.hasher().hash_one(key);
+        let first_topic = topics.entry(key_hash).or_insert_with(|| topic.into());
+        if first_topic == topic {
             return;
         }
         let plugin = &self.plugin;
-        if self.warnings.plugins_with_split_keys.lock().insert(plugin.clone()) {
+        let is_first_warning = self.warnings.plugins_with_split_keys.lock().insert(plugin.clone());
+        if is_first_warning {
             warn!(
                 %plugin,
-                "plugin {plugin} got the same key in the topics {other:?} and {topic:?}, but order holds only within a \
+                "plugin {plugin} got the same key in the topics {first_topic:?} and {topic:?}, but order holds only within a \
                  topic; if their order matters, publish both to one topic with a header \"type\", and set \
                  event_type = \"{{header.type}}\" in {plugin}.toml"
             );
@@ -83,7 +86,8 @@ impl OrderCheck {
         let plugin = &self.plugin;
         let destination = || safe_text(&destination(), DESTINATION_BYTES_MAX);
         if !self.is_ordered {
-            if self.warnings.unordered_plugins.lock().insert(plugin.clone()) {
+            let is_first_warning = self.warnings.unordered_plugins.lock().insert(plugin.clone());
+            if is_first_warning {
                 warn!(
                     %plugin,
                     "plugin {plugin} sends keyed messages to {} without order; set ordered = true in {plugin}.toml and \
@@ -105,7 +109,8 @@ impl OrderCheck {
 }
 
 impl OrderWarnings {
-    /// Returns another topic that feeds `destination`, at most once for each destination.
+    /// Records that `topic` feeds `destination`, and returns another topic that does so too. It
+    /// returns one at most once for each destination.
     fn other_topic(&self, destination: String, topic: &str) -> Option<String> {
         let mut destinations = self.destinations.lock();
         if destinations.len() >= DESTINATIONS_MAX && !destinations.contains_key(&destination) {

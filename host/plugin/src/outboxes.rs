@@ -60,7 +60,7 @@ pub(crate) struct Outboxes {
     attached: Mutex<HashMap<Option<Arc<str>>, Weak<AttachedOutbox>>>,
     /// The proofs of all outboxes, since they share the plugins.
     proofs: Arc<Mutex<HashSet<String>>>,
-    /// The subscribers in this relay's plugin folder.
+    /// The *roster*: the subscribers in this relay's plugin folder.
     pub(crate) roster: watch::Sender<Arc<Roster>>,
     /// The subscribers that have a sighting in any outbox. They are combined because a topic's
     /// order is the same in all outboxes.
@@ -120,13 +120,17 @@ impl Outboxes {
         }
         let synced = Arc::new(SightingsSync::run(&*outbox.store, roster, last.as_deref()).await?);
         *outbox.last_sync.lock() = Some(synced.clone());
-        let has_changed = last.map_or(!synced.remembered.is_empty(), |last| last.remembered != synced.remembered);
+        let has_changed = match last {
+            Some(last) => last.remembered != synced.remembered,
+            None => !synced.remembered.is_empty(),
+        };
         if has_changed {
             // Combine the subscribers of all outboxes. Holding the lock keeps a concurrent sync
             // from overwriting this result with an older one.
             let attached = self.attached.lock();
-            let all = attached.values().filter_map(Weak::upgrade).filter_map(|outbox| outbox.last_sync.lock().clone());
-            self.remembered.store(Arc::new(all.flat_map(|synced| synced.remembered.clone()).collect()));
+            let outboxes = attached.values().filter_map(Weak::upgrade);
+            let last_syncs = outboxes.filter_map(|outbox| outbox.last_sync.lock().clone());
+            self.remembered.store(Arc::new(last_syncs.flat_map(|sync| sync.remembered.clone()).collect()));
         }
         Ok(synced)
     }
@@ -136,6 +140,7 @@ impl Outboxes {
     pub(crate) async fn has_proof(&self, id: &str, outbox: &AttachedOutbox) -> bool {
         if !self.proofs.lock().contains(id) {
             self.start_reading_proofs(outbox);
+            // The read holds this lock, so getting the lock means that the read has finished.
             timeout(WAIT_MAX, outbox.proofs_read_at.lock()).await.ok();
         }
         self.proofs.lock().contains(id)
@@ -153,8 +158,8 @@ impl Outboxes {
         outbox.runtime.spawn(async move {
             match store.proofs().await {
                 Ok(read) => proofs.lock().extend(read),
-                // The delivery loop already reports an outage. A missing proof is harmless: it only
-                // means that more of the version's faults use no attempt.
+                // The delivery loop already reports an outage. A missing proof is harmless: a version
+                // without one is more readily blamed for a fault, which saves the message's attempt.
                 Err(error) => debug!("cannot read which plugin versions have delivered: {error}"),
             }
             *read_at = Some(Instant::now());

@@ -139,9 +139,13 @@ impl PluginHost {
         let list = self.list();
         let mut names = BTreeSet::from_iter(list.iter().map(|info| info.name.clone()));
         let progress = self.loader.progress.borrow();
-        names
-            .extend(progress.manifests_without_code.iter().filter_map(|path| Some(path.file_stem()?.to_string_lossy().into())));
-        names.into_iter().filter(|name| !list.iter().any(|info| info.name == *name && info.is_live())).collect()
+        for manifest in &progress.manifests_without_code {
+            if let Some(name) = manifest.file_stem() {
+                names.insert(name.to_string_lossy().into_owned());
+            }
+        }
+        let is_live = |name: &str| list.iter().any(|info| info.name == name && info.is_live());
+        names.into_iter().filter(|name| !is_live(name)).collect()
     }
 
     /// Lets the plugin host use an outbox's database until the result is dropped. `name` is the
@@ -154,7 +158,11 @@ impl PluginHost {
     /// Records the folder's subscribers in the outbox, and reads those of other relays.
     #[doc(hidden)]
     pub async fn sync_subscribers(&self, outbox: &AttachedOutbox) -> Result<(), String> {
-        self.registry.outboxes.sync_sightings(outbox, READ_INTERVAL_MIN).await?.error.clone().map_or(Ok(()), Err)
+        let synced = self.registry.outboxes.sync_sightings(outbox, READ_INTERVAL_MIN).await?;
+        match &synced.error {
+            Some(write_error) => Err(write_error.clone()),
+            None => Ok(()),
+        }
     }
 
     /// Calls [`Self::sync_subscribers`] whenever the folder's subscribers change, and at the
@@ -167,6 +175,7 @@ impl PluginHost {
         mut outage: Outage,
         end: CancellationToken,
     ) {
+        // The roster lists the folder's subscribers.
         let mut roster = self.registry.outboxes.roster.subscribe();
         loop {
             let has_subscribers = !roster.borrow_and_update().present.is_empty();
@@ -177,7 +186,8 @@ impl PluginHost {
                 Ok(()) => Duration::MAX,
                 Err(_) => READ_INTERVAL_MIN,
             };
-            if end.run_until_cancelled(timeout(wait, roster.changed())).await.is_none() {
+            let has_ended = end.run_until_cancelled(timeout(wait, roster.changed())).await.is_none();
+            if has_ended {
                 return;
             }
         }
@@ -219,21 +229,25 @@ impl PluginHost {
     pub fn list(&self) -> Vec<PluginInfo> {
         // Read the loading plugins first. A plugin leaves that list only after it was activated or
         // rejected, so none is missed below.
-        let mut upcoming = self.loader.progress.borrow().upcoming.clone();
+        let mut loading = self.loader.progress.borrow().upcoming.clone();
         let set = self.registry.set.load_full();
         let mut problems = self.loader.problems.all();
+        // A rollback is a problem too. Problems are listed under `NAME.wasm`.
         for (name, (digest, why)) in self.registry.rolled_back.lock().iter() {
             let file = format!("{name}.wasm");
             let problem = Problem { file: file.clone(), digest: Some(digest.clone()), error: why.clone() };
             problems.entry(file).or_insert(problem);
         }
+
         let mut list: Vec<PluginInfo> = set.plugins.iter().map(|plugin| PluginInfo::running(plugin)).collect();
+        // A plugin that the guard blocks gets no messages, so it is shown as rejected.
         for (name, error) in self.override_guard().borrow().errors() {
             if let Some(info) = list.iter_mut().find(|info| info.name == name) {
                 *info =
                     PluginInfo::rejected(name, Problem { file: info.file.clone(), digest: info.digest.clone(), error });
             }
         }
+        // If an earlier version still runs, the plugin stays live and only gets the error.
         for (file, problem) in problems {
             let name = outboxd_files::plugin_name(&file).unwrap_or(&file).to_string();
             match list.iter_mut().find(|info| info.name == name) {
@@ -241,14 +255,13 @@ impl PluginHost {
                 None => list.push(PluginInfo::rejected(name, problem)),
             }
         }
+        // A plugin is shown as loading only if it is neither running nor rejected.
         for info in &list {
-            upcoming.remove(&info.name);
+            loading.remove(&info.name);
         }
-        list.extend(
-            upcoming
-                .into_iter()
-                .map(|(name, (path, digest))| PluginInfo::loading(name, path.display().to_string(), Some(digest))),
-        );
+        for (name, (path, digest)) in loading {
+            list.push(PluginInfo::loading(name, path.display().to_string(), Some(digest)));
+        }
         list.sort_by(|a, b| a.name.cmp(&b.name));
         list
     }

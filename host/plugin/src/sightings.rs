@@ -73,7 +73,7 @@ pub(crate) struct SightingsSync {
     pub(crate) seen_at: BTreeMap<String, Instant>,
     /// When the last long outage of the database ended. No relay could renew its sightings during
     /// the outage, so none expires until [`RENEWED_WITHIN`] after it.
-    resumed_at: Option<Instant>,
+    outage_ended_at: Option<Instant>,
     /// Why this relay's own sightings were not written.
     pub(crate) error: Option<String>,
 }
@@ -102,6 +102,7 @@ impl Subscriber {
 }
 
 impl SightingsSync {
+    /// Returns whether this sync was made for `roster`, less than `age_max` ago.
     pub(crate) fn is_current(&self, roster: &Arc<Roster>, age_max: Duration) -> bool {
         Arc::ptr_eq(&self.roster, roster) && self.at.elapsed() < age_max
     }
@@ -115,21 +116,27 @@ impl SightingsSync {
     ) -> Result<SightingsSync, String> {
         let (now_ms, records) = store.sightings().await?;
         let now = Instant::now();
+        // After a failed write the roster still counts as new, so that its removals are repeated.
         let is_roster_new = last.is_none_or(|last| !Arc::ptr_eq(&last.roster, &roster) || last.error.is_some());
-        let resumed_at = last.and_then(|last| last.resumed_at(now));
-        let gap_max = if resumed_at.is_some() { Duration::MAX } else { GAP_MAX };
-        let Plan { add, remove, remembered, ages } = plan(records, &roster, is_roster_new, gap_max, now_ms);
+        let outage_ended_at = last.and_then(|last| last.recent_outage_end(now));
+        // No sighting expires shortly after an outage.
+        let expire_after = if outage_ended_at.is_some() { Duration::MAX } else { GAP_MAX };
+        let Plan { add, remove, remembered, ages } = plan(records, &roster, is_roster_new, expire_after, now_ms);
         let mut seen_at = last.map(|last| last.seen_at.clone()).unwrap_or_default();
-        seen_at.extend(ages.into_iter().filter_map(|(name, age)| Some((name, now.checked_sub(age)?))));
+        for (name, age) in ages {
+            if let Some(at) = now.checked_sub(age) {
+                seen_at.insert(name, at);
+            }
+        }
         let error = store.change_sightings(&add, &remove).await.err();
-        Ok(SightingsSync { roster, at: Instant::now(), remembered, seen_at, resumed_at, error })
+        Ok(SightingsSync { roster, at: Instant::now(), remembered, seen_at, outage_ended_at, error })
     }
 
-    /// Returns the value of the field `resumed_at` for a sync at `now`. A relay with subscribers
-    /// syncs regularly, so a long break since this sync means that there was an outage.
-    fn resumed_at(&self, now: Instant) -> Option<Instant> {
+    /// Returns when an outage ended, if that was less than [`RENEWED_WITHIN`] before `now`. A relay
+    /// with subscribers syncs regularly, so a long break since this sync means that one ends now.
+    fn recent_outage_end(&self, now: Instant) -> Option<Instant> {
         let had_outage = !self.roster.present.is_empty() && now > self.at + RENEWED_WITHIN;
-        if had_outage { Some(now) } else { self.resumed_at.filter(|at| now < *at + RENEWED_WITHIN) }
+        if had_outage { Some(now) } else { self.outage_ended_at.filter(|at| now < *at + RENEWED_WITHIN) }
     }
 }
 
@@ -147,24 +154,27 @@ struct Plan {
 ///
 /// A subscription that has ended in this folder is removed only once, in the first sync after the
 /// roster has changed. If its sighting comes back, another relay still has that subscription.
-fn plan(records: Vec<String>, roster: &Roster, is_roster_new: bool, gap_max: Duration, now_ms: i64) -> Plan {
+fn plan(records: Vec<String>, roster: &Roster, is_roster_new: bool, expire_after: Duration, now_ms: i64) -> Plan {
     let mut plan = Plan::default();
     for record in records {
         // Ignore a record that doesn't parse, since a newer relay may have written it.
         let Ok(Sighting { subscriber, seen_ms }) = serde_json::from_str(&record) else { continue };
         let age = Duration::from_millis(now_ms.abs_diff(seen_ms));
         plan.ages.entry(subscriber.name.clone()).and_modify(|least| *least = age.min(*least)).or_insert(age);
-        let is_obsolete = if roster.present.contains(&subscriber) {
+        let is_removed = if roster.present.contains(&subscriber) {
+            // The loop below adds a new record in its place.
             age >= RENEW_AFTER
         } else {
-            age >= gap_max || (is_roster_new && roster.fully_known.contains(&subscriber.name))
+            let has_just_ended = is_roster_new && roster.fully_known.contains(&subscriber.name);
+            age >= expire_after || has_just_ended
         };
-        if is_obsolete {
+        if is_removed {
             plan.remove.push(record);
         } else {
             plan.remembered.insert(subscriber);
         }
     }
+    // Add a record for each subscription of the roster that has none left.
     for subscriber in roster.present.difference(&plan.remembered) {
         let sighting = Sighting { subscriber: subscriber.clone(), seen_ms: now_ms };
         plan.add.push(serde_json::to_string(&sighting).expect("strings and numbers are valid JSON"));
@@ -201,20 +211,20 @@ mod tests {
     #[test]
     fn no_sighting_expires_until_the_other_relays_could_renew_it_after_an_outage() {
         let at = Instant::now();
-        let synced = |at, resumed_at| SightingsSync {
+        let synced = |at, outage_ended_at| SightingsSync {
             roster: Arc::new(roster_with_crm()),
             at,
             remembered: BTreeSet::new(),
             seen_at: BTreeMap::new(),
-            resumed_at,
+            outage_ended_at,
             error: None,
         };
         let back = at + GAP_MAX;
 
-        assert_eq!(synced(at, None).resumed_at(at + RENEW_AFTER), None);
-        assert_eq!(synced(at, None).resumed_at(back), Some(back));
-        assert_eq!(synced(back, Some(back)).resumed_at(back + RENEW_AFTER), Some(back));
-        assert_eq!(synced(back + RENEW_AFTER, Some(back)).resumed_at(back + RENEWED_WITHIN), None);
+        assert_eq!(synced(at, None).recent_outage_end(at + RENEW_AFTER), None);
+        assert_eq!(synced(at, None).recent_outage_end(back), Some(back));
+        assert_eq!(synced(back, Some(back)).recent_outage_end(back + RENEW_AFTER), Some(back));
+        assert_eq!(synced(back + RENEW_AFTER, Some(back)).recent_outage_end(back + RENEWED_WITHIN), None);
     }
 
     #[test]

@@ -29,16 +29,23 @@ const READ_CLOCK_EVERY: Duration = Duration::from_secs(30);
 const RELOAD_EVERY: Duration = Duration::from_secs(1);
 /// A schedule counts as stopped if the database's clock is this far behind its last tick. Milliseconds.
 const CLOCK_BEHIND_MS: i64 = 60_000;
+/// A tick that is published this late is logged as missed. Milliseconds.
+const MISSED_AFTER_MS: i64 = 60_000;
 
 /// Publishes the ticks of one outbox's schedules.
 #[derive(Default)]
 pub struct Scheduler {
-    /// For each schedule's name, the timetable that this relay has written to its row, and when.
-    /// The time is in milliseconds on the database's clock.
-    registered: HashMap<String, (String, i64)>,
+    /// What this relay has written to each schedule's row, by the schedule's name.
+    registered: HashMap<String, Registration>,
     stopped: StoppedSchedules,
     /// The outbox's name, if the relay has several.
     outbox: Option<Arc<str>>,
+}
+
+struct Registration {
+    timetable: String,
+    /// When it was written, in milliseconds on the database's clock.
+    at_ms: i64,
 }
 
 /// The schedules whose ticks one scheduler can't publish. The schedulers of all outboxes add theirs
@@ -51,13 +58,17 @@ pub struct StoppedSchedules {
 }
 
 impl StoppedSchedules {
-    /// Replaces the stopped schedules. The others get a series too, which shows that this relay publishes them.
+    /// Replaces the stopped schedules. The others add 0 to the gauge, so that they have a series
+    /// which shows that this relay publishes them.
     pub fn set(&mut self, schedules: &[Schedule], is_stopped: impl Fn(&Schedule) -> bool) {
         let before = std::mem::take(&mut self.names);
         for schedule in schedules {
-            let is_stopped = is_stopped(schedule);
-            add_stopped(&schedule.name, f64::from(u8::from(is_stopped)));
-            self.names.extend(is_stopped.then(|| schedule.name.clone()));
+            if is_stopped(schedule) {
+                add_to_stopped_gauge(&schedule.name, 1.0);
+                self.names.push(schedule.name.clone());
+            } else {
+                add_to_stopped_gauge(&schedule.name, 0.0);
+            }
         }
         if self.names.is_empty() {
             self.report = None;
@@ -67,7 +78,7 @@ impl StoppedSchedules {
         }
         // Subtract the old ones last, so that a scrape in between doesn't see a stopped schedule as
         // running.
-        before.iter().for_each(|name| add_stopped(name, -1.0));
+        before.iter().for_each(|name| add_to_stopped_gauge(name, -1.0));
     }
 }
 
@@ -77,7 +88,7 @@ impl Drop for StoppedSchedules {
     }
 }
 
-fn add_stopped(schedule: &str, count: f64) {
+fn add_to_stopped_gauge(schedule: &str, count: f64) {
     gauge!("outboxd_schedule_stopped", "schedule" => schedule.to_owned()).increment(count);
 }
 
@@ -118,6 +129,7 @@ impl Scheduler {
                     outage.over();
                     if schedules.is_empty() { Duration::MAX } else { wait }
                 }
+                // `note` returns the backoff delay.
                 Err(error) => outage.note(&error),
             };
             // Stop if `end` is cancelled, or the sender of `known` is gone.
@@ -127,7 +139,8 @@ impl Scheduler {
         }
     }
 
-    /// Publishes ticks until `end` is cancelled.
+    /// Like [`Scheduler::run_for`], for a relay's only outbox. It publishes the ticks of all
+    /// schedules, and checks `handlers` for changes itself.
     pub async fn run(mut self, store: Arc<dyn OutboxAdmin>, handlers: Arc<dyn Handlers>, end: CancellationToken) {
         let mut outage = Outage::new("publishing scheduled messages");
         loop {
@@ -137,8 +150,10 @@ impl Scheduler {
                     outage.over();
                     wait
                 }
+                // `note` returns the backoff delay.
                 Err(error) => outage.note(&error),
             };
+            // Sleep in short steps, to stop early if a reload changes the schedules.
             let due = Instant::now() + wait;
             while Instant::now() < due && handlers.schedules() == schedules && !end.is_cancelled() {
                 end.run_until_cancelled(sleep_until(due.min(Instant::now() + RELOAD_EVERY))).await;
@@ -162,8 +177,8 @@ impl Scheduler {
         wait
     }
 
-    /// Does the work of [`Scheduler::publish_due`], and adds the names of the schedules that are up
-    /// to date to `running`.
+    /// Does the work of [`Scheduler::publish_due`], and adds the name of each schedule that works
+    /// to `running`. The others count as stopped, also if an error ends this call early.
     async fn publish_each(
         &mut self,
         store: &dyn OutboxAdmin,
@@ -182,15 +197,21 @@ impl Scheduler {
                 Err(error) => rejected = Some(StoreError::Refused(format!("schedule {:?}: {error}", schedule.name))),
                 Ok(()) => {
                     let last_tick_ms = stored.get(&schedule.name).and_then(|row| row.last_tick_ms);
-                    if last_tick_ms.is_none_or(|tick_ms| tick_ms <= stored.now_ms + CLOCK_BEHIND_MS) {
+                    // If the database's clock went back, no tick is due until it reaches the last one.
+                    let is_clock_behind = last_tick_ms.is_some_and(|tick_ms| tick_ms > stored.now_ms + CLOCK_BEHIND_MS);
+                    if !is_clock_behind {
                         running.insert(schedule.name.clone());
                     }
                 }
             }
         }
-        let next = schedules.iter().filter_map(|schedule| schedule.timetable.next_after(stored.now_ms)).min();
-        let wait = next.map_or(READ_CLOCK_EVERY, |next| Duration::from_millis(next.abs_diff(stored.now_ms)));
-        rejected.map_or(Ok(wait.saturating_sub(read_at.elapsed()).min(READ_CLOCK_EVERY)), Err)
+        if let Some(error) = rejected {
+            return Err(error);
+        }
+        let next_tick_ms = schedules.iter().filter_map(|schedule| schedule.timetable.next_after(stored.now_ms)).min();
+        let wait = next_tick_ms.map_or(READ_CLOCK_EVERY, |tick_ms| Duration::from_millis(tick_ms.abs_diff(stored.now_ms)));
+        // The wait counts from when the clock was read, and publishing has used some of it.
+        Ok(wait.saturating_sub(read_at.elapsed()).min(READ_CLOCK_EVERY))
     }
 
     /// Registers the schedule's timetable if this relay hasn't yet, and publishes its latest tick
@@ -204,31 +225,38 @@ impl Scheduler {
         let Schedule { name, timetable, expires, .. } = schedule;
         let (row, now_ms, our_timetable) = (stored.get(name), stored.now_ms, timetable.to_string());
         let registered_ms = match self.registered.get(name) {
-            Some((registered, at)) if *registered == our_timetable && row.is_some() => *at,
             // Register only once, or relays with different manifests would keep overwriting each other.
+            Some(registration) if registration.timetable == our_timetable && row.is_some() => registration.at_ms,
             _ => {
                 store.register_schedule(name, &our_timetable).await?;
-                self.registered.insert(name.clone(), (our_timetable.clone(), now_ms));
+                self.registered.insert(name.clone(), Registration { timetable: our_timetable.clone(), at_ms: now_ms });
                 now_ms
             }
         };
-        let missing_tick = row.and_then(|row| timetable.latest(up_to_date_until(row, &our_timetable, registered_ms), now_ms));
+        // A schedule that had no row is new, so it has missed no tick.
+        let Some(row) = row else { return Ok(()) };
+        let missing_tick = timetable.latest(up_to_date_until(row, &our_timetable, registered_ms), now_ms);
         let Some(at_ms) = missing_tick else { return Ok(()) };
         let expires_at_ms = expires.map(|expires| at_ms.saturating_add_unsigned(expires.as_millis() as u64));
         let tick = Tick { schedule: name.clone(), at_ms, message: schedule.message(at_ms), expires_at_ms };
+        // With stable IDs, a tick that a failover repeats gets the same message ID.
         let is_published = match store.stable_ids() {
-            Some(store) => store.publish_tick_of(self.outbox.as_deref().unwrap_or_default(), &tick).await?,
+            Some(stable_ids) => stable_ids.publish_tick_of(self.outbox.as_deref().unwrap_or_default(), &tick).await?,
             None => store.publish_tick(&tick).await?,
         };
-        if is_published {
-            match now_ms - at_ms {
-                ..60_000 => debug!("schedule {name:?} published its tick of {}", timetable.local(at_ms)),
-                _ => info!("schedule {name:?} published its latest missed tick, of {}", timetable.local(at_ms)),
-            }
-            // A relay with an older manifest may have registered last. Our next start would then look like a change.
-            if row.is_some_and(|row| row.timetable != our_timetable) {
-                store.register_schedule(name, &our_timetable).await?;
-            }
+        if !is_published {
+            // Another relay was first.
+            return Ok(());
+        }
+        if now_ms - at_ms < MISSED_AFTER_MS {
+            debug!("schedule {name:?} published its tick of {}", timetable.local(at_ms));
+        } else {
+            info!("schedule {name:?} published its latest missed tick, of {}", timetable.local(at_ms));
+        }
+        // A relay with an older manifest may have registered last. After a restart, our timetable
+        // would then look changed, and a tick missed meanwhile would be skipped. So write it again.
+        if row.timetable != our_timetable {
+            store.register_schedule(name, &our_timetable).await?;
         }
         Ok(())
     }

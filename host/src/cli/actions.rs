@@ -80,6 +80,7 @@ struct Options {
 
 pub async fn redrive(global: &Global, args: RedriveArgs) -> anyhow::Result<()> {
     if args.stop {
+        // Stopping needs neither a filter nor a confirmation.
         return run(global, Action::StopRedrive, SelectionArgs { all: true, yes: true, ..args.selection }, Options::default())
             .await;
     }
@@ -108,12 +109,12 @@ async fn run(global: &Global, action: Action, selection: SelectionArgs, options:
         plan.include_expired |= options.include_expired;
         plan
     };
-    let plan = Plan::matching(action, &terms, now_ms(), &filters::routing_for(global, &terms)?);
-    let plan = with_options(plan.map_err(WrongSettings::one)?);
+    let filter_plan = Plan::matching(action, &terms, now_ms(), &filters::routing_for(global, &terms)?);
+    let filter_plan = with_options(filter_plan.map_err(WrongSettings::one)?);
     let effect = Effect::destructive_unless(selection.dry_run);
     if selection.ids.is_empty() {
         return change::for_each_outbox(global, effect, async |store: &dyn OutboxAdmin| {
-            apply_plan(store, &plan, &selection, &options).await
+            apply_plan(store, &filter_plan, &selection, &options).await
         })
         .await;
     }
@@ -129,11 +130,14 @@ async fn apply_plan(store: &dyn OutboxAdmin, plan: &Plan, selection: &SelectionA
     let (action, terms) = (plan.action, selection.filters.terms());
     let mut selected = plan.select(store, usize::MAX).await?;
     let count = selected.ids.len() as u64;
+    let is_by_filter = selection.ids.is_empty();
+
+    // Tell the user what the selection includes, and what it leaves out.
     note_caveats(&selected.caveats, selection);
-    let in_doubt = plan.in_doubt_skipped(store).await?;
-    note_in_doubt(in_doubt);
+    let skipped_in_doubt = plan.in_doubt_skipped(store).await?;
+    note_in_doubt(skipped_in_doubt);
     let has_state_filter = !selection.filters.common.state.is_empty() || selection.filters.common.in_doubt;
-    if count == 0 && action == Action::Discard && selection.ids.is_empty() && !has_state_filter {
+    if count == 0 && action == Action::Discard && is_by_filter && !has_state_filter {
         output::note("only pending and held messages were searched; add --state dead to discard dead letters");
     }
     if options.excludes_recipients {
@@ -142,27 +146,29 @@ async fn apply_plan(store: &dyn OutboxAdmin, plan: &Plan, selection: &SelectionA
             output::note(&format!("leaving out {left_out}; add --include-recipients to discard those too"));
         }
     }
+
     if selection.dry_run {
         output::line(format!("would {}; nothing was changed", plan.describe(&selected)));
         return Ok(());
     }
     let needs_confirmation = count > UNCONFIRMED_MAX || selected.caveats.scheduled > 0;
-    if needs_confirmation && selection.ids.is_empty() && !selection.yes && user::is_interactive() {
+    if needs_confirmation && is_by_filter && !selection.yes && user::is_interactive() {
         if !user::ask_yes_no(&format!("{} ({terms})?", sentence(&plan.describe(&selected)))) {
             bail!("nothing was changed");
         }
-        // Messages may have changed while the prompt was waiting.
+        // Messages may have changed while the prompt was waiting, so check them again.
         selected = plan.reselect(store, &selected).await?;
     }
 
     let progress = Progress::new(if action == Action::Redrive { "redriving" } else { "changing" });
     let changed = plan.carry_out(store, &selected, &user::operator(), &|count| progress.set_count(count)).await?.changed;
     drop(progress);
-    print_result(plan, changed, in_doubt)?;
+    print_result(plan, changed, skipped_in_doubt)?;
     if changed < count {
         output::note(&format!("skipped {} that changed after the count", counted(count - changed, "message")));
     }
     if changed == 0 {
+        // The reason may be a misspelt topic.
         pause::warn_if_unknown(store, &selection.filters.common.topic).await;
     }
     Ok(())
@@ -177,19 +183,24 @@ pub fn note_in_doubt(skipped: u64) {
 
 /// Warns about expired and scheduled messages in the selection.
 fn note_caveats(caveats: &Caveats, selection: &SelectionArgs) {
-    let advice = if selection.all { "pass --failed instead of --all" } else { "add --failed" };
-    let scheduled = caveats.describe_scheduled().filter(|_| selection.ids.is_empty());
-    let notes = [
-        caveats.describe_expired(),
-        caveats.describe_expired_skipped().map(|note| note + "; add --include-expired to send expired messages anyway"),
-        scheduled.map(|note| format!("{note}; {advice} to retry only messages that have failed")),
-    ];
-    notes.iter().flatten().for_each(|note| output::note(note));
+    if let Some(note) = caveats.describe_expired() {
+        output::note(&note);
+    }
+    if let Some(note) = caveats.describe_expired_skipped() {
+        output::note(&format!("{note}; add --include-expired to send expired messages anyway"));
+    }
+    let is_by_filter = selection.ids.is_empty();
+    if is_by_filter && let Some(note) = caveats.describe_scheduled() {
+        let advice = if selection.all { "pass --failed instead of --all" } else { "add --failed" };
+        output::note(&format!("{note}; {advice} to retry only messages that have failed"));
+    }
 }
 
 /// Prints the result. The command fails if a message that was named by its ID was not changed.
-fn print_result(plan: &Plan, changed: u64, in_doubt: u64) -> anyhow::Result<()> {
-    let of_total = plan.named().map(|named| format!(" of {named}")).unwrap_or_default();
+fn print_result(plan: &Plan, changed: u64, skipped_in_doubt: u64) -> anyhow::Result<()> {
+    // `None` if the messages were selected by a filter.
+    let id_count = plan.named();
+    let of_total = id_count.map(|count| format!(" of {count}")).unwrap_or_default();
     let (summary, why_unchanged) = match plan.action {
         Action::Redrive => (describe_redrive(changed, plan.spacing), "are not dead letters and were left as they are"),
         Action::StopRedrive => (
@@ -208,17 +219,21 @@ fn print_result(plan: &Plan, changed: u64, in_doubt: u64) -> anyhow::Result<()> 
     if plan.action == Action::Redrive && changed > UNCONFIRMED_MAX && user::is_interactive() {
         output::note("\"outboxd redrive --stop\" stops those that are still waiting");
     }
-    match plan.named() {
-        Some(named) if changed + in_doubt < named => bail!("{}{of_total} {why_unchanged}", named - changed - in_doubt),
-        _ => Ok(()),
+    // Messages that were skipped as in doubt have had their own note, and are no failure.
+    let unchanged = id_count.unwrap_or(0).saturating_sub(changed + skipped_in_doubt);
+    if unchanged > 0 {
+        bail!("{unchanged}{of_total} {why_unchanged}");
     }
+    Ok(())
 }
 
 fn describe_redrive(total: u64, spacing: Duration) -> String {
-    let duration = || output::span(u64::try_from(bulk::times(spacing, total).as_millis()).unwrap_or(u64::MAX));
     match total {
         0 => "no dead letter matches".into(),
         1 => "1 dead letter will be retried".into(),
-        _ => format!("{total} dead letters will be retried, spread over {}", duration()),
+        _ => {
+            let duration_ms = u64::try_from(bulk::times(spacing, total).as_millis()).unwrap_or(u64::MAX);
+            format!("{total} dead letters will be retried, spread over {}", output::span(duration_ms))
+        }
     }
 }

@@ -1,12 +1,14 @@
 //! Opens outboxes for the commands that change them, and keeps those commands away from the
 //! outboxes of other environments.
 //!
-//! An outbox can be *stamped* with the name of an environment, such as `production`, which is then
-//! its *owner*. If the configuration names an environment, a command refuses to change an outbox
-//! that has another owner, whichever setting supplied the URL.
+//! An outbox can be *stamped* with the name of the environment that it belongs to, such as
+//! `production`. [`Owner`] says whether that is ours, another one, or none. If the configuration
+//! names an environment, a command refuses to change an outbox that belongs to another, whichever
+//! setting supplied the URL.
 //!
-//! A *tenant* is an outbox that a discovery query has found, and its *siblings* are the other
-//! outboxes from the same query. A tenant without a stamp inherits its siblings' owner.
+//! An entry of `[outboxes]` can have a query that *discovers* outboxes, which are named
+//! `ENTRY/NAME`. Those of one entry are *siblings*, and one without a stamp inherits its siblings'
+//! owner.
 
 use std::collections::BTreeMap;
 
@@ -45,7 +47,7 @@ impl Effect {
 pub struct ChangeGuard<'a> {
     global: &'a Global,
     pub config: Config,
-    /// The owner that tenants inherit, for each entry of `[outboxes]`. It is read only once, so
+    /// The owner that discovered outboxes inherit, for each entry of `[outboxes]`. It is read only once, so
     /// that a command's own changes don't affect it.
     inherited_owners: Mutex<BTreeMap<String, Owner>>,
 }
@@ -55,26 +57,30 @@ impl ChangeGuard<'_> {
         Ok(ChangeGuard { global, config: load_for_command(global)?, inherited_owners: Mutex::default() })
     }
 
-    /// Opens the outboxes to change. There are several only if `--outbox` asks for that.
-    pub async fn open_selected(&self) -> anyhow::Result<Across<(OutboxConfig, Store)>> {
-        if outbox::single_selected(&self.config)?.is_none() && self.global.outbox.is_none() {
+    /// Like [`Self::open_selected`], but refuses to open several outboxes unless `--outbox` asks
+    /// for that.
+    pub async fn open_explicitly_selected(&self) -> anyhow::Result<Across<(OutboxConfig, Store)>> {
+        let has_several = outbox::single_selected(&self.config)?.is_none();
+        if has_several && self.global.outbox.is_none() {
             return Err(outbox::ambiguous_error(&self.config, ", or change all with --outbox '*'"));
         }
-        self.open_all().await
+        self.open_selected().await
     }
 
-    /// Opens every selected outbox. If the settings select exactly one, its name is left empty.
-    async fn open_all(&self) -> anyhow::Result<Across<(OutboxConfig, Store)>> {
+    /// Opens the outboxes that the settings select. Each is a [`Target`], whose `handle` has its
+    /// configuration and its store. If the settings select exactly one, its name is left empty.
+    async fn open_selected(&self) -> anyhow::Result<Across<(OutboxConfig, Store)>> {
         if outbox::single_selected(&self.config)?.is_some() {
-            let handle = self.open_one().await?;
-            return Ok(Across::new(vec![Target { name: String::new(), server: String::new(), handle }], vec![]));
+            let only = Target { name: String::new(), server: String::new(), handle: self.open_one().await? };
+            return Ok(Across::new(vec![only], vec![]));
         }
+        // Opening replaces each outbox's configuration with its store, so keep a copy of the former.
         let listed = outbox::list(&self.config).await?;
-        let settings =
+        let configs =
             BTreeMap::from_iter(listed.targets.iter().map(|target| (target.name.clone(), target.handle.clone())));
         let Across { targets, unavailable, .. } = outbox::open(&self.config, listed).await;
-        let targets = targets.into_iter().map(|Target { name, server, handle }| Target {
-            handle: (settings[&name].clone(), handle),
+        let targets = targets.into_iter().map(|Target { name, server, handle: store }| Target {
+            handle: (configs[&name].clone(), store),
             name,
             server,
         });
@@ -82,94 +88,98 @@ impl ChangeGuard<'_> {
     }
 
     async fn open_one(&self) -> anyhow::Result<(OutboxConfig, Store)> {
-        let (config, outbox) = outbox::require_single(self.global).await?;
-        let store = outbox::connect_to(self.global, &config, &outbox).await?;
-        Ok((outbox, store))
+        let (config, outbox_config) = outbox::require_single(self.global).await?;
+        let store = outbox::connect_to(self.global, &config, &outbox_config).await?;
+        Ok((outbox_config, store))
     }
 
     /// Returns the outbox's owner, from its own stamp or else from its siblings' stamps.
-    pub async fn owner(&self, outbox: &OutboxConfig, store: &dyn OutboxAdmin) -> anyhow::Result<Owner> {
+    pub async fn owner(&self, outbox_config: &OutboxConfig, store: &dyn OutboxAdmin) -> anyhow::Result<Owner> {
         match Owner::read(store, self.config.environment.as_deref()).await? {
-            Owner::Nobody => self.inherited_owner(outbox).await,
+            Owner::Nobody => self.inherited_owner(outbox_config).await,
             owner => Ok(owner),
         }
     }
 
-    /// Returns the owner that a tenant inherits from its siblings. Other outboxes inherit none.
-    pub async fn inherited_owner(&self, outbox: &OutboxConfig) -> anyhow::Result<Owner> {
-        let Some((entry, _)) = outbox.name.split_once('/').filter(|_| outbox.discovered_as.is_some()) else {
+    /// Returns the owner that a discovered outbox inherits from its siblings. Other outboxes
+    /// inherit none. Siblings that can't be read are left out.
+    pub async fn inherited_owner(&self, outbox_config: &OutboxConfig) -> anyhow::Result<Owner> {
+        if outbox_config.discovered_as.is_none() {
             return Ok(Owner::Nobody);
-        };
+        }
+        let Some((entry, _)) = outbox_config.name.split_once('/') else { return Ok(Owner::Nobody) };
         let mut cache = self.inherited_owners.lock().await;
         if !cache.contains_key(entry) {
+            // Select the whole entry, as `--outbox ENTRY` does.
             let config = load_for_command(&Global { outbox: Some(entry.into()), ..self.global.clone() })?;
-            let mut siblings = outbox::open(&config, outbox::list_with_warnings(&config).await?.0).await;
+            let (listed, _warnings) = outbox::list_with_warnings(&config).await?;
+            let mut siblings = outbox::open(&config, listed).await;
             let environment = config.environment.as_deref();
-            let owners = siblings
+            let results = siblings
                 .all(|store: Store| async move { Owner::read(&*store.admin, environment).await })
                 .await
                 .unwrap_or_default();
-            cache.insert(entry.into(), Owner::inherited(owners.iter().map(|owner| &owner.handle)));
+            let owners = results.iter().map(|Target { handle: owner, .. }| owner);
+            cache.insert(entry.into(), Owner::inherited(owners));
         }
         Ok(cache[entry].clone())
     }
 
     /// Fails if the command would change an outbox of another environment. Before a destructive
     /// change, it also prints the database's name.
-    async fn check_owner(&self, outbox: &OutboxConfig, store: &dyn OutboxAdmin, effect: Effect) -> anyhow::Result<()> {
+    async fn check_owner(&self, outbox_config: &OutboxConfig, store: &dyn OutboxAdmin, effect: Effect) -> anyhow::Result<()> {
         let environment = self.config.environment.as_deref();
         if effect != Effect::None
             && environment.is_some()
-            && let Owner::Other(stamp) = self.owner(outbox, store).await?
+            && let Owner::Other(stamp) = self.owner(outbox_config, store).await?
         {
             return Err(refusal(&stamp, environment).into());
         }
         if effect == Effect::Destructive {
-            note_database(outbox);
+            note_database(outbox_config);
         }
         Ok(())
     }
 
-    /// Fails if a tenant's siblings belong to another environment. Unavailable databases are not an
-    /// error, because a relay waits for them.
-    pub async fn check_siblings(&self, tenant: &OutboxConfig) -> anyhow::Result<()> {
+    /// Fails if a discovered outbox's siblings belong to another environment.
+    pub async fn check_siblings(&self, outbox_config: &OutboxConfig) -> anyhow::Result<()> {
         let Some(environment) = self.config.environment.as_deref() else { return Ok(()) };
-        let Owner::Other(stamp) = self.inherited_owner(tenant).await? else { return Ok(()) };
+        let Owner::Other(stamp) = self.inherited_owner(outbox_config).await? else { return Ok(()) };
         Err(refusal(&stamp, Some(environment)).into())
     }
 
     /// Checks the owner for `publish` and `migrate`, which open their own connections.
     ///
     /// If the stamp can't be read, that is an error only when the server is unavailable or locked.
-    /// The command itself explains a missing outbox, and a producer's role may lack the privilege
-    /// to read the stamp.
-    pub async fn check_owner_if_readable(&self, outbox: &OutboxConfig) -> anyhow::Result<()> {
+    /// Other errors are ignored: the command itself explains a missing outbox, and a producer's role
+    /// may lack the privilege to read the stamp.
+    pub async fn check_owner_if_readable(&self, outbox_config: &OutboxConfig) -> anyhow::Result<()> {
         let Some(environment) = self.config.environment.as_deref() else { return Ok(()) };
-        let store = Store::connect(&outbox::command_options(&self.config, outbox)?).await?;
-        match self.owner(outbox, &*store.admin).await {
+        let store = Store::connect(&outbox::command_options(&self.config, outbox_config)?).await?;
+        match self.owner(outbox_config, &*store.admin).await {
             Ok(Owner::Other(stamp)) => Err(refusal(&stamp, Some(environment))).context("nothing was changed"),
-            // SQLite reports a missing file as unavailable.
-            Err(error)
-                if !outbox.server().is_empty()
-                    && matches!(error.downcast_ref(), Some(StoreError::Unavailable(_) | StoreError::Locked(_))) =>
-            {
-                Err(error)
+            Ok(_) => Ok(()),
+            Err(error) => {
+                // SQLite reports a missing file as unavailable, but that is only a missing outbox.
+                let is_sqlite = outbox_config.server().is_empty();
+                let is_temporary =
+                    matches!(error.downcast_ref(), Some(StoreError::Unavailable(_) | StoreError::Locked(_)));
+                if is_temporary && !is_sqlite { Err(error) } else { Ok(()) }
             }
-            _ => Ok(()),
         }
     }
 }
 
 /// Prints which table and database the command is about to change.
-pub fn note_database(outbox: &OutboxConfig) {
-    output::note(&format!("this changes table {} in {}", outbox.table, outbox.described()));
+pub fn note_database(outbox_config: &OutboxConfig) {
+    output::note(&format!("this changes table {} in {}", outbox_config.table, outbox_config.described()));
 }
 
 /// Opens the one outbox that a command changes.
 pub async fn open_store(global: &Global, effect: Effect) -> anyhow::Result<Store> {
     let guard = ChangeGuard::new(global)?;
-    let (outbox, store) = guard.open_one().await?;
-    guard.check_owner(&outbox, &*store.admin, effect).await?;
+    let (outbox_config, store) = guard.open_one().await?;
+    guard.check_owner(&outbox_config, &*store.admin, effect).await?;
     Ok(store)
 }
 
@@ -180,11 +190,11 @@ pub async fn for_each_outbox(
     work: impl AsyncFn(&dyn OutboxAdmin) -> anyhow::Result<()>,
 ) -> anyhow::Result<()> {
     let guard = ChangeGuard::new(global)?;
-    let checked = async |outbox: &OutboxConfig, store: &dyn OutboxAdmin| {
-        guard.check_owner(outbox, store, effect).await?;
+    let check_and_work = async |outbox_config: &OutboxConfig, store: &dyn OutboxAdmin| {
+        guard.check_owner(outbox_config, store, effect).await?;
         work(store).await
     };
-    run_sequentially(guard.open_selected().await?, checked).await
+    run_sequentially(guard.open_explicitly_selected().await?, check_and_work).await
 }
 
 /// Runs `work` on one outbox after another, and prints each one's name above its output. A failure
@@ -193,18 +203,19 @@ pub async fn run_sequentially(
     outboxes: Across<(OutboxConfig, Store)>,
     work: impl AsyncFn(&OutboxConfig, &dyn OutboxAdmin) -> anyhow::Result<()>,
 ) -> anyhow::Result<()> {
-    let Across { targets, mut unavailable, .. } = outboxes;
-    for Target { name, handle: (outbox, store), .. } in targets {
+    // The outboxes that could not be opened have failed already.
+    let Across { targets, unavailable: mut failed, .. } = outboxes;
+    for Target { name, handle: (outbox_config, store), .. } in targets {
         // An outbox without a name is the only one.
         if name.is_empty() {
-            return work(&outbox, &*store.admin).await;
+            return work(&outbox_config, &*store.admin).await;
         }
         output::line(format!("{name}:"));
-        if let Err(error) = work(&outbox, &*store.admin).await {
-            unavailable.push(Unavailable { outbox: name, error: format!("{error:#}") });
+        if let Err(error) = work(&outbox_config, &*store.admin).await {
+            failed.push(Unavailable { outbox: name, error: format!("{error:#}") });
         }
     }
-    outbox::fail_if_any(&unavailable)
+    outbox::fail_if_any(&failed)
 }
 
 /// Finds the messages whose full or shortened IDs are `parts`. Then it runs `work` on each outbox
@@ -216,29 +227,33 @@ pub async fn for_message_ids(
     work: impl AsyncFn(&dyn OutboxAdmin, Vec<MessageId>) -> anyhow::Result<()>,
 ) -> anyhow::Result<()> {
     let guard = ChangeGuard::new(global)?;
-    let Across { targets, unavailable, .. } = guard.open_all().await?;
-    let stores = targets.iter().map(|Target { name, server, handle }| Target {
+    // An ID identifies its outbox, so `--outbox` is not required.
+    let Across { targets, unavailable, .. } = guard.open_selected().await?;
+    let stores = targets.iter().map(|Target { name, server, handle: (_, store) }| Target {
         name: name.clone(),
         server: server.clone(),
-        handle: handle.1.clone(),
+        handle: store.clone(),
     });
     let mut stores = Across::new(stores.collect(), unavailable);
-    let mut found = BTreeMap::<String, Vec<MessageId>>::new();
+    let mut ids_by_outbox = BTreeMap::<String, Vec<MessageId>>::new();
     for part in parts {
         let (target, id) = outbox::locate_message(&mut stores, part).await?;
-        found.entry(target.name).or_default().push(id);
+        ids_by_outbox.entry(target.name).or_default().push(id);
     }
+
+    // A failure in one outbox doesn't stop the others. The first error is returned at the end.
     let mut result = Ok(());
-    for Target { name, handle: (outbox, store), .. } in targets {
-        let Some(ids) = found.remove(&name) else { continue };
-        if !guard.config.outboxes.is_empty() {
-            output::line(format!("{}:", outbox.name));
+    for Target { name, handle: (outbox_config, store), .. } in targets {
+        let Some(ids) = ids_by_outbox.remove(&name) else { continue };
+        let has_named_outboxes = !guard.config.outboxes.is_empty();
+        if has_named_outboxes {
+            output::line(format!("{}:", outbox_config.name));
         }
-        let done = async {
-            guard.check_owner(&outbox, &*store.admin, effect).await?;
+        let check_and_work = async {
+            guard.check_owner(&outbox_config, &*store.admin, effect).await?;
             work(&*store.admin, ids).await
         };
-        result = result.and(done.await);
+        result = result.and(check_and_work.await);
     }
     result
 }

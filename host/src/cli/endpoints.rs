@@ -125,9 +125,13 @@ impl Fields {
         let Some(headers) = self.headers.iter().map(header).collect() else {
             return Err(WrongSettings::one("write each --header as NAME=VALUE, for example x-api-key=abc"));
         };
-        let topics =
-            Some(endpoints::split_topics(self.topics.iter().map(String::as_str))).filter(|topics| !topics.is_empty());
-        Ok(Update { url, topics, headers: (!self.headers.is_empty()).then_some(headers) })
+        let topics = endpoints::split_topics(self.topics.iter().map(String::as_str));
+        // An option that was not given becomes `None`, which leaves that field unchanged.
+        Ok(Update {
+            url,
+            topics: if topics.is_empty() { None } else { Some(topics) },
+            headers: if self.headers.is_empty() { None } else { Some(headers) },
+        })
     }
 }
 
@@ -179,22 +183,25 @@ pub async fn endpoints(global: &Global, command: EndpointsCommand) -> anyhow::Re
     match command {
         EndpointsCommand::List(args) => show_endpoints::list(store, args).await?,
         EndpointsCommand::Show(args) => show_endpoints::show(store, args).await?,
-        EndpointsCommand::Add { tenant, url, fields, secret } => {
-            let (fields, imported) = (fields.into_update(Some(url))?, secret.read()?);
-            let (id, signing_secret) = endpoints::add(store, &operator, &tenant, fields, imported).await.map_err(command_error)?;
-            secret.print(&id, &signing_secret)?;
+        EndpointsCommand::Add { tenant, url, fields, secret: secret_options } => {
+            let (fields, imported_secret) = (fields.into_update(Some(url))?, secret_options.read()?);
+            let (id, signing_secret) = endpoints::add(store, &operator, &tenant, fields, imported_secret).await.map_err(command_error)?;
+            secret_options.print(&id, &signing_secret)?;
         }
         EndpointsCommand::Update { endpoint, url, fields, no_headers } => {
             let (mut update, endpoint) = (fields.into_update(url)?, endpoint.find(store).await?);
-            update.headers = update.headers.or(no_headers.then(Default::default));
+            if no_headers {
+                // An empty map removes the headers, whereas `None` would keep them.
+                update.headers.get_or_insert_default();
+            }
             endpoints::update(store, &operator, &endpoint, update).await.map_err(command_error)?;
             report(&endpoint, "is updated");
         }
-        EndpointsCommand::Rotate { endpoint, grace, secret } => {
-            let (grace, imported) = (endpoints::parse_grace(grace.as_deref()).map_err(command_error)?, secret.read()?);
+        EndpointsCommand::Rotate { endpoint, grace, secret: secret_options } => {
+            let (grace, imported_secret) = (endpoints::parse_grace(grace.as_deref()).map_err(command_error)?, secret_options.read()?);
             let endpoint = endpoint.find(store).await?;
-            let signing_secret = endpoints::rotate(store, &operator, &endpoint, imported, grace).await.map_err(command_error)?;
-            secret.print(&endpoint.id, &signing_secret)?;
+            let signing_secret = endpoints::rotate(store, &operator, &endpoint, imported_secret, grace).await.map_err(command_error)?;
+            secret_options.print(&endpoint.id, &signing_secret)?;
         }
         EndpointsCommand::Disable { endpoint, reason } => {
             let endpoint = endpoint.find(store).await?;
@@ -206,8 +213,9 @@ pub async fn endpoints(global: &Global, command: EndpointsCommand) -> anyhow::Re
             endpoints::enable(store, &operator, &endpoint).await.map_err(command_error)?;
             report(&endpoint, "is enabled; to send what it missed, repeat the command with --resend");
         }
-        EndpointsCommand::Enable { endpoint, rate, .. } => {
+        EndpointsCommand::Enable { endpoint, resend: true, rate } => {
             let endpoint = endpoint.find(store).await?;
+            // This also enables the endpoint.
             let resent =
                 endpoints::resend(store, &operator, &endpoint, rate, filters::event_types(global)?).await.map_err(command_error)?;
             let count = resent.count;

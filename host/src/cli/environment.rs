@@ -75,6 +75,7 @@ async fn stamp(store: &dyn OutboxAdmin, configured: Option<&str>) -> anyhow::Res
         ));
     };
     let change = async { Ok(store.stamp(configured).await.map(|()| Done { changed: 1, more: false })?) };
+    // `changes` runs the change, and records it in the audit log.
     user::operator().changes(store, "stamp", &format!("environment {name:?}"), change).await?;
     show(store).await
 }
@@ -82,13 +83,17 @@ async fn stamp(store: &dyn OutboxAdmin, configured: Option<&str>) -> anyhow::Res
 async fn adopt_all(global: &Global, args: &AdoptArgs) -> anyhow::Result<()> {
     let guard = ChangeGuard::new(global)?;
     check_database_matches_file(global, &guard.config)?;
-    guard.config.environment.as_deref().into_iter().for_each(outboxd_store::name_connections);
-    let mut outboxes = guard.open_selected().await?;
+    // `adopt` looks for other environments' relays by their connections' names, so name ours.
+    if let Some(configured) = &guard.config.environment {
+        outboxd_store::name_connections(configured);
+    }
+    let mut outboxes = guard.open_explicitly_selected().await?;
     // A discovered outbox without a stamp inherits that of the others from the same query. It
     // counts as a copy only until one of those is adopted, so outboxes without a stamp come first.
     let mut stamped = BTreeSet::new();
     for target in &outboxes.targets {
-        if target.handle.1.admin.environments().await.is_ok_and(|stamps| !stamps.is_empty()) {
+        let (_, store) = &target.handle;
+        if store.admin.environments().await.is_ok_and(|stamps| !stamps.is_empty()) {
             stamped.insert(target.name.clone());
         }
     }
@@ -105,6 +110,7 @@ fn check_database_matches_file(global: &Global, config: &Config) -> anyhow::Resu
     // The comparison includes the user name, because a pooler may choose the database by it.
     let used = canonical_name(&config.database);
     let in_file = match settings::database_in_file(global) {
+        // The file has `[outboxes]`, which the override replaces.
         _ if config.ignores_outboxes => "its own [outboxes]".into(),
         Some(url) if canonical_name(url.trim()) != used => canonical_name(url.trim()),
         _ => return Ok(()),
@@ -115,6 +121,7 @@ fn check_database_matches_file(global: &Global, config: &Config) -> anyhow::Resu
     )
 }
 
+/// Checks that the outbox is a copy, asks for confirmation, and replaces its stamp.
 async fn adopt(
     guard: &ChangeGuard<'_>,
     outbox: &OutboxConfig,
@@ -122,19 +129,22 @@ async fn adopt(
     args: &AdoptArgs,
 ) -> anyhow::Result<()> {
     let configured = guard.config.environment.as_deref();
-    let stamp = guard.owner(outbox, store).await?.other();
+    let other_stamp = guard.owner(outbox, store).await?.other();
     // Messages are discarded only if the outbox is clearly a copy. Otherwise, running this with
     // production's own configuration, or without its environment variable, would discard
     // production's messages.
-    if (args.discard_waiting || args.disable_endpoints) && (configured.is_none() || stamp.is_none()) {
+    let is_destructive = args.discard_waiting || args.disable_endpoints;
+    let is_clearly_copy = configured.is_some() && other_stamp.is_some();
+    if is_destructive && !is_clearly_copy {
         bail!(
             "this outbox may not be a copy: these options require a configured environment, and a different one in the stamp; nothing was changed"
         );
     }
     let options = outbox::command_options(&guard.config, outbox)?;
     // An outbox that another environment's relay is connected to may be the original.
+    let may_share_connections = !guard.config.outboxes.is_empty();
     if configured.is_some()
-        && let Some(address) = outboxd_store::foreign_relay(&options, !guard.config.outboxes.is_empty()).await?
+        && let Some(address) = outboxd_store::foreign_relay(&options, may_share_connections).await?
     {
         bail!(
             "a relay at {address} uses {}, so it may be the original; nothing was changed. If it is a copy, stop that relay first",
@@ -142,8 +152,8 @@ async fn adopt(
         );
     }
     change::note_database(outbox);
-    let from = stamp.map_or("no other environment's stamp".into(), |stamp| format!("the stamp {stamp:?}"));
-    user::confirm(&format!("This outbox has {from}. Is it a copy, and not the original?"), args.yes)?;
+    let old_stamp = other_stamp.map_or("no other environment's stamp".into(), |stamp| format!("the stamp {stamp:?}"));
+    user::confirm(&format!("This outbox has {old_stamp}. Is it a copy, and not the original?"), args.yes)?;
     // The stamp changes last, so that no relay delivers before the messages are discarded and the
     // endpoints are disabled.
     let change = async {
@@ -157,12 +167,13 @@ async fn adopt(
             output::line(format!("disabled {}", counted(environment::disable_endpoints(store).await?, "endpoint")));
         }
         if let Some(configured) = configured {
-            // What the original has delivered says nothing about this environment's plugins.
+            // What the original has delivered says nothing about this environment's plugins. So
+            // start an empty record of the plugins that have run here.
             store.deploys()?.add_loaded_plugin(configured, None).await?;
         }
         store.stamp(configured).await?;
         Ok::<_, ChangeError>(Done { changed: 1, more: false })
     };
-    user::operator().changes(store, "adopt", &format!("an outbox with {from}"), change).await?;
+    user::operator().changes(store, "adopt", &format!("an outbox with {old_stamp}"), change).await?;
     show(store).await
 }

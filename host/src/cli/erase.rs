@@ -54,11 +54,13 @@ pub async fn run(global: &Global, args: &PurgeArgs, search: Search) -> anyhow::R
     let EraseFilters { topic, key, header, tenant, plugin, endpoint } = &args.filters;
     let search =
         Search { topics: topic.clone(), keys: key.clone(), headers: header.iter().cloned().collect(), ..search };
+    // The search keeps one value for each header's name.
     if search.headers.len() < header.len() {
         return Err(WrongSettings::one("a header is named twice; run the command once for each value"));
     }
     let mut erasure = Erasure { search, tenant: None };
     if let Some(tenant) = tenant {
+        // Only the manifests say where a message names its tenant, so none of them may be missing.
         let config = settings::load_for_command(global)?;
         let folder = PluginFolder::read(&config);
         let (validity, plugins) = (folder.check_manifests(), folder.routing);
@@ -73,8 +75,8 @@ pub async fn run(global: &Global, args: &PurgeArgs, search: Search) -> anyhow::R
         }
         erasure.tenant = Some((tenant.clone(), plugins));
     }
-    let known = if plugin.is_empty() { Vec::new() } else { filters::routing(global)? };
-    let recipients = ErasePlan::recipients(plugin, endpoint, &known).map_err(WrongSettings::one)?;
+    let routing = if plugin.is_empty() { Vec::new() } else { filters::routing(global)? };
+    let recipients = ErasePlan::recipients(plugin, endpoint, &routing).map_err(WrongSettings::one)?;
     let plan = ErasePlan { filter: erasure, recipients, includes_waiting: args.include_waiting };
     change::for_each_outbox(global, Effect::destructive_unless(args.dry_run), async |store: &dyn OutboxAdmin| {
         erase_in(store, &plan, args).await

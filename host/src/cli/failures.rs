@@ -34,6 +34,8 @@ pub async fn failures(global: &Global, args: FailuresArgs) -> anyhow::Result<()>
     let period = if args.day { Period::Day } else { Period::Hour };
     let causes_in_outbox = |Store { admin: store, .. }| async move {
         let tallies = match store.tallies(period).await {
+            // The table with the counts of attempts can't be read. Say so once, not for each outbox,
+            // and group the failures without it.
             Err(StoreError::Broken(why)) => {
                 static NOTED: Once = Once::new();
                 NOTED.call_once(|| output::note(&format!("attempts are not counted: {why}")));
@@ -41,7 +43,9 @@ pub async fn failures(global: &Global, args: FailuresArgs) -> anyhow::Result<()>
             }
             tallies => tallies?,
         };
-        causes_of(&*store, &activity_of(filter, tallies, period, true), filter).await
+        let is_of_all_relays = true;
+        let activity = activity_of(filter, tallies, period, is_of_all_relays);
+        causes_of(&*store, &activity, filter).await
     };
     let causes = outboxes.causes(causes_in_outbox).await?;
     outbox::note_unavailable(&outboxes.unavailable);

@@ -91,6 +91,7 @@ impl CommonFilters {
     pub fn terms(&self) -> Terms {
         let failed = self.failed.then(|| "true".to_owned());
         let in_doubt = self.in_doubt.then(|| "true".to_owned());
+        // The length makes the compiler check that every term is here, except `endpoint`.
         let values: [(&str, &[String]); Terms::ALL_NAMES.len() - 1] = [
             ("text", self.text.as_slice()),
             ("id", self.id.as_slice()),

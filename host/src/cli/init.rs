@@ -51,11 +51,11 @@ pub async fn init(global: &Global, args: InitArgs) -> anyhow::Result<()> {
     let database = global.database.as_ref().map(|url| {
         if url.starts_with("sqlite:") && !is_here { canonical_name(url) } else { url.clone() }
     });
-    let url = std::env::var("DATABASE_URL").ok().filter(|url| !url.is_empty());
+    let env_url = std::env::var("DATABASE_URL").ok().filter(|url| !url.is_empty());
     let global = Global { config: None, database, table: global.table.clone(), outbox: None };
 
     let mut created = CreatedPaths::default();
-    let result = create_project(&global, url.is_some(), &args.folder, &mut created).await;
+    let result = create_project(&global, env_url.is_some(), &args.folder, &mut created).await;
     if result.is_err() {
         created.remove_all();
     }
@@ -66,7 +66,10 @@ pub async fn init(global: &Global, args: InitArgs) -> anyhow::Result<()> {
     if !is_here {
         output::line(format!("  cd {}", output::shell_quote(&folder.to_string())));
     }
-    if url.is_some_and(|url| global.database.is_some_and(|database| database != url)) {
+    if let Some(env_url) = &env_url
+        && let Some(written_url) = &global.database
+        && env_url != written_url
+    {
         output::line("  unset DATABASE_URL        # it would override outboxd.toml");
     }
     output::line(r#"  outboxd publish greet --payload '{"name": "world"}'    # for the handler in plugins/greet.ts"#);
@@ -74,12 +77,12 @@ pub async fn init(global: &Global, args: InitArgs) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Writes the files, records them in `created`, and migrates. `has_url` says whether `DATABASE_URL`
+/// Writes the files, records them in `created`, and migrates. `has_env_url` says whether `DATABASE_URL`
 /// is set.
-async fn create_project(global: &Global, has_url: bool, folder: &Path, created: &mut CreatedPaths) -> anyhow::Result<()> {
+async fn create_project(global: &Global, has_env_url: bool, folder: &Path, created: &mut CreatedPaths) -> anyhow::Result<()> {
     created.create_folder(folder)?;
     created.create_folder(&folder.join("plugins"))?;
-    created.create_file(&folder.join("outboxd.toml"), &configuration(global, has_url))?;
+    created.create_file(&folder.join("outboxd.toml"), &configuration(global, has_env_url))?;
     created.create_file(&folder.join("plugins/print.toml"), PRINT_MANIFEST)?;
     for (name, text) in EDITOR_FILES.into_iter().chain([("greet.ts", GREET_HANDLER)]) {
         let path = folder.join("plugins").join(name);
@@ -97,9 +100,10 @@ async fn create_project(global: &Global, has_url: bool, folder: &Path, created: 
     // Migrate from inside the folder, where the user will run the next commands.
     std::env::set_current_dir(folder).with_context(|| format!("cannot enter {folder:?}"))?;
     let migrated = migrate::migrate(global, MigrateArgs::default()).await;
-    let database = settings::load_for_command(global).map(|config| crate::daemon::described(&config));
+    let database_description = settings::load_for_command(global).map(|config| crate::daemon::described(&config));
     std::env::set_current_dir(here).context("cannot return to the current folder")?;
-    match (migrated, database) {
+    // If the database is at fault, and not the settings, the error names it.
+    match (migrated, database_description) {
         (Err(error), Ok(database)) if !error.is::<WrongSettings>() => Err(error.context(format!(
             "nothing was written, since no outbox can be created in {database}; check the address, or name another with --database, for example sqlite:outbox.db"
         ))),
@@ -109,11 +113,11 @@ async fn create_project(global: &Global, has_url: bool, folder: &Path, created: 
 
 /// Returns the content of `outboxd.toml`. A URL from `DATABASE_URL` is not copied into it: the file
 /// refers to the variable instead.
-fn configuration(global: &Global, has_url: bool) -> String {
+fn configuration(global: &Global, has_env_url: bool) -> String {
     let quoted = |text: &str| toml::Value::from(text).to_string();
     let database = match &global.database {
         Some(url) => quoted(url),
-        None if has_url => r#"{ env = "DATABASE_URL" }"#.into(),
+        None if has_env_url => r#"{ env = "DATABASE_URL" }"#.into(),
         None => quoted(DATABASE_DEFAULT),
     };
     let table = global.table.as_ref().map(|table| format!("table = {}\n", quoted(table))).unwrap_or_default();
@@ -156,11 +160,8 @@ impl CreatedPaths {
 
     fn create_file(&mut self, path: &Path, text: &str) -> anyhow::Result<()> {
         // A file with a database password is readable only by its owner.
-        let mode = if text.lines().any(|line| without_password(line) != line && line.starts_with("database")) {
-            0o600
-        } else {
-            0o644
-        };
+        let has_password = text.lines().any(|line| without_password(line) != line && line.starts_with("database"));
+        let mode = if has_password { 0o600 } else { 0o644 };
         let mut file = match OpenOptions::new().write(true).create_new(true).mode(mode).open(path) {
             Ok(file) => file,
             Err(error) if error.kind() == ErrorKind::AlreadyExists => {
@@ -198,7 +199,7 @@ mod tests {
     #[test]
     fn the_configuration_uses_the_flag_or_the_variable_or_the_default() {
         let database =
-            |url, has_url| configuration(&global(url), has_url).parse::<toml::Table>().unwrap()["database"].clone();
+            |url, has_env_url| configuration(&global(url), has_env_url).parse::<toml::Table>().unwrap()["database"].clone();
 
         assert_eq!(database(None, false).as_str(), Some("sqlite:outbox.db"));
         assert_eq!(database(None, true)["env"].as_str(), Some("DATABASE_URL"));

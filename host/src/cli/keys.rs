@@ -34,12 +34,15 @@ pub async fn keys(global: &Global, args: KeysArgs) -> anyhow::Result<()> {
     let state = args.state.as_deref().map(parse_argument::<KeyState>).transpose()?;
     let filter = KeyFilter { topic: args.topic, state };
     let mut outboxes = outbox::open_all(global).await?;
+    // One more than the limit shows whether there are more keys.
     let mut keys = outboxes.keys(&filter, args.limit.saturating_add(1)).await?;
     // The key of a webhook is its endpoint's ID, so the table adds the endpoint's tenant.
-    if let Some(store) = outbox::single_store(&outboxes).filter(|_| !args.json) {
+    if !args.json && let Some(store) = outbox::single_store(&outboxes) {
         let tenants = tenants_of_keys(store, &Vec::from_iter(keys.iter().map(|key| key.item.clone()))).await;
         for key in keys.iter_mut().map(|key| &mut key.item.key) {
-            key.extend(tenants.get(key).map(|tenant| format!(" ({tenant})")));
+            if let Some(tenant) = tenants.get(key.as_str()) {
+                *key = format!("{key} ({tenant})");
+            }
         }
     }
     outbox::note_unavailable(&outboxes.unavailable);
@@ -59,6 +62,7 @@ async fn change_keys<'a>(
 ) -> anyhow::Result<()> {
     let (store, mut failures) = (change::open_store(global, Effect::Reversible).await?.admin, Vec::new());
     for key in keys {
+        // `switches` makes the change, and records it in the audit log.
         match user::operator().switches(&*store, topic, action(key)).await? {
             Changed::Yes => output::line(format!("key {key:?} of topic {topic:?} {if_changed}")),
             Changed::No => failures.push(format!("key {key:?} of topic {topic:?} {if_unchanged}")),

@@ -4,10 +4,12 @@
 use std::time::{Duration, Instant};
 
 use clap::{Args, Subcommand};
+use outboxd_admin::operations::across::Named;
 use outboxd_admin::operations::events::Event;
 use outboxd_admin::operations::filter::IdPart;
 use outboxd_admin::operations::find::{self, Rows};
 use outboxd_admin::operations::format::shown_reason;
+use outboxd_admin::operations::merged::Matches;
 use outboxd_base::times::clock;
 use outboxd_core::MessageId;
 use outboxd_store::Store;
@@ -84,12 +86,15 @@ pub async fn list(global: &Global, args: ListArgs) -> anyhow::Result<()> {
     let filter = &filters::parse(global, &args.filters.terms())?;
     let (mut outboxes, after, limit) = (outbox::open_all(global).await?, args.after.map(MessageId), args.limit as usize);
     let query = &filter.query;
-    // JSON output has no place to say how far the search got, so it waits for a full page.
+    // JSON lists every message, and a table groups copies under their event. JSON has no place to
+    // say how far the search got, so it waits for a full page.
     let (rows, time_limit) = if args.json { (Rows::Messages, Duration::MAX) } else { (Rows::Events, SEARCH_TIME_MAX) };
+    // A search for text is expensive, so it doesn't continue until the page is full.
     let time_limit = if query.search.text.is_some() { Duration::ZERO } else { time_limit };
     let started = Instant::now();
     let page = |store: Store| async move { find::page_of(rows, &*store.admin, filter, after, limit, time_limit).await };
     let found = outboxes.search(limit, page).await?;
+    // `older` is a preview of matches beyond this page, which a flood of newer messages would hide.
     let listed = found.messages.iter().chain(&found.older).cloned().collect();
     let messages = Event::across(&mut outboxes, listed, &filters::event_types(global)?).await?;
     outbox::note_unavailable(&outboxes.unavailable);
@@ -97,38 +102,58 @@ pub async fn list(global: &Global, args: ListArgs) -> anyhow::Result<()> {
         output::json(&messages)?;
     } else if messages.is_empty() {
         output::line("no messages");
-        find::field_advice(query).inspect(|advice| output::note(advice));
+        if let Some(advice) = find::field_advice(query) {
+            output::note(&advice);
+        }
         if let Some(store) = outbox::single_store(&outboxes) {
             pause::warn_if_unknown(store, &args.filters.common.topic).await;
         }
     } else {
-        let has_copies = messages.iter().any(|event| event.item.copy.is_some());
-        let has_types = messages.iter().any(|event| event.item.event_type.is_some());
-        let mut header =
-            vec!["id", "topic", "type", "recipient", "key", "state", "attempts", "published", "reason", "error"];
-        header.retain(|name| (has_types || *name != "type") && (has_copies || *name != "recipient"));
-        output::line(output::named_table(&header, &messages, |event| row(event, has_types, has_copies)));
+        output::line(format_table(&messages));
     }
-    if let Some(store) = outbox::single_store(&outboxes).filter(|_| found.searched.is_some() || started.elapsed().as_secs() > 0)
+    let has_stopped_early = found.searched.is_some();
+    let was_slow = started.elapsed() >= Duration::from_secs(1);
+    if (has_stopped_early || was_slow)
+        && let Some(store) = outbox::single_store(&outboxes)
         && let Some(advice) = find::index_advice(store, query).await
     {
         output::note(advice);
     }
-    // Say how to get the next page.
     if let Some(next) = found.next {
-        let has_more = found.count.more || found.count.count > found.messages.len() as u64;
-        // The count includes copies, but the table shows an event and its copies in one row. The
-        // two numbers are then not comparable.
-        let is_comparable = args.json || messages.iter().all(|event| event.item.recipients.is_none());
-        let shown = (has_more && is_comparable)
-            .then(|| format!("shown: {} of {}", found.messages.len(), found.count.with("message")));
-        let older = if found.older.is_empty() { "" } else { ", and older undelivered ones" };
-        let searched = found.searched.map(|searched| find::describe_search_extent(searched, after, Some(next)) + older);
-        let notes: Vec<String> =
-            [shown, searched, Some(format!("continue with --after {next}"))].into_iter().flatten().collect();
-        output::note(&notes.join("; "));
+        let has_grouped_rows = !args.json && messages.iter().any(|event| event.item.recipients.is_some());
+        output::note(&describe_next_page(&found, after, next, has_grouped_rows));
     }
     Ok(())
+}
+
+/// Says how much of the outbox this page covers, and how to get the next one.
+fn describe_next_page(found: &Matches, after: Option<MessageId>, next: MessageId, has_grouped_rows: bool) -> String {
+    let mut notes = Vec::new();
+    let (shown, total) = (found.messages.len(), found.count);
+    let has_more = total.more || total.count > shown as u64;
+    // The total includes copies, so it can't be compared with rows that group them under an event.
+    if has_more && !has_grouped_rows {
+        notes.push(format!("shown: {shown} of {}", total.with("message")));
+    }
+    if let Some(searched) = found.searched {
+        let older = if found.older.is_empty() { "" } else { ", and older undelivered ones" };
+        notes.push(find::describe_search_extent(searched, after, Some(next)) + older);
+    }
+    notes.push(format!("continue with --after {next}"));
+    notes.join("; ")
+}
+
+/// Lays out the table. It has the columns `type` and `recipient` only if a message needs them.
+fn format_table(messages: &[Named<Event>]) -> String {
+    let has_type = messages.iter().any(|event| event.item.event_type.is_some());
+    let has_recipient = messages.iter().any(|event| event.item.copy.is_some());
+    let mut header = vec!["id", "topic", "type", "recipient", "key", "state", "attempts", "published", "reason", "error"];
+    header.retain(|name| match *name {
+        "type" => has_type,
+        "recipient" => has_recipient,
+        _ => true,
+    });
+    output::named_table(&header, messages, |event| row(event, has_type, has_recipient))
 }
 
 fn row(event: &Event, has_type: bool, has_recipient: bool) -> Vec<String> {
@@ -139,18 +164,23 @@ fn row(event: &Event, has_type: bool, has_recipient: bool) -> Vec<String> {
         Some(output::WIDE_TERMINAL..) => format!("{} UTC, {ago}", clock(message.created_at_ms)),
         _ => ago,
     };
+    // The state of an event with recipients is a summary, such as "2 of 3 delivered, 1 dead".
     let mut state = event.recipients.as_ref().map_or_else(|| message.state.clone(), ToString::to_string);
     // A narrow terminal would cut off the failures, so the leading "N of M delivered" is dropped.
-    if let Some((_, undelivered)) =
-        state.split_once(", ").filter(|_| output::terminal_width().is_some_and(|width| width < output::WIDE_TERMINAL))
-    {
+    let is_narrow = output::terminal_width().is_some_and(|width| width < output::WIDE_TERMINAL);
+    if is_narrow && let Some((_, undelivered)) = state.split_once(", ") {
         state = undelivered.into();
     }
     let copy = event.copy.as_ref();
     let mut cells = vec![output::message_id(&message.id), copy.map_or(&message.topic, |copy| &copy.topic).clone()];
+    if has_type {
+        cells.push(text(&event.event_type));
+    }
+    if has_recipient {
+        cells.push(copy.map_or("", |copy| copy.recipient()).into());
+    }
+    // The error is that of a failed recipient, or else the message's own.
     let failed = event.explained_by();
-    cells.extend(has_type.then(|| text(&event.event_type)));
-    cells.extend(has_recipient.then(|| copy.map_or("", |copy| copy.recipient()).into()));
     cells.extend([
         event.key().unwrap_or_default().into(),
         state,

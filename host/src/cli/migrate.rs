@@ -51,6 +51,8 @@ pub async fn migrate(global: &Global, args: MigrateArgs) -> anyhow::Result<()> {
         }
     }
     config.outboxes.retain(|source| !matches!(source, OutboxSource::Citus(_)));
+
+    // Discovered outboxes are migrated only if their settings or `--outbox` ask for that.
     config.outboxes.retain(|source| {
         let is_allowed = matches!(source, OutboxSource::Fixed(_))
             || source.settings().migrate == MigrateMode::Auto
@@ -68,7 +70,8 @@ pub async fn migrate(global: &Global, args: MigrateArgs) -> anyhow::Result<()> {
     let work = |outbox: OutboxConfig| async move {
         migrate_one(guard, &outbox, args).await.map_err(|error| StoreError::Broken(format!("{error:#}")))
     };
-    // The result can be ignored, because every error is also in `unavailable`.
+    // `each` migrates the outboxes. Its result can be ignored, because it moves every outbox that
+    // fails to `unavailable`.
     let _ = outboxes.each(work, |_, ()| {}).await;
     failed.append(&mut outboxes.unavailable);
     outbox::fail_if_any(&failed)
@@ -109,14 +112,13 @@ async fn migrate_cluster(config: &Config, cluster: &Cluster, args: &MigrateArgs)
     Ok(())
 }
 
-/// Repairs and migrates one outbox, and prints what was done. `migrated.from` is 0 if the table is
-/// new.
+/// Repairs and migrates one outbox, and prints what was done.
 async fn migrate_one(guard: &ChangeGuard<'_>, outbox: &OutboxConfig, args: &MigrateArgs) -> anyhow::Result<()> {
     guard.check_owner_if_readable(outbox).await?;
     let config = &guard.config;
     let options = outbox_options(config, outbox)?;
-    let name = if config.outboxes.is_empty() { String::new() } else { format!("{}: ", outbox.name) };
-    let report = |text: &str| output::line(format!("{name}{text}"));
+    let prefix = if config.outboxes.is_empty() { String::new() } else { format!("{}: ", outbox.name) };
+    let report = |text: &str| output::line(format!("{prefix}{text}"));
     let (table, database) = (&outbox.table, without_password(&outbox.database));
     let repair = async || {
         let damage = outboxd_store::repair(&options).await.context("cannot migrate")?;
@@ -126,8 +128,11 @@ async fn migrate_one(guard: &ChangeGuard<'_>, outbox: &OutboxConfig, args: &Migr
     repair().await?;
     let (migrated, procedures) = outboxd_store::migrate_explicitly(&options).await.context("cannot migrate")?;
     let to = migrated.to;
+    let was_created = migrated.from == 0;
+    let was_upgraded = (1..to).contains(&migrated.from);
+    let has_version_changed = migrated.from != to;
     // After an upgrade, there may be more to repair.
-    if (1..to).contains(&migrated.from) {
+    if was_upgraded {
         repair().await?;
     }
     report(&match migrated.from {
@@ -135,12 +140,10 @@ async fn migrate_one(guard: &ChangeGuard<'_>, outbox: &OutboxConfig, args: &Migr
         0 => format!("table {table} in {database} was created: version {to}"),
         from => format!("table {table} in {database} was updated from version {from} to version {to}"),
     });
-    if migrated.from != 0 {
+    if !was_created {
         procedures.installed.iter().for_each(|name| report(&format!("procedure {name} was installed")));
     }
-    if migrated.from == 0
-        && let Some(stamp) = inherit_stamp(guard, outbox).await?
-    {
+    if was_created && let Some(stamp) = inherit_stamp(guard, outbox).await? {
         report(&format!("it belongs to the environment {stamp:?}, like its siblings"));
     }
     if args.index_keys {
@@ -151,18 +154,19 @@ async fn migrate_one(guard: &ChangeGuard<'_>, outbox: &OutboxConfig, args: &Migr
         outboxd_store::enable_features(&options).await.context("cannot enable the features")?;
         report("cancel, replace, binary payloads and endpoints are enabled; relays before 0.2.0 can no longer start");
         report(STABLE_IDS_ENABLED);
-    } else if migrated.from != to && !outboxd_store::schema(&options).await?.has_endpoints {
+    } else if has_version_changed && !outboxd_store::schema(&options).await?.has_endpoints {
         report(
             "to use cancel, replace, binary payloads and endpoints, stop all older relays, then run \"outboxd migrate --enable-features\"",
         );
-    } else if migrated.from != to && !outboxd_store::has_stable_ids(&options).await? {
+    } else if has_version_changed && !outboxd_store::has_stable_ids(&options).await? {
         report(
             "to keep the IDs of fan-out copies after a failover, stop all older relays, then run \"outboxd migrate --enable-features\"",
         );
     }
-    // Relays don't use the procedures, so outdated ones must not fail a deployment.
+    // MySQL procedures that could not be replaced get only a note. Relays don't use them, so they
+    // must not fail a deployment.
     if let Some(pending) = procedures.pending {
-        output::note(&format!("{name}{}; have an administrator run the statements below", pending.reason));
+        output::note(&format!("{prefix}{}; have an administrator run the statements below", pending.reason));
         output::line(pending.statements.trim_end());
     }
     Ok(())

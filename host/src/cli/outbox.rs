@@ -2,7 +2,8 @@
 //!
 //! Several outboxes are returned as an `Across`. Its `targets` are the outboxes that can be used,
 //! and `unavailable` has an error for each of the others, so that one failing database doesn't stop
-//! a command. Commands that change an outbox go through `change.rs`.
+//! a command. Each `Target` has an outbox's name and a `handle`, which is its configuration until it
+//! is opened, and then its store. Commands that change an outbox go through `change.rs`.
 
 use std::path::Path;
 use std::time::Duration;
@@ -33,11 +34,14 @@ const NAMES_SHOWN_MAX: usize = 10;
 /// while the query fails.
 pub fn single_selected(config: &Config) -> anyhow::Result<Option<OutboxConfig>> {
     Ok(match &config.outboxes[..] {
+        // Without `[outboxes]`, the settings name a single database.
         [] => Some(config.single_outbox()),
         [OutboxSource::Fixed(outbox)] => Some((**outbox).clone()),
-        [OutboxSource::Discovered(discovery)] => {
-            discovery.only.as_deref().map(|name| discovery.outbox(name)).transpose().map_err(WrongSettings::one)?
-        }
+        // `only` is set if `--outbox` names one of the outboxes that the query discovers.
+        [OutboxSource::Discovered(discovery)] => match discovery.only.as_deref() {
+            Some(name) => Some(discovery.outbox(name).map_err(WrongSettings::one)?),
+            None => None,
+        },
         _ => None,
     })
 }
@@ -66,7 +70,9 @@ pub fn citus_cluster(config: &Config) -> Option<&Cluster> {
 /// if there are several.
 pub async fn require_single(global: &Global) -> anyhow::Result<(Config, OutboxConfig)> {
     let config = load_for_command(global)?;
-    if citus_cluster(&config).is_some_and(|cluster| cluster.only.is_some()) {
+    let is_one_shard = citus_cluster(&config).is_some_and(|cluster| cluster.only.is_some());
+    if is_one_shard {
+        // Only the cluster knows where the shard is. If it lists none, its problems say why.
         let (mut listed, warnings) = list_with_warnings(&config).await?;
         let failures = listed.unavailable.into_iter().map(|problem| problem.error);
         let problems: Vec<String> = warnings.into_iter().map(|(_, warning)| warning).chain(failures).collect();
@@ -75,6 +81,7 @@ pub async fn require_single(global: &Global) -> anyhow::Result<(Config, OutboxCo
     }
     let outbox = single_selected(&config)?.ok_or_else(|| ambiguous_error(&config, ""))?;
     if outbox.discovered_as.is_some() {
+        // The command works without the discovery query, but relays don't, so warn if that fails.
         for problem in list(&config).await?.unavailable {
             output::note(&format!("relays may not deliver from {}: {}", outbox.name, problem.error));
         }
@@ -123,10 +130,12 @@ pub async fn list(config: &Config) -> anyhow::Result<Across<OutboxConfig>> {
 /// Lists the outboxes of `[outboxes]`, and returns the warnings as pairs of an entry's name and a
 /// message. An entry whose query fails counts as one unavailable outbox.
 pub async fn list_with_warnings(config: &Config) -> anyhow::Result<(Across<OutboxConfig>, Vec<(&str, String)>)> {
+    // A `Watcher` lists the outboxes of one entry. It gets the store options unchanged.
     let watchers = config.outboxes.iter().map(|source| Watcher::new(config, source, |options| options));
     let watchers = watchers.collect::<anyhow::Result<Vec<Watcher>>>()?;
     let (mut listed, mut warnings) = (Across::new(vec![], vec![]), Vec::new());
-    for (source, listing) in config.outboxes.iter().zip(join_all(watchers.iter().map(Watcher::list)).await) {
+    let listings = join_all(watchers.iter().map(Watcher::list)).await;
+    for (source, listing) in config.outboxes.iter().zip(listings) {
         let target = |handle: OutboxConfig| Target { name: handle.name.clone(), server: handle.server(), handle };
         match listing {
             Ok(listing) => {
@@ -139,6 +148,7 @@ pub async fn list_with_warnings(config: &Config) -> anyhow::Result<(Across<Outbo
     Ok((listed, warnings))
 }
 
+/// Returns a budget of connections for each database server, which its outboxes share.
 fn servers(config: &Config) -> Servers {
     Servers::new(ServerOptions { connections_max: config.connections_per_server, ..ServerOptions::default() })
 }
@@ -175,7 +185,8 @@ pub async fn open(config: &Config, mut listed: Across<OutboxConfig>) -> Across<S
         servers.connect_as(&outbox.name, &options).await
     };
     listed.patience = Some(RESPONSE_TIMEOUT);
-    // The error can be ignored, because it is also in `unavailable`.
+    // `all` connects to each outbox, with `patience` as its timeout. Its error can be ignored,
+    // because it moves every outbox that fails to `unavailable`.
     let opened = listed.all(connect).await.unwrap_or_default();
     Across::new(opened, listed.unavailable)
 }
@@ -185,6 +196,7 @@ pub async fn keep_writable(config: &Config, mut listed: Across<OutboxConfig>) ->
     drop_unavailable(config, &mut listed).await;
     let probe = |outbox: OutboxConfig| async move {
         let options = command_options(config, &outbox).map_err(|error| StoreError::Broken(error.to_string()))?;
+        // A server that is read-only counts as unavailable here.
         match outboxd_store::primary_url(&options).await {
             Err(error @ StoreError::Unavailable(_)) => Err(error),
             // The command itself explains other errors better.
@@ -192,6 +204,7 @@ pub async fn keep_writable(config: &Config, mut listed: Across<OutboxConfig>) ->
         }
     };
     listed.patience = Some(RESPONSE_TIMEOUT);
+    // As in `open`, the outboxes that fail move to `unavailable`.
     let _ = listed.each(probe, |_, ()| {}).await;
     Across::new(listed.targets, listed.unavailable)
 }
@@ -200,7 +213,11 @@ pub async fn keep_writable(config: &Config, mut listed: Across<OutboxConfig>) ->
 /// [`note_unavailable`] afterwards.
 pub async fn open_all(global: &Global) -> anyhow::Result<Across<Store>> {
     let config = load_for_command(global)?;
-    let Some(outbox) = single_selected(&config)? else { return Ok(open(&config, list(&config).await?).await) };
+    let Some(outbox) = single_selected(&config)? else {
+        let listed = list(&config).await?;
+        return Ok(open(&config, listed).await);
+    };
+    // An outbox has a name only if it comes from `[outboxes]`.
     let name = if config.outboxes.is_empty() { String::new() } else { outbox.name };
     Ok(Across::new(vec![Target { name, server: String::new(), handle: connect(global).await? }], vec![]))
 }
@@ -227,23 +244,25 @@ pub fn single_store(across: &Across<Store>) -> Option<&dyn OutboxAdmin> {
 /// Finds the outbox of a message, and its full ID.
 pub async fn locate_message(across: &mut Across<Store>, id: &IdPart) -> anyhow::Result<(Target<Store>, MessageId)> {
     if let Some(store) = single_store(across) {
+        // This fails if the store does, and also unless exactly one message matches.
         return Ok((across.targets[0].clone(), find::one(store, id).await??));
     }
     let found = across.locate(id).await?;
-    let missing =
+    let unsearched =
         across.unavailable.first().map(|Unavailable { outbox, error }| format!("{outbox} was not searched: {error}"));
-    match (&found[..], missing) {
+    match (&found[..], unsearched) {
         ([(first_outbox, first), (second_outbox, second), ..], _) => Err(anyhow!(
             "{id} fits several messages, among them {first} in {} and {second} in {}; pass the full ID, or --outbox",
             first_outbox.name,
             second_outbox.name
         )),
-        ([(outbox, full)], Some(missing)) if id.whole().is_none() => {
-            Err(anyhow!("{id} fits {full} in {}, but {missing}; pass the full ID, or --outbox", outbox.name))
+        // A shortened ID may also match a message in the outbox that was not searched.
+        ([(outbox, full)], Some(unsearched)) if id.whole().is_none() => {
+            Err(anyhow!("{id} fits {full} in {}, but {unsearched}; pass the full ID, or --outbox", outbox.name))
         }
         ([found], _) => Ok(found.clone()),
         ([], None) => Err(anyhow!("no outbox has a message {id}")),
-        ([], Some(missing)) => Err(anyhow!("message {id} was not found, but {missing}")),
+        ([], Some(unsearched)) => Err(anyhow!("message {id} was not found, but {unsearched}")),
     }
 }
 
@@ -272,10 +291,7 @@ pub fn add_database_context(global: &Global, error: anyhow::Error) -> anyhow::Er
 /// Their queries may find more outboxes later.
 pub fn discovering_entries(global: &Global) -> anyhow::Result<Vec<String>> {
     let config = load_for_command(global)?;
-    let discovering =
-        config.outboxes.iter().filter(|source| matches!(source, outboxd_config::OutboxSource::Discovered(_)));
-    let names = discovering.map(|source| source.name().to_owned());
-    Ok(names
-        .filter(|name| global.outbox.as_ref().is_some_and(|selected| selected == "*" || selected == name))
-        .collect())
+    let is_selected = |name: &str| global.outbox.as_deref().is_some_and(|selected| selected == "*" || selected == name);
+    let entries = config.outboxes.iter().filter(|source| matches!(source, OutboxSource::Discovered(_)));
+    Ok(entries.map(|entry| entry.name().to_owned()).filter(|name| is_selected(name)).collect())
 }

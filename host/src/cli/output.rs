@@ -94,12 +94,16 @@ pub fn named_list<T: Serialize>(
 
 /// Lays out a table whose first column names the outbox, unless the configuration has a single `database`.
 pub fn named_table<T>(header: &[&str], items: &[Named<T>], row: impl Fn(&T) -> Vec<String>) -> String {
-    // The number of leading columns to leave out: 1 if no item names an outbox.
-    let skipped = usize::from(items.iter().all(|item| item.outbox.is_empty()));
-    let cells = |Named { outbox, item }: &Named<T>| {
-        std::iter::once(outbox.clone()).chain(row(item)).skip(skipped).collect::<Vec<_>>()
-    };
-    table(&[&["outbox"][..], header].concat()[skipped..], &items.iter().map(cells).collect::<Vec<_>>())
+    let has_outbox_names = items.iter().any(|item| !item.outbox.is_empty());
+    let mut header = header.to_vec();
+    let mut rows: Vec<Vec<String>> = items.iter().map(|named| row(&named.item)).collect();
+    if has_outbox_names {
+        header.insert(0, "outbox");
+        for (cells, named) in rows.iter_mut().zip(items) {
+            cells.insert(0, named.outbox.clone());
+        }
+    }
+    table(&header, &rows)
 }
 
 /// Returns the terminal's width in characters, or `None` if stdout is not a terminal.
@@ -112,7 +116,8 @@ pub const WIDE_TERMINAL: usize = 150;
 
 /// Formats a message ID for a table. It is shortened on a narrow terminal.
 pub fn message_id(id: &str) -> String {
-    if matches!(terminal_width(), Some(..WIDE_TERMINAL)) { short_id(id) } else { id }.into()
+    let is_narrow = terminal_width().is_some_and(|width| width < WIDE_TERMINAL);
+    if is_narrow { short_id(id).into() } else { id.into() }
 }
 
 /// The width in characters below which a column is never shrunk.
@@ -126,8 +131,7 @@ pub fn table(header: &[&str], rows: &[Vec<String>]) -> String {
 /// Lays out a table for a terminal of `max_width` characters, or for a pipe if that is `None`.
 ///
 /// On a terminal, a cell has at most 60 characters, or 200 in the last column, which contains
-/// errors. If the table is still too wide, the last column moves below its row. After that, the
-/// widest of the other columns are shrunk.
+/// errors. If the table is still too wide, the last cell of each row moves below it.
 fn table_within(max_width: Option<usize>, header: &[&str], rows: &[Vec<String>]) -> String {
     let truncate = |(index, cell): (usize, &String)| match max_width {
         Some(_) => one_line(cell, if index + 1 == header.len() { 200 } else { 60 }),
@@ -136,36 +140,48 @@ fn table_within(max_width: Option<usize>, header: &[&str], rows: &[Vec<String>])
         None => one_line(cell, 8 * cell.len() + 1),
     };
     let rows: Vec<Vec<String>> = rows.iter().map(|row| row.iter().enumerate().map(truncate).collect()).collect();
-    let width = |column: usize| {
-        let cells = rows.iter().filter_map(|row| row.get(column)).map(|cell| cell.width());
-        cells.chain([header[column].width()]).max().unwrap_or(0)
-    };
-    let mut widths: Vec<usize> = (0..header.len()).map(width).collect();
-    // Columns are separated by two spaces.
-    let total_width = |widths: &[usize]| widths.iter().map(|width| width + 2).sum::<usize>().saturating_sub(2);
     let max_width = max_width.unwrap_or(usize::MAX);
-    if total_width(&widths) > max_width {
-        widths.pop();
-    }
-    // Take one character from the widest column for each character that doesn't fit.
-    for _ in max_width..total_width(&widths) {
-        if let Some(widest) = widths.iter_mut().filter(|width| **width > COLUMN_WIDTH_MIN).max() {
-            *widest -= 1;
-        }
-    }
+    let widths = column_widths(max_width, header, &rows);
+
+    let header_row: Vec<String> = header.iter().map(|cell| (*cell).to_owned()).collect();
     let mut text = String::new();
-    for row in std::iter::once(header.iter().map(|cell| (*cell).to_owned()).collect()).chain(rows) {
+    for row in std::iter::once(header_row).chain(rows) {
         let cells = row.iter().zip(&widths).map(|(cell, width)| fit(cell, *width));
         let _ = writeln!(text, "{}", cells.collect::<Vec<_>>().join("  ").trim_end());
-        for line in row.get(widths.len()).into_iter().flat_map(|below| wrapped(below, max_width.saturating_sub(4))) {
-            let _ = writeln!(text, "    {line}");
+        // A last cell that got no column goes below its row, indented by four spaces.
+        if let Some(last_cell) = row.get(widths.len()) {
+            for line in wrapped(last_cell, max_width.saturating_sub(4)) {
+                let _ = writeln!(text, "    {line}");
+            }
         }
     }
     text.truncate(text.trim_end().len());
     text
 }
 
-/// Breaks a string into lines of `width` terminal columns, at spaces where possible.
+/// Returns the width of each column. If they don't fit in `max_width`, the last column is left out,
+/// and then the widest of the others are shrunk.
+fn column_widths(max_width: usize, header: &[&str], rows: &[Vec<String>]) -> Vec<usize> {
+    let widest_cell = |column: usize| {
+        let cells = rows.iter().filter_map(|row| row.get(column)).map(|cell| cell.width());
+        cells.chain([header[column].width()]).max().unwrap_or(0)
+    };
+    let mut widths: Vec<usize> = (0..header.len()).map(widest_cell).collect();
+    // Columns are separated by two spaces.
+    let total_width = |widths: &[usize]| widths.iter().map(|width| width + 2).sum::<usize>().saturating_sub(2);
+    if total_width(&widths) > max_width {
+        widths.pop();
+    }
+    let excess = total_width(&widths).saturating_sub(max_width);
+    for _ in 0..excess {
+        if let Some(widest) = widths.iter_mut().filter(|width| **width > COLUMN_WIDTH_MIN).max() {
+            *widest -= 1;
+        }
+    }
+    widths
+}
+
+/// Breaks a string into lines that are at most `width` wide, at spaces where possible.
 fn wrapped(text: &str, width: usize) -> Vec<String> {
     let mut lines: Vec<String> = Vec::new();
     for word in text.split_inclusive(' ') {
@@ -173,9 +189,11 @@ fn wrapped(text: &str, width: usize) -> Vec<String> {
             Some(line) if line.width() + word.trim_end().width() <= width => line.push_str(word),
             _ => lines.push(word.into()),
         }
-        // Split a word that is longer than a line. A line has room for at least one wide character.
-        while let Some(line) = lines.last_mut().filter(|line| line.trim_end().width() > width.max(2)) {
-            let end = line.char_indices().map(|(at, _)| at).rfind(|at| line[..*at].width() <= width.max(2));
+        // Split a word that is longer than a line, after the longest part that fits. A part has room
+        // for at least one double-width character, or this would never end.
+        let part_width_max = width.max(2);
+        while let Some(line) = lines.last_mut().filter(|line| line.trim_end().width() > part_width_max) {
+            let end = line.char_indices().map(|(at, _)| at).rfind(|at| line[..*at].width() <= part_width_max);
             let rest = line.split_off(end.unwrap_or(line.len()));
             lines.push(rest);
         }
@@ -183,10 +201,11 @@ fn wrapped(text: &str, width: usize) -> Vec<String> {
     lines.into_iter().map(|line| line.trim_end().into()).collect()
 }
 
-/// Truncates or pads `cell` to `width` terminal columns. CJK characters and emoji take two columns each.
+/// Truncates or pads `cell` to `width`. CJK characters and emoji have a width of 2.
 fn fit(cell: &str, width: usize) -> String {
     let mut text = cell.to_owned();
     if text.width() > width {
+        // Remove characters until there is room for the ellipsis.
         while text.width() >= width && text.pop().is_some() {}
         text.push('…');
     }
@@ -213,14 +232,15 @@ pub fn red(text: &str) -> String {
     coloured(text, 31)
 }
 
-fn coloured(text: &str, code: u8) -> String {
-    if has_colours() { format!("\x1b[{code}m{text}\x1b[0m") } else { text.into() }
+fn coloured(text: &str, ansi_code: u8) -> String {
+    if has_colours() { format!("\x1b[{ansi_code}m{text}\x1b[0m") } else { text.into() }
 }
 
 /// Escapes a multi-line value and indents every line after the first, so that none of them can be
 /// mistaken for the command's own output.
 pub fn indented(text: &str, spaces: usize) -> String {
-    outboxd_core::safe_text(&text.replace("\r\n", "\n"), 64 << 10)
+    const BYTES_MAX: usize = 64 << 10;
+    outboxd_core::safe_text(&text.replace("\r\n", "\n"), BYTES_MAX)
         .trim_end()
         .replace('\n', &format!("\n{:spaces$}", ""))
 }

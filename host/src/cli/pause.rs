@@ -35,9 +35,10 @@ pub async fn pause(global: &Global, args: &TopicArgs) -> anyhow::Result<()> {
         }
         Changed::No => output::line(format!("{what} was paused already")),
     };
-    let pause = async |admin: &dyn OutboxAdmin| {
+    let pause_in_outbox = async |admin: &dyn OutboxAdmin| {
+        // Check all topics first, so that nothing is paused if one of them is refused.
         for topic in &args.topics {
-            // The user may have passed the name of such a plugin as a topic.
+            // If the "topic" has no messages and a plugin has its name, the user meant that plugin.
             if has_invalid_manifest(&topic) && !pauses::has_messages(admin, topic).await? {
                 return Err(invalid_manifest_error(topic));
             }
@@ -58,7 +59,8 @@ pub async fn pause(global: &Global, args: &TopicArgs) -> anyhow::Result<()> {
         warn_if_unknown(admin, &args.topics).await;
         Ok(())
     };
-    change::for_each_outbox(global, Effect::Reversible, pause).await?;
+    change::for_each_outbox(global, Effect::Reversible, pause_in_outbox).await?;
+    // A pause is stored in each outbox, so one that a discovery query finds later lacks it.
     for entry in outbox::discovering_entries(global)? {
         output::note(&format!(
             "outboxes that {entry:?} discovers later are not paused; to stop a topic in those too, rename its plugin's files to _NAME.*"
@@ -77,6 +79,7 @@ pub async fn warn_if_unknown(admin: &dyn OutboxAdmin, named: &[String]) {
     }
 }
 
+/// Returns the warning for a topic without messages, with a similar name if there is one.
 fn unknown_topic(topic: &str, topics: &[TopicStats]) -> Option<String> {
     let has_messages = |topic: &&TopicStats| topic.live() + topic.dead + topic.delivered > 0;
     let known: Vec<&str> = topics.iter().filter(has_messages).map(|topic| &*topic.topic).collect();
@@ -94,7 +97,7 @@ pub async fn resume(global: &Global, args: &TopicArgs) -> anyhow::Result<()> {
         Changed::Yes => output::line(format!("{what} is resumed")),
         Changed::No => output::line(format!("{what} was not paused")),
     };
-    let resume = async |admin: &dyn OutboxAdmin| {
+    let resume_in_outbox = async |admin: &dyn OutboxAdmin| {
         for name in &args.plugin {
             report(
                 format!("plugin {name:?}"),
@@ -109,7 +112,7 @@ pub async fn resume(global: &Global, args: &TopicArgs) -> anyhow::Result<()> {
         }
         Ok(())
     };
-    change::for_each_outbox(global, Effect::Reversible, resume).await
+    change::for_each_outbox(global, Effect::Reversible, resume_in_outbox).await
 }
 
 #[cfg(test)]

@@ -28,6 +28,7 @@ pub struct PrivilegesArgs {
 }
 
 pub async fn privileges(global: &Global, mut args: PrivilegesArgs) -> anyhow::Result<()> {
+    // If no role is named, print the grants for two example roles.
     if [&args.relay, &args.producer, &args.manager].iter().all(|role| role.is_none()) {
         args.relay = Some("relay".into());
         args.producer = Some("producer".into());
@@ -38,7 +39,10 @@ pub async fn privileges(global: &Global, mut args: PrivilegesArgs) -> anyhow::Re
     let cluster = outbox::citus_cluster(config);
     let outbox = match cluster {
         Some(cluster) => cluster.coordinator.clone(),
-        None => outbox::require_single(global).await?.1,
+        None => {
+            let (_, outbox) = outbox::require_single(global).await?;
+            outbox
+        }
     };
     let Some(privileges) = Privileges::of(&outbox_options(config, &outbox)?, cluster.is_some())? else {
         return Err(WrongSettings::one("SQLite has no roles; pass --database postgres:// or mysql://".to_owned()));
@@ -53,7 +57,8 @@ pub async fn privileges(global: &Global, mut args: PrivilegesArgs) -> anyhow::Re
         (args.producer, &[Feature::Publishing, Feature::Cancelling]),
         (args.manager, &[Feature::Publishing, Feature::ManagingEndpoints]),
     ] {
-        for (role, feature) in role.iter().flat_map(|role| features.iter().map(move |feature| (role, feature))) {
+        let Some(role) = &role else { continue };
+        for feature in features {
             let grants = privileges.grants(*feature, role);
             if !grants.is_empty() {
                 output::line(format!("-- For {}\n{};", feature.purpose(), grants.join(";\n")));

@@ -23,6 +23,7 @@ const BATCH_BYTES_MAX: usize = 8 << 20;
 
 pub async fn publish(global: &Global, args: PublishArgs) -> anyhow::Result<()> {
     let (config, outbox) = choose_outbox(global, &args).await?;
+    // Refuse an outbox that belongs to another environment.
     super::change::ChangeGuard::new(global)?.check_owner_if_readable(&outbox).await?;
     let options = crate::daemon::outbox_options(&config, &outbox)?;
     if args.lines {
@@ -71,8 +72,9 @@ async fn choose_outbox(global: &Global, args: &PublishArgs) -> anyhow::Result<(C
 /// Adds advice to an error about a missing database or table, unless it already has some.
 fn explain_missing_outbox(error: PublishError) -> anyhow::Error {
     let text = error.to_string();
-    if text.contains("outboxd migrate") {
-        // The error's source would repeat it.
+    let has_advice = text.contains("outboxd migrate");
+    if has_advice {
+        // Keep only the text, because the error's source would repeat it.
         return anyhow!(text);
     }
     if ["unable to open database file", "does not exist"].iter().any(|words| text.contains(words)) {
@@ -116,6 +118,8 @@ async fn publish_lines(
 ) -> anyhow::Result<()> {
     let mut payloads = BufReader::new(spool_lines(config.payload_max)?).lines();
     let mut results = BufWriter::new(temporary_file()?);
+    // `publish_batches` calls `next_batch` until that returns `None`, and passes each batch's results
+    // to `write_results`.
     let next_batch = || {
         let (mut batch, mut bytes) = (Vec::new(), 0);
         while batch.len() < BATCH_LINES_MAX && bytes < BATCH_BYTES_MAX {
@@ -125,18 +129,19 @@ async fn publish_lines(
         }
         Ok(Some(batch).filter(|batch| !batch.is_empty()))
     };
-    let mut is_first = true;
+    let mut has_results = false;
     let mut duplicates = 0;
     let write_results = |published: Vec<Published>| {
         duplicates += count_duplicates(&published);
         for message in published {
             let written = if args.json {
-                write!(results, "{}{}", if is_first { "[" } else { "," }, json_element(&message))
+                let opening_or_comma = if has_results { "," } else { "[" };
+                write!(results, "{opening_or_comma}{}", json_element(&message))
             } else {
                 writeln!(results, "{}", message.id)
             };
             written.map_err(temporary_file_error)?;
-            is_first = false;
+            has_results = true;
         }
         Ok(())
     };
@@ -145,7 +150,8 @@ async fn publish_lines(
     published.await.map_err(explain_missing_outbox).with_context(|| outbox.described())?;
     note_duplicates(duplicates);
     if args.json {
-        write!(results, "{}", if is_first { "[]\n" } else { "\n]\n" })?;
+        let end_of_array = if has_results { "\n]\n" } else { "[]\n" };
+        write!(results, "{end_of_array}")?;
     }
     let mut results = results.into_inner().map_err(io::IntoInnerError::into_error)?;
     results.rewind()?;

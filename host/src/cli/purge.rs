@@ -39,7 +39,7 @@ pub async fn purge(global: &Global, args: PurgeArgs) -> anyhow::Result<()> {
         return super::erase::run(global, &args, Search { states, time_ms, ..Search::default() }).await;
     }
     let older_than = args.older_than.unwrap_or(OLDER_THAN_DEFAULT);
-    let purge_one = async |store: &dyn OutboxAdmin| {
+    let purge_outbox = async |store: &dyn OutboxAdmin| {
         let noun = format!("{} message", state.as_str());
         if args.dry_run {
             let old = Search { states: vec![state], time_ms: time_range_before(older_than), ..Search::default() };
@@ -48,12 +48,13 @@ pub async fn purge(global: &Global, args: PurgeArgs) -> anyhow::Result<()> {
             return Ok(());
         }
         let what = format!("{noun}s older than {}", humantime::format_duration(older_than));
+        // `changes` runs the deletion, and records it in the audit log.
         let done = user::operator().changes(store, "purge", &what, delete_in_batches(store, finished, older_than)).await;
-        let total = done.map_err(|broken| broken.error)?.changed;
+        let total = done.map_err(|failure| failure.error)?.changed;
         output::line(format!("{total} {noun}{} deleted", if total == 1 { "" } else { "s" }));
         Ok(())
     };
-    change::for_each_outbox(global, Effect::destructive_unless(args.dry_run), purge_one).await
+    change::for_each_outbox(global, Effect::destructive_unless(args.dry_run), purge_outbox).await
 }
 
 /// Returns the range of times that are more than `age` ago, in milliseconds since the epoch.

@@ -2,7 +2,7 @@
 
 use std::fs::{self, File};
 use std::io::Write as _;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, anyhow};
 use clap::Args;
@@ -40,13 +40,14 @@ pub struct RecordArgs {
 }
 
 pub async fn record(global: &Global, args: RecordArgs) -> anyhow::Result<()> {
-    let (found, id) = outbox::locate_message(&mut outbox::open_all(global).await?, &args.id).await?;
-    let store = found.handle.admin;
+    let (its_outbox, id) = outbox::locate_message(&mut outbox::open_all(global).await?, &args.id).await?;
+    let store = its_outbox.handle.admin;
     let recording = Recording::load(&*store, id).await?.with_context(|| format!("there is no message {id}"))?;
     let redaction = Redaction { fields: args.strike, usual: args.redact };
     let topic = &recording.message.summary.topic;
     let mut playback = Playback::load(&*store, id, &recording).await?;
-    // For a failed message to pass the test, the target must accept what it rejected.
+    // For a failed message to pass the test, the target must accept what it rejected. So the
+    // recorded failure is replaced with a success.
     if args.expect == "success" && recording.message.summary.state != "delivered" {
         playback.accept();
     }
@@ -59,25 +60,27 @@ pub async fn record(global: &Global, args: RecordArgs) -> anyhow::Result<()> {
             (recorded, simulated.lacks_body())
         }
         None if !playback.is_empty() => {
-            (recording.test_case(&args.expect, &playback.replies_in_order(), &redaction), playback.are_incomplete.contains(&true))
+            let recorded = recording.test_case(&args.expect, &playback.replies_in_order(), &redaction);
+            let has_incomplete_reply = playback.are_incomplete.contains(&true);
+            (recorded, has_incomplete_reply)
         }
-        None => (
-            recording.golden(&args.expect, &redaction),
-            recording.reply_for(&args.expect).is_none() || !recording.has_whole_response(),
-        ),
+        None => {
+            let recorded = recording.golden(&args.expect, &redaction);
+            let is_reply_made_up = recording.reply_for(&args.expect).is_none();
+            (recorded, is_reply_made_up || !recording.has_whole_response())
+        }
     };
-    let (test_case, redacted) = recorded.map_err(|why| anyhow!("cannot record message {id}: {why}"))?;
+    let (mut test_case, redacted) = recorded.map_err(|why| anyhow!("cannot record message {id}: {why}"))?;
     // `confirms` are the brokers' responses. The test case gets them only if one is an error.
     let has_failed_send = playback.confirms.iter().any(|confirm| confirm.get("error").is_some());
-    let test_case =
-        test_case.merged(has_failed_send.then(|| ExactJson::object([("confirms", ExactJson::of(&playback.confirms))])));
+    if has_failed_send {
+        test_case = test_case.merged(Some(ExactJson::object([("confirms", ExactJson::of(&playback.confirms))])));
+    }
     match &args.output {
         None => output::json(&test_case)?,
         Some(file) => {
             let text = output::json_text(&test_case)? + "\n";
-            let folder = file.parent().map_or(Ok(()), fs::create_dir_all);
-            let written = folder.and_then(|()| File::create_new(file)?.write_all(text.as_bytes()));
-            written.with_context(|| format!("cannot write the new file {file:?}"))?;
+            write_new_file(file, &text).with_context(|| format!("cannot write the new file {file:?}"))?;
             output::line(format!("wrote {}; \"outboxd plugin test\" runs it", file.display()));
         }
     }
@@ -91,4 +94,12 @@ pub async fn record(global: &Global, args: RecordArgs) -> anyhow::Result<()> {
         suggest_response_body(&*store, topic).await;
     }
     Ok(())
+}
+
+/// Creates the file and its folders. Fails if the file exists.
+fn write_new_file(file: &Path, text: &str) -> std::io::Result<()> {
+    if let Some(folder) = file.parent() {
+        fs::create_dir_all(folder)?;
+    }
+    File::create_new(file)?.write_all(text.as_bytes())
 }

@@ -15,10 +15,12 @@ use crate::config::database_name::canonical_name;
 
 /// The timeout for commands that also work without a relay.
 const TIMEOUT: Duration = Duration::from_secs(2);
+const RESPONSE_BYTES_MAX: u64 = 64 << 20;
 
 /// Returns the JSON at `path`, or `None` if no relay with this database URL and table runs at the admin address.
 pub async fn get_if_same_outbox(config: &Config, path: &str) -> anyhow::Result<Option<Value>> {
     let Some(address) = config.admin else { return Ok(None) };
+    // A refused connection means that no relay runs there. The request below reports other failures.
     if let Ok(Err(error)) = timeout(TIMEOUT, TcpStream::connect(address)).await
         && error.kind() == std::io::ErrorKind::ConnectionRefused
     {
@@ -28,7 +30,7 @@ pub async fn get_if_same_outbox(config: &Config, path: &str) -> anyhow::Result<O
     let is_same_outbox = if config.outboxes.is_empty() {
         relay["database"] == canonical_name(&config.database) && relay["table"] == config.table
     } else {
-        // Named outboxes are matched by their names.
+        // A relay with named outboxes reports no database. Any such relay is accepted.
         relay["database"] == ""
     };
     if !is_same_outbox {
@@ -61,7 +63,7 @@ async fn send_request(address: SocketAddr, path: &str, token: Option<&SecretStri
     let request = format!("GET {path} HTTP/1.0\r\nHost: {address}\r\n{authorization}\r\n");
     stream.write_all(request.as_bytes()).await?;
     let mut response = String::new();
-    stream.take(64 << 20).read_to_string(&mut response).await?;
+    stream.take(RESPONSE_BYTES_MAX).read_to_string(&mut response).await?;
     let (head, body) = response.split_once("\r\n\r\n").with_context(|| {
         format!("{address} is served by another program than a relay; name the relay's address with --admin")
     })?;

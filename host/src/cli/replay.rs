@@ -71,11 +71,11 @@ pub async fn replay(global: &Global, args: ReplayArgs) -> anyhow::Result<()> {
     let overrides = Overrides { plugins: args.plugins.clone(), ..Overrides::default() };
     let config = settings::load(global, overrides, Purpose::Outbox)?;
     let effect = Effect::destructive_unless(args.dry_run);
-    let replay = async |store: &dyn OutboxAdmin, ids| replay_in(store, &config, &args, ids).await;
+    let replay_in_outbox = async |store: &dyn OutboxAdmin, ids| replay_in(store, &config, &args, ids).await;
     if args.ids.is_empty() {
-        return change::for_each_outbox(global, effect, async |store: &dyn OutboxAdmin| replay(store, vec![]).await).await;
+        return change::for_each_outbox(global, effect, async |store: &dyn OutboxAdmin| replay_in_outbox(store, vec![]).await).await;
     }
-    change::for_message_ids(global, effect, &args.ids, replay).await
+    change::for_message_ids(global, effect, &args.ids, replay_in_outbox).await
 }
 
 /// Replays the selected messages of one outbox. If `ids` is empty, the filters select them.
@@ -101,20 +101,25 @@ async fn replay_in(
     if args.include_recipients {
         replay = replay.with_recipients(store).await?;
     }
+
+    // Select the messages, and tell the user what the replay will and won't include.
     let selection = replay.select(store, usize::MAX).await?;
-    let (count, counts) = (selection.count(), selection.counts());
+    let (selected, counts_by_kind) = (selection.count(), selection.counts());
     note_caveats(&selection, &folder);
     note_in_doubt(selection.in_doubt_skipped());
-    if args.ids.is_empty() || count == 0 {
+    let is_by_filter = args.ids.is_empty();
+    if is_by_filter || selected == 0 {
+        // Older messages may have been purged, so say how far back a replay can go.
         output::note(&format!("{} ({})", describe_reach(oldest_delivery(store).await?), describe_retention(config)));
     }
-    let kinds = counts.describe_kinds().map(|kinds| format!(" ({kinds})")).unwrap_or_default();
+    // For example " (3 delivered before, 1 failed)".
+    let kinds = counts_by_kind.describe_kinds().map(|kinds| format!(" ({kinds})")).unwrap_or_default();
     if args.dry_run {
-        output::line(format!("would replay {}{kinds}; nothing was changed", replay.describe(count)));
+        output::line(format!("would replay {}{kinds}; nothing was changed", replay.describe(selected)));
         return Ok(());
     }
-    let needs_confirmation = count > UNCONFIRMED_MAX && args.ids.is_empty() && !args.yes && user::is_interactive();
-    if needs_confirmation && !user::ask_yes_no(&format!("Replay {}{kinds}?", replay.describe(count))) {
+    let needs_confirmation = selected > UNCONFIRMED_MAX && is_by_filter && !args.yes && user::is_interactive();
+    if needs_confirmation && !user::ask_yes_no(&format!("Replay {}{kinds}?", replay.describe(selected))) {
         bail!("nothing was changed");
     }
 
@@ -125,19 +130,20 @@ async fn replay_in(
         0 => output::line("no messages to replay"),
         _ => output::line(format!("replaying {}{kinds}{}", replay.describe(changed), describe_spread(args.rate, changed))),
     }
-    if changed < count {
-        let skipped = counted(count - changed, "message");
+    if changed < selected {
+        let skipped = counted(selected - changed, "message");
         output::note(&format!("skipped {skipped} that changed or were purged after the count"));
     }
     if changed == 0 {
+        // The reason may be a misspelled topic.
         pause::warn_if_unknown(store, &args.filters.topic).await;
     }
     // The command fails if a message that was named by its ID was skipped without a note.
-    let explained = changed + selection.in_doubt_skipped();
+    let replayed_or_noted = changed + selection.in_doubt_skipped();
     match replay.named() {
-        Some(named) if explained < named => bail!(
-            "{} of {named} were left as they are: they are purged, not delivered, or not for this recipient",
-            named - explained
+        Some(id_count) if replayed_or_noted < id_count => bail!(
+            "{} of {id_count} were left as they are: they are purged, not delivered, or not for this recipient",
+            id_count - replayed_or_noted
         ),
         _ => Ok(()),
     }
@@ -158,8 +164,8 @@ fn note_caveats(selection: &Selection, folder: &PluginFolder) {
     let notes = [
         selection.describe_discarded_skipped().map(|note| note + "; add --reason discarded to send only those"),
         counts.describe_fanned_out().map(|note| {
-            let names = selection.left_out().named();
-            format!("{note}{names}; name one recipient with --subscriber or --endpoint, or add --include-recipients")
+            let for_recipients = selection.left_out().named();
+            format!("{note}{for_recipients}; name one recipient with --subscriber or --endpoint, or add --include-recipients")
         }),
         counts.describe_expired(),
         counts.describe_expired_skipped().map(|note| note + "; add --include-expired to send expired messages anyway"),
@@ -175,6 +181,7 @@ fn describe_retention(config: &Config) -> String {
 /// Returns ", spread over TIME" for `count` messages that are sent `spacing` apart, or an empty
 /// string if there are fewer than two.
 pub fn describe_spread(spacing: Duration, count: u64) -> String {
-    let ms = u64::try_from(times(spacing, count).as_millis()).unwrap_or(u64::MAX);
+    let total_time = times(spacing, count);
+    let ms = u64::try_from(total_time.as_millis()).unwrap_or(u64::MAX);
     if count > 1 { format!(", spread over {}", output::span(ms)) } else { String::new() }
 }

@@ -31,11 +31,14 @@ pub async fn run(global: &Global, args: RunArgs) -> anyhow::Result<ExitCode> {
         return Ok(ExitCode::SUCCESS);
     }
     allow_many_files();
-    config.environment.as_deref().into_iter().for_each(outboxd_store::name_connections);
-    // A discovered outbox may inherit the environment stamp of the others from the same query. A
-    // relay for just that outbox never opens them, so they are checked here.
-    if let Some(tenant) = outbox::single_selected(config)?.filter(|outbox| outbox.discovered_as.is_some()) {
-        ChangeGuard::new(global)?.check_siblings(&tenant).await?;
+    if let Some(environment) = config.environment.as_deref() {
+        outboxd_store::name_connections(environment);
+    }
+    // An outbox that a query has discovered may inherit its environment from its *siblings*, the
+    // other outboxes from that query. A relay for just that outbox never opens them, so their
+    // environment is checked here.
+    if let Some(selected) = outbox::single_selected(config)?.filter(|outbox| outbox.discovered_as.is_some()) {
+        ChangeGuard::new(global)?.check_siblings(&selected).await?;
     }
     let shutdown = shutdown::on_signal()?;
     let required = if args.require_plugins { RequiredPlugins::All } else { RequiredPlugins::None };
@@ -51,6 +54,7 @@ pub async fn run(global: &Global, args: RunArgs) -> anyhow::Result<ExitCode> {
     let metrics = metrics::install().context("cannot start metrics")?;
     match Daemon::open(settings, &options, required, load, metrics, &shutdown).await? {
         Some(daemon) => Ok(exit_code(daemon.run(shutdown).await)),
+        // A signal stopped the relay while it was starting.
         None => Ok(ExitCode::SUCCESS),
     }
 }

@@ -47,12 +47,15 @@ pub fn load_for_checks(global: &Global) -> anyhow::Result<Config> {
 
 /// Returns the URL that the file names, even if a flag or a variable takes precedence.
 pub fn database_in_file(global: &Global) -> Option<String> {
-    let database = plain_table(&input::text_file(path(global), SETTINGS_BYTES_MAX).ok()?)?.remove("database")?;
+    let text = input::text_file(path(global), SETTINGS_BYTES_MAX).ok()?;
+    let database = plain_table(&text)?.remove("database")?;
+    // The value is `{ env = "NAME" }`, `{ file = "PATH" }` or the URL itself.
     match (database.get("env"), database.get("file")) {
         (Some(variable), _) => std::env::var(variable.as_str()?).ok(),
-        // A pipe can be read only once.
         (_, Some(file)) => {
-            input::text_file(file.as_str().filter(|file| Path::new(file).is_file())?, SETTINGS_BYTES_MAX).ok()
+            // Read only a regular file, because a pipe can be read only once.
+            let regular_file = file.as_str().filter(|file| Path::new(file).is_file())?;
+            input::text_file(regular_file, SETTINGS_BYTES_MAX).ok()
         }
         _ => database.as_str().map(Into::into),
     }
@@ -91,8 +94,8 @@ fn redact_secrets_of(Settings { config, limits, .. }: &Settings) {
     let urls = config.listen_database.iter().chain([&config.database]).map(String::as_str);
     let urls = urls.chain(config.outboxes.iter().flat_map(OutboxSource::urls));
     let urls = urls.chain(limits.values().flat_map(|limit| &limit.outbox).map(|outbox| outbox.database.as_str()));
-    let in_urls = urls.flat_map(|url| passwords(url).into_iter().map(|password| &url[password]));
-    redact::configure(secrets.iter().map(ExposeSecret::expose_secret).chain(in_urls));
+    let url_passwords = urls.flat_map(|url| passwords(url).into_iter().map(|range| &url[range]));
+    redact::configure(secrets.iter().map(ExposeSecret::expose_secret).chain(url_passwords));
 }
 
 /// Reads the configuration for an ordinary command. Unlike for a relay, secrets may be unavailable.

@@ -28,10 +28,12 @@ use super::{filters, outbox, settings};
 const SHOWN_BYTES_MAX: usize = 256 << 10;
 /// The most bytes of a binary payload that are printed as a hex dump.
 const DUMPED_BYTES_MAX: usize = 1 << 10;
+/// The most bytes of the last error that are printed.
+const ERROR_BYTES_MAX: usize = 8 << 10;
 
 pub async fn show(global: &Global, id: &IdPart, json: bool) -> anyhow::Result<()> {
-    let (found, id) = outbox::locate_message(&mut outbox::open_all(global).await?, id).await?;
-    let store = found.handle.admin;
+    let (its_outbox, id) = outbox::locate_message(&mut outbox::open_all(global).await?, id).await?;
+    let store = its_outbox.handle.admin;
     let routes = TopicRoutes::read(&settings::load_for_command(global)?.plugins);
     let Some(story) = Story::load(&*store, id, |topic| routes.plugin(topic)).await? else {
         let children = Children::of_deleted(&*store, id).await?;
@@ -42,17 +44,19 @@ pub async fn show(global: &Global, id: &IdPart, json: bool) -> anyhow::Result<()
             bail!("message {id} was deleted after its delivery; not yet delivered: {}", remaining.join("; "))
         }
     };
-    let story = FullStory::load(&*store, id, story, &filters::event_types(global)?).await?;
+    let full = FullStory::load(&*store, id, story, &filters::event_types(global)?).await?;
     if json {
-        return output::json(&Named { outbox: found.name, item: story });
+        return output::json(&Named { outbox: its_outbox.name, item: full });
     }
-    if !found.name.is_empty() {
-        output::line(format!("{:<10} {}", "outbox", found.name));
+    // The outbox has no name if the configuration has a single `database`.
+    if !its_outbox.name.is_empty() {
+        output::line(format!("{:<10} {}", "outbox", its_outbox.name));
     }
-    // The counts only tell whether the topic is paused, so the message is shown without them if they fail.
+    // The statistics are needed only to tell whether the topic is paused. So if they cannot be read,
+    // the message is still shown.
     let topics = store.bounded_stats().await;
     let topics = topics.inspect_err(|error| output::note(&format!("cannot tell whether the topic is paused: {error}")));
-    output::line(render(&story, &topics.unwrap_or_default()));
+    output::line(render(&full, &topics.unwrap_or_default()));
     Ok(())
 }
 
@@ -65,14 +69,41 @@ pub fn format_message(message: &MessageDetail, topics: &[TopicStats]) -> String 
 }
 
 fn render(full: &FullStory, topics: &[TopicStats]) -> String {
-    let story = &full.story;
-    let (message, summary) = (&story.message, &story.message.summary);
+    let message = &full.story.message;
     let mut text = String::new();
     let mut line = |name: &str, value: String| {
         let _ = writeln!(text, "{name:<10} {value}");
     };
+    write_identity(full, &mut line);
+    write_status(full, topics, &mut line);
+    if let Some(dedup_key) = &message.dedup_key {
+        line("dedup key", one_line(dedup_key, 200));
+    }
+    if message.headers.as_object().is_some_and(|headers| !headers.is_empty()) {
+        line("headers", one_line(&message.headers.to_string(), 2000));
+    }
+    // A long error or response is printed only the first time that it occurs.
+    let mut shown = ShownOnce::default();
+    if let Some(error) = &message.summary.last_error {
+        line("error", indented(shown.text(error), ERROR_BYTES_MAX));
+    }
+    write_related(full, &mut line);
+    write_checkpoint_and_payload(&full.story, &mut line);
+    if message.history.is_empty() {
+        line("history", "no attempt yet".into());
+    }
+    write_history(&mut text, full, &mut shown);
+    text.truncate(text.trim_end().len());
+    text
+}
+
+/// Writes which message this is, and who it is for.
+fn write_identity(full: &FullStory, line: &mut impl FnMut(&str, String)) {
+    let story = &full.story;
+    let summary = &story.message.summary;
     line("message", summary.id.clone());
-    let copy = CopyInfo::of(message);
+    // A copy is shown with the topic and the key of its original, instead of its own.
+    let copy = CopyInfo::of(&story.message);
     line("topic", one_line(copy.as_ref().map_or(&summary.topic, |copy| &copy.topic), 200));
     if let Some(event_type) = &full.event_type {
         line("event type", one_line(event_type, 200));
@@ -86,11 +117,21 @@ fn render(full: &FullStory, topics: &[TopicStats]) -> String {
     if let Some(plugin) = &story.plugin {
         line("plugin", one_line(plugin, 200));
     }
-    line("state", full.recipients.as_ref().map_or_else(|| describe_state(message), ToString::to_string));
+}
+
+/// Writes the message's state, its times and its counts.
+fn write_status(full: &FullStory, topics: &[TopicStats], line: &mut impl FnMut(&str, String)) {
+    let story = &full.story;
+    let summary = &story.message.summary;
+    match &full.recipients {
+        // The state of a message that was fanned out is a summary of its recipients' states.
+        Some(recipients) => line("state", recipients.to_string()),
+        None => line("state", describe_state(&story.message)),
+    }
     if matches!(summary.state.as_str(), "dead" | "delivered") {
         line("end", full.headline());
     }
-    if let Some(why) = why_it_waits(&message.summary, topics) {
+    if let Some(why) = why_it_waits(summary, topics) {
         line("waits", why);
     }
     line("published", format!("{} ({})", moment(summary.created_at_ms), relative(summary.created_at_ms)));
@@ -107,17 +148,11 @@ fn render(full: &FullStory, topics: &[TopicStats]) -> String {
     if summary.lapses > 0 {
         line("lost", format!("{} leases: its relay crashed or hung during an attempt", summary.lapses));
     }
-    if let Some(dedup_key) = &message.dedup_key {
-        line("dedup key", one_line(dedup_key, 200));
-    }
-    if message.headers.as_object().is_some_and(|headers| !headers.is_empty()) {
-        line("headers", one_line(&message.headers.to_string(), 2000));
-    }
-    // A long error or response is printed only the first time that it occurs.
-    let mut shown = ShownOnce::default();
-    if let Some(error) = &summary.last_error {
-        line("error", indented(shown.text(error), 8 << 10));
-    }
+}
+
+/// Writes the messages that this one came from, and those that came from it.
+fn write_related(full: &FullStory, line: &mut impl FnMut(&str, String)) {
+    let story = &full.story;
     for (name, parent) in [("copy of", &story.original), ("caused by", &story.cause)] {
         if let Some(parent) = parent {
             let deleted = || format!("{}, no longer in the outbox", parent.id);
@@ -131,6 +166,10 @@ fn render(full: &FullStory, topics: &[TopicStats]) -> String {
     if story.children.related_incomplete {
         line("note", "the search for copies and follow-ups reached its limit, so some may be missing".into());
     }
+}
+
+fn write_checkpoint_and_payload(story: &Story, line: &mut impl FnMut(&str, String)) {
+    let message = &story.message;
     let json = |text: &str| indented(&pretty_json(text, SHOWN_BYTES_MAX), SHOWN_BYTES_MAX);
     if let Some(checkpoint) = &story.checkpoint {
         line("checkpoint", format!("step {}: {}", checkpoint.step, json(&checkpoint.text)));
@@ -144,9 +183,12 @@ fn render(full: &FullStory, topics: &[TopicStats]) -> String {
         (None, Some(bytes)) => line("payload", indented(&binary::hex_dump(&bytes, DUMPED_BYTES_MAX), SHOWN_BYTES_MAX)),
         (None, None) => line("payload", format!("{} bytes, too large to show", message.payload_bytes)),
     }
-    if message.history.is_empty() {
-        line("history", "no attempt yet".into());
-    }
+}
+
+/// Writes each attempt, and the replays and redrives between them.
+fn write_history(text: &mut String, full: &FullStory, shown: &mut ShownOnce) {
+    let message = &full.story.message;
+    let no_record = AttemptRecord::default();
     // The range includes the end, because a replay or a redrive may follow the last attempt.
     for index in 0..=message.history.len() {
         if is_replayed_before(message, index) {
@@ -156,20 +198,10 @@ fn render(full: &FullStory, topics: &[TopicStats]) -> String {
             text.push_str("\nredriven\n");
         }
         if let Some(entry) = message.history.get(index) {
-            let _ = writeln!(
-                text,
-                "\n{}",
-                format_attempt(
-                    entry,
-                    trace_id(message, entry),
-                    full.records.get(index).unwrap_or(&AttemptRecord::default()),
-                    &mut shown
-                )
-            );
+            let record = full.records.get(index).unwrap_or(&no_record);
+            let _ = writeln!(text, "\n{}", format_attempt(entry, trace_id(message, entry), record, shown));
         }
     }
-    text.truncate(text.trim_end().len());
-    text
 }
 
 /// Describes each copy and follow-up, with its kind.
@@ -244,6 +276,7 @@ fn format_attempt(entry: &HistoryEntry, trace: Option<&str>, record: &AttemptRec
     if let Some(digest) = &entry.digest {
         let _ = write!(text, ", plugin {}", one_line(&short_digest(digest), 100));
     }
+    // Adds an indented line, unless the value is missing or empty.
     let mut add = |name: &str, value: Option<&str>| {
         if let Some(value) = value.filter(|value| !value.is_empty()) {
             let value = if matches!(name, "error" | "response" | "log") { shown.text(value) } else { value };
@@ -259,8 +292,14 @@ fn format_attempt(entry: &HistoryEntry, trace: Option<&str>, record: &AttemptRec
         exchange.details().iter().for_each(|(name, value)| add(name, Some(value)));
     }
     add("not kept", record.describe_omitted().as_deref());
-    add("request", entry.request.as_deref().filter(|_| record.exchanges.is_empty()));
-    add("response", entry.response.as_deref().filter(|_| record.lacks_response()));
+    // The entry has its own short form of the last request and response. That is shown only if the
+    // recorded exchanges lack them.
+    if record.exchanges.is_empty() {
+        add("request", entry.request.as_deref());
+    }
+    if record.lacks_response() {
+        add("response", entry.response.as_deref());
+    }
     add("log", record.log.as_deref());
     add("trace", trace);
     text

@@ -48,7 +48,7 @@ pub async fn stats(global: &Global, args: StatsArgs) -> anyhow::Result<()> {
         |Store { admin, .. }| async move { if is_exact { admin.stats().await } else { admin.bounded_stats().await } };
     let counted = outboxes.all(count).await;
     // If there are several outboxes and all have failed, list their errors before failing.
-    let (counted, failure) = match counted {
+    let (counted, deferred_error) = match counted {
         Err(error) if outboxes.unavailable.len() > 1 => (vec![], Some(error)),
         counted => (counted?, None),
     };
@@ -60,39 +60,40 @@ pub async fn stats(global: &Global, args: StatsArgs) -> anyhow::Result<()> {
             "cannot say which topics are parked: no relay of this outbox responds at {admin}, or it refuses the admin_token"
         );
     }
-    let mut rows = Vec::new();
+    let mut lines = Vec::new();
     for Target { name, handle: topics, .. } in counted {
-        let are_estimated = TopicStats::are_estimated(&topics);
-        let lines = topics.into_iter().map(|stats| {
-            let is_estimate = !is_exact && (are_estimated || stats.is_estimate());
-            Line::Topic(row(&name, stats, is_estimate, &routes, relay.as_ref()))
-        });
-        let before = rows.len();
-        rows.extend(lines.map(|item| Named { outbox: name.clone(), item }));
-        if rows.len() == before && !name.is_empty() && !args.json {
-            rows.push(Named { outbox: name, item: Line::Empty });
+        // The table lists a named outbox even if it is empty.
+        if topics.is_empty() && !name.is_empty() && !args.json {
+            lines.push(Named { outbox: name.clone(), item: Line::Empty });
+        }
+        let is_large_outbox = TopicStats::are_estimated(&topics);
+        for stats in topics {
+            let may_be_estimated = is_large_outbox || stats.is_estimate();
+            let is_estimate = may_be_estimated && !is_exact;
+            let item = Line::Topic(row(&name, stats, is_estimate, &routes, relay.as_ref()));
+            lines.push(Named { outbox: name.clone(), item });
         }
     }
-    rows.extend(
-        outboxes
-            .unavailable
-            .into_iter()
-            .map(|failed| Named { outbox: failed.outbox, item: Line::Failed { error: failed.error } }),
-    );
+    for failed in outboxes.unavailable {
+        lines.push(Named { outbox: failed.outbox, item: Line::Failed { error: failed.error } });
+    }
     if args.json {
-        output::json(&rows)?;
-    } else if rows.is_empty() {
+        output::json(&lines)?;
+    } else if lines.is_empty() {
         output::line("no messages");
     } else {
         let header = ["topic", "pending", "processing", "held", "delivered", "dead", "longest wait", "note"];
-        let note = |note: &str| [vec![String::new(); header.len() - 1], vec![note.to_owned()]].concat();
-        output::line(output::named_table(&header, &rows, |line| match line {
+        let cells_with_only = |note: &str| [vec![String::new(); header.len() - 1], vec![note.to_owned()]].concat();
+        output::line(output::named_table(&header, &lines, |line| match line {
             Line::Topic(row) => cells(row),
-            Line::Empty => note("no messages"),
-            Line::Failed { error } => note(error),
+            Line::Empty => cells_with_only("no messages"),
+            Line::Failed { error } => cells_with_only(error),
         }));
     }
-    failure.map_or(Ok(()), |error| Err(error.into()))
+    match deferred_error {
+        Some(error) => Err(error.into()),
+        None => Ok(()),
+    }
 }
 
 /// Topics by outbox and name, as the relay at the admin address sees them.
@@ -102,18 +103,18 @@ type RelayTopics = HashMap<(String, String), Value>;
 /// if it serves another outbox.
 async fn fetch_relay_topics(config: &Config) -> Option<RelayTopics> {
     let topics = relay_api::get_if_same_outbox(config, "/api/stats").await.ok()??;
-    let name = |topic: &Value, field: &str| topic[field].as_str().unwrap_or_default().to_owned();
-    Some(
-        topics.as_array()?.iter().map(|topic| ((name(topic, "outbox"), name(topic, "topic")), topic.clone())).collect(),
-    )
+    let text = |topic: &Value, field: &str| topic[field].as_str().unwrap_or_default().to_owned();
+    let key = |topic: &Value| (text(topic, "outbox"), text(topic, "topic"));
+    Some(topics.as_array()?.iter().map(|topic| (key(topic), topic.clone())).collect())
 }
 
 fn row(outbox: &str, stats: TopicStats, is_estimate: bool, routes: &TopicRoutes, relay: Option<&RelayTopics>) -> Row {
-    // Prefer the relay's view to the manifests, because it may have rejected a plugin. It may not
-    // know a new topic yet.
+    // Prefer the relay's view to the manifests, because it may have rejected a plugin. The manifests
+    // decide if there is no relay, or if it doesn't know a new topic yet.
     let relay_topic = relay.and_then(|relay| relay.get(&(outbox.to_owned(), stats.topic.clone())));
     let unrouted = relay_topic.and_then(|topic| topic["unrouted"].as_bool()).unwrap_or_else(|| !routes.contains(&stats.topic));
-    let parked = relay.map(|_| relay_topic.is_some_and(|topic| topic["parked"] == true));
+    let is_parked = relay_topic.is_some_and(|topic| topic["parked"] == true);
+    let parked = relay.is_some().then_some(is_parked);
     Row { is_estimate, stats, unrouted, parked }
 }
 
@@ -144,11 +145,13 @@ fn cells(row: &Row) -> Vec<String> {
     if row.unrouted && stats.live() > 0 {
         notes.push("unrouted: no plugin handles it".to_owned());
     }
-    if let Some(error) = stats.last_error.as_ref().filter(|_| stats.live() + stats.dead > 0) {
+    let has_undelivered = stats.live() + stats.dead > 0;
+    if has_undelivered && let Some(error) = &stats.last_error {
         notes.push(format!("last error: {error}"));
     }
-    let oldest = stats.oldest_due_ms.map(output::span).unwrap_or_default();
-    let counts = [stats.pending.to_string(), stats.processing.to_string(), stats.held.to_string()];
-    let rest = [stats.delivered_told(), stats.dead.to_string(), oldest, notes.join("; ")];
-    std::iter::once(stats.topic.clone()).chain(counts).chain(rest).collect()
+    let delivered = stats.delivered_told();
+    let longest_wait = stats.oldest_due_ms.map(output::span).unwrap_or_default();
+    let [pending, processing, held, dead] =
+        [stats.pending, stats.processing, stats.held, stats.dead].map(|count| count.to_string());
+    vec![stats.topic.clone(), pending, processing, held, delivered, dead, longest_wait, notes.join("; ")]
 }

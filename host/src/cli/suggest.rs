@@ -11,8 +11,9 @@ pub fn correction(cli: Command, args: &[OsString], error: &Error) -> Option<Stri
         Some(ContextValue::String(text)) => text.as_str(),
         _ => "",
     };
+    // A rejected argument that is valid JSON was probably meant as the payload.
     let is_payload = serde_json::from_str::<serde::de::IgnoredAny>(context(ContextKind::InvalidArg)).is_ok();
-    let invoke = "outboxd plugin invoke FILE --payload '{}'";
+    let invoke_example = "outboxd plugin invoke FILE --payload '{}'";
     match (command_path(cli.clone(), args).as_str(), error.kind()) {
         ("", ErrorKind::InvalidSubcommand) => suggest_command(&cli, context(ContextKind::InvalidSubcommand)),
         ("migrate", ErrorKind::UnknownArgument) if context(ContextKind::InvalidArg) == "up" => {
@@ -25,10 +26,10 @@ pub fn correction(cli: Command, args: &[OsString], error: &Error) -> Option<Stri
             Some("the payload needs --payload before it: outboxd publish TOPIC --payload '{}'".into())
         }
         ("plugin invoke" | "plugins invoke", ErrorKind::UnknownArgument) if is_payload => {
-            Some(format!("the payload needs --payload before it: {invoke}"))
+            Some(format!("the payload needs --payload before it: {invoke_example}"))
         }
         ("plugin invoke" | "plugins invoke", ErrorKind::MissingRequiredArgument) => {
-            Some(format!("pass the plugin's file, such as plugins/NAME.ts, and a payload: {invoke}"))
+            Some(format!("pass the plugin's file, such as plugins/NAME.ts, and a payload: {invoke_example}"))
         }
         _ => None,
     }

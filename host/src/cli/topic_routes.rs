@@ -27,21 +27,26 @@ impl TopicRoutes {
     }
 
     fn add(&mut self, component: &Path) {
-        let Some(stem) = component.file_stem().and_then(|stem| stem.to_str()) else { return };
+        let Some(plugin) = component.file_stem().and_then(|stem| stem.to_str()) else { return };
         let manifest = input::text_file(component.with_extension("toml"), SETTINGS_BYTES_MAX).unwrap_or_default();
-        let reader = Reader::parse(stem, &manifest).unwrap_or_else(|_| Reader::empty(stem));
-        let (topics, subscribe) = (reader.strings("topics"), reader.strings("subscribe"));
-        // Without `topics` and `subscribe`, a plugin handles the topic with its own name.
-        let topics = topics.or_else(|| subscribe.is_none().then(|| vec![stem.to_owned()]));
+        let reader = Reader::parse(plugin, &manifest).unwrap_or_else(|_| Reader::empty(plugin));
+        let mut topics = reader.strings("topics");
+        let subscribe = reader.strings("subscribe");
+        if topics.is_none() && subscribe.is_none() {
+            // By default, a plugin handles the topic with its own name.
+            topics = Some(vec![plugin.to_owned()]);
+        }
         let patterns =
             |names: Option<Vec<String>>| names.into_iter().flatten().filter_map(|name| TopicPattern::parse(&name).ok());
-        self.owned.extend(patterns(topics).map(|pattern| (pattern, stem.into())));
+        self.owned.extend(patterns(topics).map(|pattern| (pattern, plugin.into())));
+        // A plugin also owns the topics of the copies that fan-out makes for its endpoints and for
+        // its subscriptions.
         if reader.has("endpoints") {
-            let topics = [endpoint_topic(stem), TEST_TOPIC.to_owned()];
-            self.owned.extend(topics.map(|topic| (TopicPattern::Exact(topic), stem.to_owned())));
+            let topics = [endpoint_topic(plugin), TEST_TOPIC.to_owned()];
+            self.owned.extend(topics.map(|topic| (TopicPattern::Exact(topic), plugin.to_owned())));
         }
         for subscription in patterns(subscribe).map(Subscription) {
-            self.owned.push((subscription.copies(stem), stem.into()));
+            self.owned.push((subscription.copies(plugin), plugin.into()));
             self.subscriptions.push(subscription);
         }
     }

@@ -19,9 +19,12 @@ use outboxd_core::{Ancestors, MessageId};
 
 use crate::StoreError;
 
-/// A margin for changes of the database's clock, after which a copy may seem to have been
-/// dead-lettered before its original was delivered.
+/// The search for a message's dead copies starts this long before it was fanned out, because the
+/// database's clock may have been set back in between.
 const CLOCK_SKEW_MS: i64 = 60_000;
+
+/// The length of a message ID as text. [`IS_CANCELLATION`] has the same number.
+const ID_BYTES: usize = 36;
 
 /// The SQL condition that row `c` of the control table is a cancellation record. Released relays
 /// ignore the kinds that they don't know.
@@ -73,7 +76,7 @@ impl Cancellation {
 
     /// Returns `None` for a row that somebody else put into the control table.
     pub(crate) fn parse(topic: String, key: &str) -> Option<Cancellation> {
-        let (id, suffix) = key.split_at_checked(36)?;
+        let (id, suffix) = key.split_at_checked(ID_BYTES)?;
         let kind = match suffix {
             "" => Kind::Started,
             " deleted" => Kind::Deleted,
@@ -81,16 +84,24 @@ impl Cancellation {
             " copied" => Kind::CopiesCancelled,
             _ => Kind::Series { key: suffix.strip_prefix(' ')?.strip_suffix(" series")?.into() },
         };
-        Some(Cancellation { id: MessageId(id.parse().ok()?), kind, topic }).filter(|parsed| parsed.key() == key)
+        let parsed = Cancellation { id: MessageId(id.parse().ok()?), kind, topic };
+        // Reject other spellings of the ID, such as upper case, which outboxd never writes.
+        (parsed.key() == key).then_some(parsed)
+    }
+
+    fn is_series(&self) -> bool {
+        matches!(self.kind, Kind::Series { .. })
     }
 
     /// Returns the cancellation that this one implies for a copy or a follow-up, if any.
     fn implied_for(&self, descendant: &Descendant) -> Option<Cancellation> {
         let Ancestors { original, via, series } = descendant.ancestors;
         let is_copy = original == Some(self.id) || via == Some(self.id);
+        // A copy of the series' first message names that message as its original, not as its series.
+        let is_in_series = series.or(original) == Some(self.id);
         let kind = match self.kind {
             Kind::Started | Kind::PastMaxWait if is_copy => self.kind.clone(),
-            Kind::Series { .. } if !descendant.is_dead && series.or(original) == Some(self.id) => Kind::Started,
+            Kind::Series { .. } if is_in_series && !descendant.is_dead => Kind::Started,
             _ => return None,
         };
         Some(Cancellation { id: descendant.id, kind, topic: descendant.topic.clone() })
@@ -166,70 +177,103 @@ pub(crate) trait CancellationOperations: Sync {
 }
 
 /// Completes at most `limit` cancellations, and returns how many. If it completes none, it returns
-/// the number of records that it wrote and of series members that it deleted.
+/// the number of records that it wrote and of series members that it deleted, so that 0 always means
+/// that it made no progress.
 pub(crate) async fn complete(store: &impl CancellationOperations, limit: u32) -> Result<u64, StoreError> {
-    // Delete the cancelled messages that still exist, and then read their new state.
+    // 1. Delete the cancelled messages that still exist, and then read their new state.
     let needs_deletion =
         |record: &Cancellation, fate| fate == Fate::Undelivered && matches!(record.kind, Kind::Started | Kind::PastMaxWait);
-    let mut found = store.cancellations(limit).await?;
-    let to_delete = select(&found, needs_deletion);
+    let mut records = store.cancellations(limit).await?;
+    let to_delete = select(&records, needs_deletion);
     if perform(store, Step::DeleteMessages, &to_delete).await? > 0 {
-        found = store.cancellations(limit).await?;
+        records = store.cancellations(limit).await?;
     }
-    // Continue with the messages that are deleted or delivered. They can no longer get a slot or a
-    // new copy.
-    found.retain(|(record, fate)| !needs_deletion(record, *fate));
-    let mut completed = select(&found, |_, _| true);
+    // A message that is still there, for example because it was locked, is left to a later call.
+    // The others are deleted or delivered, so they can no longer get a slot or a new copy.
+    records.retain(|(record, fate)| !needs_deletion(record, *fate));
+    let mut completed = select(&records, |_, _| true);
+
+    // 2. Free their keys, and keep replays from sending the delivered ones again.
     perform(store, Step::FreeKeys, &completed).await?;
     let is_delivered = |fate| matches!(fate, Fate::DeliveredByPlugin | Fate::FannedOut { .. });
-    let expires = |record: &Cancellation, fate| is_delivered(fate) && !matches!(record.kind, Kind::Series { .. });
-    perform(store, Step::Expire, &select(&found, expires)).await?;
+    let to_expire = select(&records, |record, fate| is_delivered(fate) && !record.is_series());
+    perform(store, Step::Expire, &to_expire).await?;
 
-    // Pass the cancellations on to copies and series members. A message that is gone, and that was
-    // not just deleted above, may have been fanned out at any time since it was created.
-    let fanned_out_at = |record: &Cancellation, fate| match (&record.kind, fate) {
-        (Kind::Started | Kind::PastMaxWait, Fate::FannedOut { at_ms }) => Some(at_ms),
-        (Kind::Started | Kind::PastMaxWait, Fate::Gone) if to_delete.binary_search(record).is_err() => {
-            Some(created_at_ms(record.id))
-        }
-        _ => None,
-    };
-    let parents = select(&found, |record, fate| fanned_out_at(record, fate).is_some() || matches!(record.kind, Kind::Series { .. }));
-    let dead_since_ms = found.iter().filter_map(|(record, fate)| fanned_out_at(record, *fate)).min().map(|ms| ms - CLOCK_SKEW_MS);
+    // 3. Find their copies and series members, which are cancelled too.
+    let fanned_out_at = |record: &Cancellation, fate| earliest_fan_out_ms(record, fate, &to_delete);
+    let parents = select(&records, |record, fate| fanned_out_at(record, fate).is_some() || record.is_series());
+    let first_fan_out_ms = records.iter().filter_map(|(record, fate)| fanned_out_at(record, *fate)).min();
+    let dead_since_ms = first_fan_out_ms.map(|ms| ms - CLOCK_SKEW_MS);
+    let descendants = if parents.is_empty() { Vec::new() } else { store.descendants(&parents, dead_since_ms).await? };
     let (mut implied, mut series_members) = (Vec::new(), Vec::new());
-    if !parents.is_empty() {
-        let mut by_id: BTreeMap<MessageId, Vec<&Cancellation>> = BTreeMap::new();
-        parents.iter().for_each(|parent| by_id.entry(parent.id).or_default().push(parent));
-        for descendant in store.descendants(&parents, dead_since_ms).await? {
-            let Ancestors { original, via, series } = descendant.ancestors;
-            for parent in [original, via, series].into_iter().filter_map(|id| by_id.get(&id?)).flatten() {
-                let Some(inherited) = parent.implied_for(&descendant) else { continue };
-                // A message of the series that is in flight may still publish the next one, so the
-                // series' record has to stay.
-                if matches!(parent.kind, Kind::Series { .. }) {
-                    completed.retain(|record| record != *parent);
-                    series_members.push(inherited.clone());
-                }
-                implied.push(inherited);
+    for (parent, cancellation) in implied_cancellations(&parents, &descendants) {
+        // A message of the series that is in flight may still publish the next one, so the
+        // series' record has to stay.
+        if parent.is_series() {
+            completed.retain(|record| record != parent);
+            series_members.push(cancellation.clone());
+        }
+        implied.push(cancellation);
+    }
+
+    // 4. Write records for them, which a later call completes.
+    implied.sort();
+    let records_written = perform(store, Step::WriteRecords, &implied).await?;
+    // Delete the series members right away. Otherwise, if series records alone filled `limit`, the
+    // members' own records might never be read, and no series would end.
+    let members_deleted = perform(store, Step::DeleteMessages, &series_members).await?;
+
+    // 5. Of a recipient's copies that are past their maximum wait, only the oldest gets its attempt.
+    implied.retain(|record| record.kind == Kind::PastMaxWait);
+    if !implied.is_empty() {
+        let waiting_copies = store.replaced_past_max_wait(&implied).await?;
+        perform(store, Step::WriteRecords, &cancel_all_but_oldest(waiting_copies)).await?;
+    }
+
+    // 6. Forget the cancellations that are complete.
+    perform(store, Step::DeleteRecords, &completed).await?;
+    Ok(if completed.is_empty() { records_written + members_deleted } else { completed.len() as u64 })
+}
+
+/// Returns the earliest time at which the record's message can have been fanned out, or `None` if it
+/// has no copies to cancel. `just_deleted` must be sorted.
+fn earliest_fan_out_ms(record: &Cancellation, fate: Fate, just_deleted: &[Cancellation]) -> Option<i64> {
+    if !matches!(record.kind, Kind::Started | Kind::PastMaxWait) {
+        return None;
+    }
+    match fate {
+        Fate::FannedOut { at_ms } => Some(at_ms),
+        // A message that this call has deleted was undelivered. Any other missing message may have
+        // been fanned out at any time since it was created.
+        Fate::Gone if just_deleted.binary_search(record).is_err() => Some(created_at_ms(record.id)),
+        _ => None,
+    }
+}
+
+/// Returns each cancellation that one of `parents` implies for one of `descendants`, after that parent.
+fn implied_cancellations<'a>(parents: &'a [Cancellation], descendants: &[Descendant]) -> Vec<(&'a Cancellation, Cancellation)> {
+    let mut parents_by_id: BTreeMap<MessageId, Vec<&'a Cancellation>> = BTreeMap::new();
+    for parent in parents {
+        parents_by_id.entry(parent.id).or_default().push(parent);
+    }
+    let mut implied = Vec::new();
+    for descendant in descendants {
+        let Ancestors { original, via, series } = descendant.ancestors;
+        let ancestor_ids = [original, via, series].into_iter().flatten();
+        for &parent in ancestor_ids.filter_map(|id| parents_by_id.get(&id)).flatten() {
+            if let Some(cancellation) = parent.implied_for(descendant) {
+                implied.push((parent, cancellation));
             }
         }
     }
-    implied.sort();
-    // Delete the series members right away. Otherwise, if series records alone filled `limit`, the
-    // members' own records might never be read, and no series would end.
-    let changed = perform(store, Step::WriteRecords, &implied).await? + perform(store, Step::DeleteMessages, &series_members).await?;
-    implied.retain(|record| record.kind == Kind::PastMaxWait);
-    if !implied.is_empty() {
-        perform(store, Step::WriteRecords, &cancel_all_but_oldest(store.replaced_past_max_wait(&implied).await?)).await?;
-    }
-    perform(store, Step::DeleteRecords, &completed).await?;
-    Ok(if completed.is_empty() { changed } else { completed.len() as u64 })
+    implied
 }
 
 /// Returns cancellations for all but the oldest copy of each recipient and key. A replace does the
 /// same for a topic's owner. Otherwise a slow recipient would accumulate one version of the message
 /// for each maximum wait that passes.
 fn cancel_all_but_oldest(mut copies: Vec<PastMaxWait>) -> Vec<Cancellation> {
+    // This sorts by ID, which puts the oldest first.
     copies.sort();
     let mut seen = BTreeSet::new();
     let later = copies.iter().filter(|copy| !seen.insert((&copy.topic, &copy.key, &copy.original_key)));
@@ -237,17 +281,18 @@ fn cancel_all_but_oldest(mut copies: Vec<PastMaxWait>) -> Vec<Cancellation> {
 }
 
 /// Returns the cancellations that meet a condition, sorted.
-fn select(found: &[(Cancellation, Fate)], applies: impl Fn(&Cancellation, Fate) -> bool) -> Vec<Cancellation> {
-    let mut selected = Vec::from_iter(found.iter().filter(|(record, fate)| applies(record, *fate)).map(|(record, _)| record.clone()));
+fn select(records: &[(Cancellation, Fate)], applies: impl Fn(&Cancellation, Fate) -> bool) -> Vec<Cancellation> {
+    let mut selected = Vec::from_iter(records.iter().filter(|(record, fate)| applies(record, *fate)).map(|(record, _)| record.clone()));
     selected.sort();
     selected
 }
 
+/// Performs a step, without a statement if the list is empty.
 async fn perform(store: &impl CancellationOperations, step: Step, cancellations: &[Cancellation]) -> Result<u64, StoreError> {
     if cancellations.is_empty() { Ok(0) } else { store.perform(step, cancellations).await }
 }
 
-/// Returns the creation time in a version 7 UUID, or 0 for any other ID.
+/// Returns the creation time, which is the first 48 bits of a version 7 UUID, or 0 for any other ID.
 fn created_at_ms(id: MessageId) -> i64 {
     if id.0.get_version_num() == 7 { (id.0.as_u128() >> 80) as i64 } else { 0 }
 }
@@ -262,14 +307,14 @@ const LEASE_ASSUMED_MAX: Duration = Duration::from_secs(5 * 60);
 pub(crate) struct LongLease(AtomicBool);
 
 impl LongLease {
-    /// Awaits `record` once, before the first claim with a long lease.
+    /// Before the first claim with a long lease, awaits `write`, which tells producers to look further.
     pub(crate) async fn announce(
         &self,
         lease: Duration,
-        record: impl Future<Output = Result<u64, StoreError>>,
+        write: impl Future<Output = Result<u64, StoreError>>,
     ) -> Result<(), StoreError> {
         if lease > LEASE_ASSUMED_MAX && !self.0.load(Relaxed) {
-            record.await?;
+            write.await?;
             self.0.store(true, Relaxed);
         }
         Ok(())

@@ -111,27 +111,34 @@ impl Change {
             Transition::Pending { after, .. } | Transition::Released { after, .. } => ("pending", *after),
             Transition::Dead { .. } => ("dead", Duration::ZERO),
         };
-        let cause = transition.cause();
+        let reason_and_error = transition.cause();
         let note = notes.get(&settlement.id);
+        // Why the message waits. It is set only if the message will be tried again.
         let wait = note.and_then(|note| note.wait);
-        // A failed message may wait a long time for its retry. It frees its slot in a limited key,
-        // so that the key's other messages don't wait with it.
-        let has_failed = wait.is_some() && cause.is_some_and(|(reason, _)| !NOT_CALLED_REASONS.contains(&reason));
-        let frees_key = settlement.order.frees_key(transition)
-            || (has_failed && settlement.has_key && matches!(settlement.order, Order::Limited { .. }));
         let carryover = note.map(|note| note.carryover).unwrap_or_default();
-        let is_throttled = has_failed && carryover.throttled > 0;
-        // A released message that keeps its slot already holds up its key until its delay ends, so
-        // the key needs no pause.
+
+        // Decide what happens to the key. After a failed call, a message may wait a long time. It
+        // frees its slot in a limited key, so that the key's other messages don't wait with it.
+        let waits_after_failed_call =
+            wait.is_some() && reason_and_error.is_some_and(|(reason, _)| !NOT_CALLED_REASONS.contains(&reason));
+        let has_limited_key = settlement.has_key && matches!(settlement.order, Order::Limited { .. });
+        let frees_key = settlement.order.frees_key(transition) || (waits_after_failed_call && has_limited_key);
+        let is_throttled = waits_after_failed_call && carryover.throttled > 0;
+        // The key gets the pause that the core has decided (`rest`). The exception is a released
+        // message that keeps its slot and was not throttled: it already holds up its key until its
+        // delay ends.
         let pause = match transition {
             Transition::Released { .. } if !frees_key && !is_throttled => KeyPause::default(),
             _ => settlement.rest.clone(),
         };
+
+        // Prepare the history entry. Its `clues` are the details that help to find a failure's cause.
         let record = &settlement.record;
         let clues = record.clues.as_deref().cloned().unwrap_or_default();
         let truncate_to = |text: &str, bytes_max| safe_text(text, bytes_max);
         let response = record.response_excerpt.as_deref().map(|text| truncate_to(text, HISTORY_RESPONSE_BYTES_MAX));
         let mut transcript = note.map(|note| note.transcript.clone()).unwrap_or_default();
+        // Leave out what the entry has in its own fields, and then shrink the rest to the limit.
         transcript.compact(record.http_status, response.as_deref());
         transcript.fit(transcript_bytes_max(settlement));
         Change {
@@ -144,14 +151,14 @@ impl Change {
             cause: pause.cause.map(KeyPauseCause::as_str),
             key_failures: pause.failures,
             after_ms: milliseconds(after),
-            reason: cause.map(|(reason, _)| reason.as_str()),
-            error: cause.map(|(_, error)| truncate_to(error, ERROR_BYTES_MAX)),
+            reason: reason_and_error.map(|(reason, _)| reason.as_str()),
+            error: reason_and_error.map(|(_, error)| truncate_to(error, ERROR_BYTES_MAX)),
             entry: NewHistoryEntry {
                 attempt: record.attempt.0,
                 took_ms: milliseconds(record.took) as u64,
                 result: transition.result(),
-                reason: cause.map(|(reason, _)| reason.as_str()),
-                error: cause.map(|(_, error)| truncate_to(error, HISTORY_ERROR_BYTES_MAX)),
+                reason: reason_and_error.map(|(reason, _)| reason.as_str()),
+                error: reason_and_error.map(|(_, error)| truncate_to(error, HISTORY_ERROR_BYTES_MAX)),
                 http_status: record.http_status,
                 response,
                 transcript,
@@ -188,8 +195,10 @@ impl Change {
             exchange.drop_content();
             exchange.drop_response();
             // `same` means that the exchange's response is stored only in the entry, where it may
-            // just have been shortened.
-            exchange.cut |= exchange.same && self.entry.response.is_some();
+            // just have been shortened. So mark that response as truncated.
+            if exchange.same && self.entry.response.is_some() {
+                exchange.cut = true;
+            }
             exchange.failure.iter_mut().for_each(|failure| failure.error.clear());
             exchange.to = escape_non_ascii(&exchange.to, chars_max);
         }
@@ -227,6 +236,8 @@ impl Change {
         Ok(Self::sorted_by_id(released, OnDelivered::Keep, notes))
     }
 
+    /// Converts and sorts the settlements. If their transcripts are too large for one statement, each
+    /// gets an equal share of its limit.
     fn sorted_by_id(settlements: &[Settlement], on_delivered: OnDelivered, notes: &Notes) -> Vec<Self> {
         let mut changes: Vec<_> =
             settlements.iter().map(|settlement| Change::new(settlement, on_delivered, notes)).collect();

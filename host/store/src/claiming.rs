@@ -8,6 +8,9 @@
 //! statements, so a claim first leases what already has a slot. If that is too little, it arranges
 //! the keys and leases again.
 //!
+//! Two kinds of slots are involved. A key's slots limit the messages of that key. A lane's `slots`
+//! are the most messages to claim, and `idle` is how many of those the relay could start at once.
+//!
 //! Both steps read only a window of the topic's oldest due messages. `lookahead.rs` finds the keys
 //! that are further back.
 
@@ -56,7 +59,9 @@ impl ClaimState {
     /// Counts the messages that a settle has claimed, since they too leave dead index entries.
     pub(crate) fn count_successors(&self, successors: &[ClaimedMessage]) {
         for (topic, count) in count_by_topic(successors) {
-            self.bounds.lock().claimed(&topic, count, false);
+            // A settle takes only the next messages of its own keys.
+            let takes_any = false;
+            self.bounds.lock().claimed(&topic, count, takes_any);
         }
     }
 }
@@ -89,42 +94,60 @@ pub(crate) trait ClaimOperations: Sync {
 pub(crate) async fn claim(store: &impl ClaimOperations, lanes: &[Lane], terms: ClaimTerms) -> Result<Claimed, StoreError> {
     let state = store.state();
     let starts = state.bounds_of(lanes);
-    let keyed_lanes = Vec::from_iter(lanes.iter().filter(|lane| has_key_limits(lane) && !terms.only_first()));
-    // From time to time, one lane is first read beyond its oldest window.
-    let lookahead_lane = state.lookahead.lock().next_lane(&keyed_lanes);
-    let mut claims = match lookahead_lane {
-        Some(lane) => claim_ahead(store, lane, terms, ArrangeMode::Busy, starts.of(&lane.topic)).await.0,
-        None => Vec::new(),
+    // A lookahead is for lanes with keys, and not for a claim that takes only first attempts.
+    let lookahead_lanes: Vec<&Lane> =
+        if terms.only_first() { Vec::new() } else { lanes.iter().filter(|lane| has_key_limits(lane)).collect() };
+
+    // 1. From time to time, first read one lane beyond its oldest window.
+    let first_lane = state.lookahead.lock().next_lane(&lookahead_lanes);
+    let (mut claims, _) = match first_lane {
+        Some(lane) => claim_ahead(store, lane, terms, ArrangeMode::Busy, starts.of(&lane.topic)).await,
+        None => (Vec::new(), false),
     };
-    let mut more = match claim_oldest(store, &unfilled_lanes(lanes, &claims), terms, &starts).await {
-        Ok((oldest, more)) => {
+
+    // 2. Fill the lanes from their oldest windows. If keys changed there, another claim may find more.
+    let keys_changed = match claim_oldest(store, &unfilled_lanes(lanes, &claims), terms, &starts).await {
+        Ok((oldest, keys_changed)) => {
             claims.extend(oldest);
-            more
+            keys_changed
         }
         Err(error) if claims.is_empty() => return Err(error),
         Err(_) => false,
     };
     let counts = count_by_topic(&claims);
     let claimed_in = |lane: &Lane| counts.get(&lane.topic).copied().unwrap_or(0);
-    if !keyed_lanes.is_empty() {
+
+    // 3. Note whether due messages were left behind, which decides when step 1 runs next.
+    if !lookahead_lanes.is_empty() {
         let mut lookahead = state.lookahead.lock();
-        let has_backlog =
-            |lane: &&Lane| claimed_in(lane) >= lane.slots || (more && claimed_in(lane) == 0) || is_ordered_and_busy(lane);
-        lookahead.has_backlog = keyed_lanes.iter().any(has_backlog);
+        lookahead.has_backlog = lookahead_lanes.iter().any(|lane| {
+            let is_filled = claimed_in(lane) >= lane.slots;
+            let is_still_arranging = keys_changed && claimed_in(lane) == 0;
+            is_filled || is_still_arranging || is_ordered_and_busy(lane)
+        });
         lookahead.is_idle = claims.is_empty();
     }
-    // These topics are due and have idle slots, but nothing in their oldest window can start. So
-    // look further back.
-    for lane in Vec::from_iter(keyed_lanes.into_iter().filter(|lane| !more && lane.idle > 0 && claimed_in(lane) == 0)) {
-        let (further, may_find_more) = claim_ahead(store, lane, terms, ArrangeMode::Idle, starts.of(&lane.topic)).await;
-        claims.extend(further);
-        more |= may_find_more;
+
+    // 4. If a lane has idle slots but yielded nothing, and no key changed, then nothing in its oldest
+    // window can start. So look further back.
+    let mut more = keys_changed;
+    for lane in lookahead_lanes {
+        if lane.idle > 0 && claimed_in(lane) == 0 && !keys_changed {
+            let (further, may_find_more) = claim_ahead(store, lane, terms, ArrangeMode::Idle, starts.of(&lane.topic)).await;
+            claims.extend(further);
+            more |= may_find_more;
+        }
     }
+
+    // 5. Report the claims to `bounds`. It also needs to know whether this claim would have taken any
+    // due message, because it moves a topic's start past a message that such a claim has left behind.
     let mut bounds = state.bounds.lock();
+    let skips_some_messages = terms.only_first() || terms.lapses_max == 0;
     for lane in lanes.iter().filter(|lane| lane.slots > 0) {
-        // Another poll may have moved the start back meanwhile.
-        let read_from_start = starts.of(&lane.topic) <= bounds.starts([&lane.topic].into_iter()).of(&lane.topic);
-        let takes_any = read_from_start && lane.order == Order::None && !terms.only_first() && terms.lapses_max > 0;
+        // A poll may have moved the start back meanwhile, to messages that this claim didn't read.
+        let current_start = bounds.starts([&lane.topic].into_iter()).of(&lane.topic);
+        let has_read_from_start = starts.of(&lane.topic) <= current_start;
+        let takes_any = has_read_from_start && lane.order == Order::None && !skips_some_messages;
         bounds.claimed(&lane.topic, claimed_in(lane), takes_any);
     }
     claims.sort_by_key(|(claim, _)| claim.message.id);
@@ -134,8 +157,8 @@ pub(crate) async fn claim(store: &impl ClaimOperations, lanes: &[Lane], terms: C
 /// Claims from the window of each lane's oldest due messages, and also returns whether any key
 /// changed.
 ///
-/// If a lane yields fewer messages than could start immediately, this arranges its keys and claims
-/// again.
+/// It leases the messages that can start already. Then it arranges the keys of the lanes that need
+/// it, and leases again.
 async fn claim_oldest(
     store: &impl ClaimOperations,
     lanes: &[Lane],
@@ -143,50 +166,64 @@ async fn claim_oldest(
     starts: &Starts,
 ) -> Result<(Vec<ClaimedMessage>, bool), StoreError> {
     if lanes.is_empty() {
-        return Ok(Default::default());
+        return Ok((Vec::new(), false));
     }
-    let ClaimState { claims_since_arranging, found_new_keys, .. } = store.state();
+    let state = store.state();
     let mut claims = store.lease_due(lanes, terms, starts).await?;
-    let counts = count_by_topic(&claims);
-    let claimed_in = |lane: &Lane| counts.get(&lane.topic).copied().unwrap_or(0);
-    let keyed_lanes = lanes.iter().filter(|lane| has_key_limits(lane));
-    let (idle, busy): (Vec<Lane>, Vec<Lane>) = keyed_lanes.cloned().partition(|lane| claimed_in(lane) < lane.idle);
-    let is_limited_and_unfilled = |lane: &&Lane| matches!(lane.order, Order::Limited { .. }) && claimed_in(lane) < lane.slots;
-    let expects_new_keys = (found_new_keys.load(Relaxed) && busy.iter().any(|lane| claimed_in(lane) < lane.slots))
-        || busy.iter().any(|lane| is_ordered_and_busy(lane) && claimed_in(lane) == 0);
-    // Choose which lanes to arrange. Lanes with idle capacity come first. Busy lanes are arranged
-    // when new keys are expected, or periodically. Otherwise, only the freed slots of limited keys
-    // are passed on.
-    let (to_arrange, mode) = if !idle.is_empty() {
-        (idle, ArrangeMode::Idle)
-    } else if expects_new_keys || (!busy.is_empty() && claims_since_arranging.fetch_add(1, Relaxed) >= ARRANGE_EVERY) {
-        (busy, ArrangeMode::Busy)
-    } else {
-        (busy.iter().filter(is_limited_and_unfilled).cloned().collect(), ArrangeMode::SlotsFreed)
-    };
+    let (to_arrange, mode) = choose_lanes_to_arrange(state, lanes, &claims);
     if to_arrange.is_empty() {
         return Ok((claims, false));
     }
-    // While the relay is saturated, a retry that gets a slot might not start for a long time, so
-    // first attempts are preferred.
-    let is_saturated = mode == ArrangeMode::Busy && terms.pick == Pick::OLDEST;
-    let pick = if is_saturated { Pick::Any { favors_retries: false } } else { terms.pick };
-    let changed = match store.arrange(&to_arrange, mode, pick, starts).await {
+    // While the relay is saturated, a retry that gets a slot might not start for a long time. So if
+    // the terms allow any message, first attempts are preferred.
+    let prefers_first_attempts = mode == ArrangeMode::Busy && terms.pick == Pick::OLDEST;
+    let pick = if prefers_first_attempts { Pick::Any { favors_retries: false } } else { terms.pick };
+    let keys_changed = match store.arrange(&to_arrange, mode, pick, starts).await {
+        Ok(count) => count > 0,
         Err(error) if claims.is_empty() => return Err(error),
-        changed => changed.unwrap_or(0),
+        Err(_) => false,
     };
-    if mode != ArrangeMode::SlotsFreed {
-        claims_since_arranging.store(0, Relaxed);
-        found_new_keys.store(changed > 0, Relaxed);
+    let has_looked_for_new_keys = mode != ArrangeMode::SlotsFreed;
+    if has_looked_for_new_keys {
+        state.claims_since_arranging.store(0, Relaxed);
+        state.found_new_keys.store(keys_changed, Relaxed);
     }
     let unfilled = unfilled_lanes(&to_arrange, &claims);
-    if changed > 0 && !unfilled.is_empty() {
+    if keys_changed && !unfilled.is_empty() {
         match store.lease_due(&unfilled, terms, starts).await {
+            Ok(leased) => claims.extend(leased),
             Err(error) if claims.is_empty() => return Err(error),
-            more => claims.extend(more.unwrap_or_default()),
+            Err(_) => {}
         }
     }
-    Ok((claims, changed > 0))
+    Ok((claims, keys_changed))
+}
+
+/// Chooses whose keys to arrange after `claims` were leased, and how. Also counts the claim towards
+/// [`ARRANGE_EVERY`].
+fn choose_lanes_to_arrange(state: &ClaimState, lanes: &[Lane], claims: &[ClaimedMessage]) -> (Vec<Lane>, ArrangeMode) {
+    let counts = count_by_topic(claims);
+    let claimed_in = |lane: &Lane| counts.get(&lane.topic).copied().unwrap_or(0);
+    let is_unfilled = |lane: &Lane| claimed_in(lane) < lane.slots;
+    // Lanes that yielded fewer messages than could start at once come first.
+    let keyed_lanes = lanes.iter().filter(|lane| has_key_limits(lane));
+    let (idle, mut busy): (Vec<Lane>, Vec<Lane>) = keyed_lanes.cloned().partition(|lane| claimed_in(lane) < lane.idle);
+    if !idle.is_empty() {
+        return (idle, ArrangeMode::Idle);
+    }
+    // Busy lanes are arranged if new keys may be waiting for a slot.
+    let expects_new_keys = state.found_new_keys.load(Relaxed) && busy.iter().any(is_unfilled);
+    let ordered_lane_yielded_nothing = busy.iter().any(|lane| is_ordered_and_busy(lane) && claimed_in(lane) == 0);
+    if expects_new_keys || ordered_lane_yielded_nothing {
+        return (busy, ArrangeMode::Busy);
+    }
+    // They are also arranged periodically.
+    if !busy.is_empty() && state.claims_since_arranging.fetch_add(1, Relaxed) >= ARRANGE_EVERY {
+        return (busy, ArrangeMode::Busy);
+    }
+    // Otherwise, only the freed slots of limited keys are passed on.
+    busy.retain(|lane| matches!(lane.order, Order::Limited { .. }) && is_unfilled(lane));
+    (busy, ArrangeMode::SlotsFreed)
 }
 
 /// Returns the lanes that these claims have not filled, each with its remaining slots.
@@ -214,6 +251,7 @@ fn is_ordered_and_busy(lane: &Lane) -> bool {
     matches!(lane.order, Order::ByKey { .. }) && lane.idle == 0
 }
 
+/// Whether the lane is ordered or limited by key, and asks for any messages.
 fn has_key_limits(lane: &Lane) -> bool {
     lane.order != Order::None && lane.slots > 0
 }

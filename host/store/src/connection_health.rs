@@ -26,6 +26,7 @@ pub(crate) const ROTATION_RETRY_DELAY: Duration = Duration::from_secs(5);
 pub(crate) struct ConnectionHealth {
     state: Arc<Mutex<State>>,
     idle_max: Duration,
+    /// The interval between two rotations.
     age_max: Duration,
 }
 
@@ -67,9 +68,10 @@ impl ConnectionHealth {
 
     pub(crate) fn is_usable(&self, times: ConnectionTimes, now: Instant) -> bool {
         let state = self.state();
-        state.broken_at.is_none_or(|broken_at| times.responded_at > broken_at)
-            && state.rotated_at.is_none_or(|rotated_at| times.opened_at >= rotated_at)
-            && now.saturating_duration_since(times.responded_at) <= self.idle_max
+        let is_suspect = state.broken_at.is_some_and(|broken_at| times.responded_at <= broken_at);
+        let is_expired = state.rotated_at.is_some_and(|rotated_at| times.opened_at < rotated_at);
+        let idle_for = now.saturating_duration_since(times.responded_at);
+        !is_suspect && !is_expired && idle_for <= self.idle_max
     }
 
     /// Returns true to one caller when a rotation is due. That caller must open a new connection,

@@ -72,6 +72,7 @@ pub(crate) struct Pool<C: DatabaseConnection> {
     /// The most recently used connection is at the end.
     idle: Mutex<Vec<(C, ConnectionTimes)>>,
     health: ConnectionHealth,
+    /// One permit for each connection that may be in use.
     permits: Semaphore,
     client_timeout: Duration,
 }
@@ -97,50 +98,54 @@ impl<C: DatabaseConnection> Connections<C> {
         T: Send + 'static,
         F: for<'c> FnOnce(&'c mut C) -> Work<'c, T> + Send + 'static,
     {
-        Ok(self.run_job(job(work)).await?.take())
+        let output = self.run_job(job(work)).await?;
+        Ok(output.take())
     }
 
+    /// Like [`Connections::run`], for work whose types are erased (`job.rs`).
     pub(crate) async fn run_job(&self, work: Job<C>) -> Result<Output, StoreError> {
-        let own = match self {
+        let pool = match self {
             Connections::Own(pool) => pool,
             Connections::Shared(borrower) => return borrower.run(work).await,
         };
-        let pool = own.clone();
-        let task = tokio::spawn(async move {
-            let _permit = pool.permits.acquire().await.map_err(|_| sqlx::Error::PoolClosed)?;
-            let now = Instant::now();
-            let (mut connection, opened_at) = match pool.take(now) {
-                Some(idle) => {
-                    if pool.health.starts_rotation(now) {
-                        tokio::spawn(pool.clone().rotate());
-                    }
-                    idle
-                }
-                None => ((pool.open)().await?, now),
-            };
-            let result = work(&mut connection).await;
-            match &result {
-                Ok(_) => pool.put_back(connection, opened_at),
-                Err(error) => close_after_error(&pool.health, connection, error),
-            }
-            result.map_err(StoreError::from)
-        });
+        let task = tokio::spawn(pool.clone().run(work));
         let abort = task.abort_handle();
-        match tokio::time::timeout(own.client_timeout, task).await {
+        match tokio::time::timeout(pool.client_timeout, task).await {
             Ok(joined) => joined.map_err(StoreError::aborted)?,
             Err(_) => {
                 abort.abort();
-                own.health.mark_broken(Instant::now());
-                Err(StoreError::timed_out(own.client_timeout))
+                pool.health.mark_broken(Instant::now());
+                Err(StoreError::timed_out(pool.client_timeout))
             }
         }
     }
 }
 
 impl<C: DatabaseConnection> Pool<C> {
+    /// Waits for a permit, and runs `work` on an idle connection or a new one.
+    async fn run(self: Arc<Self>, work: Job<C>) -> Result<Output, StoreError> {
+        let _permit = self.permits.acquire().await.map_err(|_| sqlx::Error::PoolClosed)?;
+        let now = Instant::now();
+        let (mut connection, opened_at) = match self.take_idle(now) {
+            Some(idle) => {
+                if self.health.starts_rotation(now) {
+                    tokio::spawn(self.clone().rotate());
+                }
+                idle
+            }
+            None => ((self.open)().await?, now),
+        };
+        let result = work(&mut connection).await;
+        match &result {
+            Ok(_) => self.put_back(connection, opened_at),
+            Err(error) => close_after_error(&self.health, connection, error),
+        }
+        result.map_err(StoreError::from)
+    }
+
     /// Returns an idle connection and the time when it was opened. It first closes the idle
     /// connections that are no longer usable.
-    fn take(&self, now: Instant) -> Option<(C, Instant)> {
+    fn take_idle(&self, now: Instant) -> Option<(C, Instant)> {
         let mut idle = self.idle();
         idle.extract_if(.., |(_, times)| !self.health.is_usable(*times, now))
             .for_each(|(connection, _)| connection.close_without_waiting());
@@ -171,9 +176,9 @@ impl<C: DatabaseConnection> Drop for Pool<C> {
     }
 }
 
-/// Replaces old connections. It opens a new one and passes it to `add_to_pool`. The old connections
-/// expire only if that succeeds.
-pub(crate) async fn rotate<C: DatabaseConnection>(open: &Opener<C>, health: &ConnectionHealth, limit: Duration, add_to_pool: impl FnOnce(C, Instant)) {
+/// Replaces old connections (see `connection_health.rs`). It opens a new one and passes it to
+/// `add_to_pool`. The old connections expire only if that succeeds within `timeout`.
+pub(crate) async fn rotate<C: DatabaseConnection>(open: &Opener<C>, health: &ConnectionHealth, timeout: Duration, add_to_pool: impl FnOnce(C, Instant)) {
     let started_at = Instant::now();
     let open_writable = async {
         let mut connection = open().await?;
@@ -183,15 +188,17 @@ pub(crate) async fn rotate<C: DatabaseConnection>(open: &Opener<C>, health: &Con
         connection.close_without_waiting();
         Err(StoreError::Unavailable(READ_ONLY.into()))
     };
-    match with_timeout(limit, open_writable).await {
+    match with_timeout(timeout, open_writable).await {
         Ok(connection) => {
             add_to_pool(connection, started_at);
             health.rotation_succeeded(started_at);
         }
-        Err(error) if health.rotation_failed(Instant::now()) => {
-            warn!("cannot open a new connection to the database: {}; the open ones stay in use", error.reason());
+        Err(error) => {
+            let is_first_failure = health.rotation_failed(Instant::now());
+            if is_first_failure {
+                warn!("cannot open a new connection to the database: {}; the open ones stay in use", error.reason());
+            }
         }
-        Err(_) => {}
     }
 }
 

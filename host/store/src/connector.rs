@@ -69,9 +69,10 @@ pub(crate) type Authorize<C> =
 
 /// Opens connections for one database URL. The caller must apply a timeout.
 pub(crate) struct Connector<C: Connection> {
-    url: UrlReader,
+    read_url: UrlReader,
     /// The host that was the primary last time. It is tried first.
     primary: Mutex<Option<(String, u16)>>,
+    /// Every address that the database has had. Plugins may not connect to them.
     seen: SeenAddresses,
     authorize: Option<Authorize<C>>,
 }
@@ -86,8 +87,8 @@ impl<C: Driver> Connector<C> {
     ) -> Result<Arc<Self>, StoreError> {
         C::servers(url)?;
         let url = url.to_owned();
-        let url = reader.cloned().unwrap_or_else(|| Arc::new(move || url.clone()));
-        Ok(Arc::new(Connector { url, primary: Mutex::default(), seen: seen.clone(), authorize }))
+        let read_url = reader.cloned().unwrap_or_else(|| Arc::new(move || url.clone()));
+        Ok(Arc::new(Connector { read_url, primary: Mutex::default(), seen: seen.clone(), authorize }))
     }
 
     pub(crate) async fn open(&self) -> Result<Opened<C>, StoreError> {
@@ -108,8 +109,8 @@ impl<C: Driver> Connector<C> {
         &self,
         adjust: &(dyn Fn(C::Options) -> C::Options + Sync),
     ) -> Result<Opened<C>, StoreError> {
-        let url = self.url.clone();
-        let mut servers = spawn_blocking(move || C::servers(&url())).await.map_err(StoreError::aborted)??;
+        let read_url = self.read_url.clone();
+        let mut servers = spawn_blocking(move || C::servers(&read_url())).await.map_err(StoreError::aborted)??;
         if let Some(authorize) = &self.authorize {
             for server in std::mem::take(&mut servers) {
                 servers.push(authorize(server).await?);
@@ -117,19 +118,27 @@ impl<C: Driver> Connector<C> {
         }
         let servers = servers.into_iter().map(|server| Server { options: adjust(server.options), ..server });
         let mut servers: VecDeque<Server<C>> = servers.collect();
-        if let Some(only) = take_if_single(&mut servers) {
-            servers = split_by_address(only).await?;
+
+        // A single host may have several addresses, and each then counts as a server.
+        if let Some(only_host) = take_if_single(&mut servers) {
+            servers = split_by_address(only_host).await?;
         }
-        servers.iter().filter_map(|server| server.host.clone()).for_each(|(host, port)| self.record_addresses(host, port));
-        if let Some(only) = take_if_single(&mut servers) {
-            return open_one(only).await;
+        for (host, port) in servers.iter().filter_map(|server| server.host.clone()) {
+            self.record_addresses(host, port);
         }
-        let primary = || self.primary.lock();
-        let last_primary = primary().clone();
-        let first = servers.iter().position(|server| last_primary.is_some() && server.host == last_primary);
-        servers.rotate_left(first.unwrap_or(0));
+        if let Some(only_server) = take_if_single(&mut servers) {
+            return open_one(only_server).await;
+        }
+
+        // There is a choice of servers, so start with the one that was the primary last time.
+        let last_primary = self.primary.lock().clone();
+        if last_primary.is_some()
+            && let Some(index) = servers.iter().position(|server| server.host == last_primary)
+        {
+            servers.rotate_left(index);
+        }
         let opened = open_writable(servers).await?;
-        primary().clone_from(&opened.server.host);
+        self.primary.lock().clone_from(&opened.server.host);
         Ok(opened)
     }
 
@@ -150,9 +159,11 @@ impl<C: Driver> Connector<C> {
     pub(crate) async fn addresses(&self) -> Result<Vec<SocketAddr>, StoreError> {
         const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
         let mut addresses = Vec::new();
-        for (host, port) in C::servers(&(self.url)())?.into_iter().filter_map(|server| server.host) {
+        for (host, port) in C::servers(&(self.read_url)())?.into_iter().filter_map(|server| server.host) {
             let found = timeout(LOOKUP_TIMEOUT, lookup_host((host.trim_matches(['[', ']']), port))).await;
-            addresses.extend(found.into_iter().flatten().flatten());
+            if let Ok(Ok(found)) = found {
+                addresses.extend(found);
+            }
         }
         Ok(addresses)
     }
@@ -195,29 +206,25 @@ async fn split_by_address<C: Driver>(server: Server<C>) -> Result<VecDeque<Serve
 /// Connects to the first server that accepts writes. If none does, it returns a read-only one,
 /// which is enough for commands that only read.
 async fn open_writable<C: Driver>(mut servers: VecDeque<Server<C>>) -> Result<Opened<C>, StoreError> {
-    let (mut attempts, mut read_only, mut errors) = (JoinSet::new(), None::<Opened<C>>, Vec::new());
+    let mut attempts = JoinSet::new();
+    let mut read_only: Option<Opened<C>> = None;
+    let mut errors = Vec::new();
+    // Each round starts an attempt on one more server, while the earlier attempts continue.
     loop {
         if let Some(server) = servers.pop_front() {
-            attempts.spawn(async move {
-                let name = server.host.as_ref().map(|(host, port)| format!("{host} port {port}: ")).unwrap_or_default();
-                let mut opened = open_one(server).await.map_err(|error| match error {
-                    StoreError::Unavailable(reason) => StoreError::Unavailable(name + &reason),
-                    error => error,
-                })?;
-                let is_writable = opened.connection.is_writable().await?;
-                Ok::<_, StoreError>((opened, is_writable))
-            });
+            attempts.spawn(open_and_check(server));
         }
         let finished = tokio::select! {
             finished = attempts.join_next() => finished,
             () = sleep(NEXT_SERVER_AFTER), if !servers.is_empty() => continue,
             () = sleep(PRIMARY_WAIT_MAX), if servers.is_empty() && read_only.is_some() => break,
         };
+        // `None` means that every server has been tried.
         let Some(finished) = finished else { break };
         match finished.map_err(StoreError::aborted)? {
             Ok((opened, is_writable)) => {
-                if let Some(other) = read_only.take() {
-                    let _ = other.connection.close().await;
+                if let Some(earlier) = read_only.take() {
+                    let _ = earlier.connection.close().await;
                 }
                 if is_writable {
                     return Ok(opened);
@@ -240,6 +247,17 @@ async fn open_writable<C: Driver>(mut servers: VecDeque<Server<C>>) -> Result<Op
     }
 }
 
+/// Connects to one of several servers, and also returns whether it accepts writes.
+async fn open_and_check<C: Driver>(server: Server<C>) -> Result<(Opened<C>, bool), StoreError> {
+    let prefix = server.host.as_ref().map(|(host, port)| format!("{host} port {port}: ")).unwrap_or_default();
+    let mut opened = open_one(server).await.map_err(|error| match error {
+        StoreError::Unavailable(reason) => StoreError::Unavailable(prefix + &reason),
+        error => error,
+    })?;
+    let is_writable = opened.connection.is_writable().await?;
+    Ok((opened, is_writable))
+}
+
 /// Whether this is the "too many connections" error of PostgreSQL or MySQL.
 fn is_too_many_connections(error: &StoreError) -> bool {
     ["(53300)", "(1040)"].iter().any(|code| error.reason().ends_with(code))
@@ -251,7 +269,8 @@ async fn open_one<C: Driver>(server: Server<C>) -> Result<Opened<C>, StoreError>
         Ok(connection) => return Ok(Opened { connection, server }),
         Err(error) => error,
     };
-    let Some((reason, options)) = tls::incompatibility(&error).zip(C::without_tls(&server.options)) else {
+    let handshake_problem = tls::incompatibility(&error);
+    let (Some(reason), Some(options)) = (handshake_problem, C::without_tls(&server.options)) else {
         return Err(tls::explain(&error, &server.url).unwrap_or_else(|| error.into()));
     };
     let connection = options.connect().await.map_err(|error| {
@@ -261,6 +280,7 @@ async fn open_one<C: Driver>(server: Server<C>) -> Result<Opened<C>, StoreError>
     })?;
     static WARNED: Once = Once::new();
     WARNED.call_once(|| warn!("connections to the database are not encrypted: {reason}"));
-    let url = format!("{}{}{}", server.url, if server.url.contains('?') { '&' } else { '?' }, C::WITHOUT_TLS);
+    let separator = if server.url.contains('?') { '&' } else { '?' };
+    let url = format!("{}{separator}{}", server.url, C::WITHOUT_TLS);
     Ok(Opened { connection, server: Server { url, options, host: server.host } })
 }

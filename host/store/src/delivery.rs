@@ -75,12 +75,12 @@ pub trait DeliveryStore: Send + Sync {
     /// topic, not per row.
     async fn due_topics(&self) -> Result<Due, StoreError>;
 
-    /// Leases due messages, oldest due first, up to each lane's `slots`. It skips paused topics, and messages that
-    /// would have more than `lapses_max` lease expiries. In topics that are ordered or limited by key, a message must
-    /// have a slot.
+    /// Leases due messages, oldest due first. Each lane names a topic, and has the number of messages to take from it in
+    /// `slots`. It skips paused topics, and messages that would have more than `terms.lapses_max` lease expiries. In
+    /// topics that are ordered or limited by key, a message must have one of its key's slots.
     ///
     /// The claim counts an attempt, and a lease expiry if the message was still `processing`. The lease lasts for
-    /// `lease` on the database's clock.
+    /// `terms.lease` on the database's clock.
     async fn claim(&self, lanes: &[Lane], terms: ClaimTerms) -> Result<Claimed, StoreError>;
 
     /// Extends leases to `lease` from now. Returns the statuses in the order of `held`, which must not repeat a
@@ -94,8 +94,8 @@ pub trait DeliveryStore: Send + Sync {
     /// The same transaction publishes the follow-ups of delivered messages in order, and deletes their checkpoints. A
     /// permanent error of the follow-ups is `Refused`.
     ///
-    /// It also claims the `successors`. If the database rejects one of them, the settle is `Refused` and must be repeated
-    /// without.
+    /// With `successors`, it also claims those next messages of ordered keys. If the database rejects one of them, the
+    /// settle is `Refused` and must be repeated without `successors`.
     async fn settle(
         &self,
         settlements: &[Settlement],

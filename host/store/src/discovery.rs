@@ -66,12 +66,14 @@ async fn query_mysql(options: &StoreOptions, query: &str, rows_max: usize) -> Re
     let rows: sqlx::Result<Vec<MySqlRow>> = rows.try_collect().await;
     // If the limit was reached, just drop the connection. A clean close would wait for the unread
     // rows.
-    if !rows.as_ref().is_ok_and(|rows| rows.len() == rows_max) {
+    let has_reached_limit = rows.as_ref().is_ok_and(|rows| rows.len() == rows_max);
+    if !has_reached_limit {
         let _ = connection.close().await;
     }
     rows.map_err(query_error)?.iter().map(mysql_name).collect()
 }
 
+/// Reads the first column as text. It may be a string, a signed integer or an unsigned one.
 fn mysql_name(row: &MySqlRow) -> Result<Option<String>, StoreError> {
     let name = row.try_get::<Option<Vec<u8>>, _>(0).map(|name| name.as_deref().map(lossy_string));
     name.or_else(|_| row.try_get::<i64, _>(0).map(|number| Some(number.to_string())))
@@ -84,6 +86,7 @@ async fn query_sqlite(options: &StoreOptions, query: &str, rows_max: usize) -> R
     let connect = connect.read_only(true).create_if_missing(false).busy_timeout(Duration::from_secs(2));
     let mut connection = connect.disable_statement_logging().connect().await.map_err(query_error)?;
     // Otherwise an endless query would keep the connection's thread busy after its caller has given up.
+    // SQLite calls the handler every 10,000 instructions, and ends the query if it returns false.
     let deadline = Instant::now() + options.statement_timeout;
     connection.lock_handle().await?.set_progress_handler(10_000, move || Instant::now() < deadline);
     let rows = sqlx::query(AssertSqlSafe(query.to_owned())).fetch(&mut connection).take(rows_max);

@@ -85,25 +85,30 @@ pub async fn examine_for(
         DatabaseKind::MySql => mysql::examine(options, snapshot_max).await,
         DatabaseKind::Sqlite => sqlite::examine(options).await,
     };
+    // Without a finding about the schema, the database could not be examined that far.
     let Some(schema_index) = findings.iter().position(|finding| finding.check == "schema") else { return Ok(findings) };
-    // Opening an SQLite file as an outbox sets its journal mode, which a failed finding may just
-    // have reported.
-    let may_open = kind != DatabaseKind::Sqlite || findings.iter().all(|finding| finding.verdict != Verdict::Fail);
-    let mut more = Vec::new();
+    let is_schema_usable = findings[schema_index].verdict != Verdict::Fail;
+    let is_citus_shard = options.shard.is_some();
+    // The checks of features open the outbox. On SQLite that sets the file's journal mode, and so
+    // might change the very thing that a failed finding has reported.
+    let has_failure = findings.iter().any(|finding| finding.verdict == Verdict::Fail);
+    let may_open = kind != DatabaseKind::Sqlite || !has_failure;
+
+    let mut shared_findings = Vec::new();
     let mut has_features = false;
-    if may_open && options.shard.is_none() && findings[schema_index].verdict != Verdict::Fail {
+    if is_schema_usable && may_open && !is_citus_shard {
         match crate::connect::schema(options).await {
             Ok(schema) => {
                 has_features = schema.has_features;
-                more.push(check_features(schema));
-                more.extend(check_stable_ids(options).await);
-                more.push(
-                    check_endpoints(schema, options).await.unwrap_or_else(|error| Finding::unknown("endpoints", &error)),
-                );
+                shared_findings.push(check_features(schema));
+                shared_findings.extend(check_stable_ids(options).await);
+                let endpoints = check_endpoints(schema, options).await;
+                shared_findings.push(endpoints.unwrap_or_else(|error| Finding::unknown("endpoints", &error)));
             }
-            Err(error) => more.push(Finding::unknown("features", &error)),
+            Err(error) => shared_findings.push(Finding::unknown("features", &error)),
         }
     }
+
     let optional = if has_features { &[Feature::Records, Feature::ReplaceKeys][..] } else { &[Feature::Records] };
     // Check the privileges without a shard. A shard's statements lock it, which needs one of the
     // privileges that are being checked.
@@ -111,18 +116,24 @@ pub async fn examine_for(
     match kind {
         DatabaseKind::Postgres => {
             let mut database = postgres::Postgres::connect(&unsharded)?;
-            database.privileges = Privileges::postgres(options, options.shard.is_some());
-            more.push(check_privileges(&database, used, optional).await);
+            database.privileges = Privileges::postgres(options, is_citus_shard);
+            shared_findings.push(check_privileges(&database, used, optional).await);
         }
-        DatabaseKind::MySql => more.push(check_privileges(&mysql::MySql::connect(&unsharded)?, used, optional).await),
+        DatabaseKind::MySql => {
+            let database = mysql::MySql::connect(&unsharded)?;
+            shared_findings.push(check_privileges(&database, used, optional).await);
+        }
+        // SQLite has no roles.
         DatabaseKind::Sqlite => {}
     }
-    findings.splice(schema_index + 1..schema_index + 1, more);
+
+    let after_schema = schema_index + 1;
+    findings.splice(after_schema..after_schema, shared_findings);
     Ok(findings)
 }
 
-/// Checks the role's privileges. It is only a warning if just `optional` features lack them,
-/// because a relay can deliver without those.
+/// Checks the role's privileges. It needs those for delivery and for the `used` features. If it
+/// lacks only those for `optional` features, that is a warning, because a relay can still deliver.
 async fn check_privileges(database: &impl Database, used: &[Feature], optional: &[Feature]) -> Finding {
     const CHECK: &str = "privileges";
     let mut lacking = Vec::new();
@@ -134,7 +145,7 @@ async fn check_privileges(database: &impl Database, used: &[Feature], optional: 
                 lacking.push(feature);
                 grants.push(missing);
             }
-            // The role may not use the table's schema.
+            // The check itself was denied, so the role may not even use the table's schema.
             Err(error) if error.is_missing_privilege() => return Finding::fail(CHECK, error.reason(), GRANTS),
             Err(error) => return Finding::unknown(CHECK, &error),
         }
@@ -157,7 +168,8 @@ async fn check_stable_ids(options: &StoreOptions) -> Option<Finding> {
     const CHECK: &str = "stable IDs";
     let found = format!("a fan-out copy that a failover repeats gets a new ID; to prevent that, {ENABLE_ADVICE}");
     match crate::has_stable_ids(options).await {
-        Ok(is_enabled) => (!is_enabled).then(|| Finding::ok(CHECK, found)),
+        Ok(true) => None,
+        Ok(false) => Some(Finding::ok(CHECK, found)),
         Err(error) => Some(Finding::unknown(CHECK, &error)),
     }
 }
@@ -172,8 +184,8 @@ pub(crate) fn full_disk() -> Finding {
 
 const ENABLE_ADVICE: &str = "stop all older relays, then run \"outboxd migrate --enable-features\"";
 
-/// Reports whether the features of schema 6 are enabled. The verdict is OK either way, because they
-/// are optional.
+/// Reports whether cancel, replace and binary payloads are enabled. The verdict is OK either way,
+/// because they are optional.
 fn check_features(schema: Schema) -> Finding {
     let state = if schema.has_features { "on".into() } else { format!("off; to use them, {ENABLE_ADVICE}") };
     Finding::ok("features", format!("cancel, replace and binary payloads are {state}"))
@@ -198,7 +210,8 @@ pub(crate) fn comparison_findings(comparison: Result<Comparison, StoreError>) ->
     comparison.map_or_else(|error| vec![schema(Err(error))], |comparison| comparison.findings())
 }
 
-/// Checks the schema's version.
+/// Checks the schema's version. Nothing has been migrated here: `from` is the database's version,
+/// and `to` is this binary's.
 pub(crate) fn schema(version: Result<crate::Migrated, StoreError>) -> Finding {
     const CHECK: &str = "schema";
     match version {
@@ -235,7 +248,8 @@ pub(crate) fn shard_indexes(missing: &[String]) -> Finding {
     }
     let found = format!("missing or invalid: {}", missing.join(", "));
     let advice = "create them as \"outboxd migrate --print\" shows, with \"create index concurrently\" on a busy table";
-    if missing.iter().any(|name| name.contains("_due_")) {
+    let lacks_claim_index = missing.iter().any(|name| name.contains("_due_"));
+    if lacks_claim_index {
         Finding::fail(CHECK, found, advice)
     } else {
         Finding::warn(CHECK, found, advice)
@@ -251,11 +265,13 @@ pub(crate) fn clock(database_ms: i64, sent_at: SystemTime, received_at: SystemTi
     let (sent_at, received_at) = (ms(sent_at), ms(received_at));
     // The database read its clock at some moment between the request and the response, so only a
     // difference beyond that interval counts.
-    let skew_ms = (database_ms - received_at).max(sent_at - database_ms).max(0);
+    let ahead_ms = database_ms - received_at;
+    let behind_ms = sent_at - database_ms;
+    let skew_ms = ahead_ms.max(behind_ms).max(0);
     if skew_ms <= SKEW_MS_MAX {
         return Finding::ok(CHECK, "this host's and the database's agree");
     }
-    let direction = if database_ms > received_at { "ahead of" } else { "behind" };
+    let direction = if ahead_ms > 0 { "ahead of" } else { "behind" };
     Finding::warn(
         CHECK,
         format!("the database's is {:.1} s {direction} this host's", skew_ms as f64 / 1000.0),

@@ -98,9 +98,8 @@ pub(crate) struct BinaryGate {
 
 impl BinaryGate {
     pub(crate) async fn check(&self, effects: &Effects, outbox: &dyn OutboxAdmin) -> Result<(), StoreError> {
-        if self.is_open.load(Ordering::Relaxed)
-            || effects.drafts.iter().all(|(_, draft)| draft.content_type().is_none())
-        {
+        let is_binary = |(_, draft): &(Held, Draft)| draft.content_type().is_some();
+        if self.is_open.load(Ordering::Relaxed) || !effects.drafts.iter().any(is_binary) {
             return Ok(());
         }
         if !outbox.schema().await?.has_features {

@@ -38,7 +38,8 @@ impl StoreError {
         matches!(self, StoreError::Broken(reason) if reason.ends_with(MISSING_ADVICE))
     }
 
-    /// Whether the outbox is absent, incomplete or too old to deliver from.
+    /// Whether the outbox is absent, incomplete or too old to deliver from. All those errors end with
+    /// the same advice.
     #[doc(hidden)]
     pub fn needs_migration(&self) -> bool {
         matches!(self, StoreError::Broken(reason) if reason.ends_with("run \"outboxd migrate\""))
@@ -89,14 +90,14 @@ pub(crate) const READ_ONLY: &str = "the server is read-only; the database URL mu
 impl From<sqlx::Error> for StoreError {
     fn from(error: sqlx::Error) -> Self {
         match &error {
-            sqlx::Error::Database(database) => {
-                let code = database.code().unwrap_or_default();
-                if let Some(error) = database.try_downcast_ref::<PgDatabaseError>() {
+            sqlx::Error::Database(response) => {
+                let code = response.code().unwrap_or_default();
+                if let Some(error) = response.try_downcast_ref::<PgDatabaseError>() {
                     postgres_error(error)
-                } else if let Some(error) = database.try_downcast_ref::<MySqlDatabaseError>() {
+                } else if let Some(error) = response.try_downcast_ref::<MySqlDatabaseError>() {
                     mysql_error(error)
                 } else {
-                    sqlite_error(&code, database.message())
+                    sqlite_error(&code, response.message())
                 }
             }
             sqlx::Error::Configuration(_)
@@ -162,10 +163,11 @@ pub(crate) const MYSQL_TABLE_MISSING: u16 = 1146;
 pub(crate) fn is_read_only(error: &(dyn DatabaseError + 'static)) -> bool {
     // 1290 is for `read_only`, 1836 and 1874 are for `innodb_read_only`.
     let is_mysql_read_only = |error: &MySqlDatabaseError| matches!(error.number(), 1290 | 1836 | 1874) || is_replica(error);
-    error.code().is_some_and(|code| code == "25006") || error.try_downcast_ref().is_some_and(is_mysql_read_only)
+    let is_postgres_read_only = error.code().is_some_and(|code| code == "25006");
+    is_postgres_read_only || error.try_downcast_ref().is_some_and(is_mysql_read_only)
 }
 
-/// Whether this is the error of `require_writable.sql`.
+/// Whether this is the error that `require_writable.sql` provokes on a read-only server.
 fn is_replica(error: &MySqlDatabaseError) -> bool {
     error.number() == 1231 && error.message().contains("server_is_read_only")
 }
@@ -174,11 +176,13 @@ fn is_replica(error: &MySqlDatabaseError) -> bool {
 pub(crate) fn mysql_error(error: &MySqlDatabaseError) -> StoreError {
     let (number, message) = (error.number(), error.message());
     let summary = format!("{message} ({number})");
-    match (number, error.code().and_then(|code| code.get(..2)).unwrap_or_default()) {
+    let class = error.code().and_then(|code| code.get(..2)).unwrap_or_default();
+    match (number, class) {
         _ if is_replica(error) => StoreError::Unavailable(READ_ONLY.into()),
         // A row that changed since it was read, a lock wait timeout, a deadlock, or a `nowait` lock
         // that was taken.
         (1020 | 1205 | 1213 | 3572, _) => StoreError::Locked(summary),
+        // An undefined table or column.
         (MYSQL_TABLE_MISSING | 1054, _) => StoreError::Broken(format!("{message}{MISSING_ADVICE}")),
         // An invalid or missing value, an error in a trigger, a packet that is too large, or a
         // check constraint. The two classes are invalid data and constraint violations.

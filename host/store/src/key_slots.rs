@@ -8,6 +8,9 @@
 //! messages as `held`, so that claims no longer read them. [`Key::arrange`] in the core makes that
 //! decision. This module converts the rows that a database has read ([`KeyRow`]) into the core's
 //! input, and the core's output into the changes to write ([`KeyChange`]).
+//!
+//! A [`Lane`] is one topic of a claim. Its `slots` are not those of a key: they are the number of
+//! messages to claim. Its `idle` is how many of those could start immediately.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -47,7 +50,7 @@ from_row! {
         /// The lane's index, or -1 if the topic has no per-key limits.
         pub(crate) lane: i64,
         /// Identifies the key's row, in a format that each database chooses. On PostgreSQL it is
-        /// the `ctid`.
+        /// the `ctid`. It is empty if the statement that read the key has only just added it.
         pub(crate) place: String,
         /// Changes with each write of the key, for optimistic locking. Empty on SQLite and MySQL, which lock instead.
         pub(crate) version: String = String::new(),
@@ -88,6 +91,8 @@ pub(crate) struct KeyChange {
 }
 
 /// Applies `updates` to the keys in `rows`, arranges them, and returns those that changed.
+/// `updates` are the results that are being settled, by message ID. `pick` says whether first
+/// attempts or retries are preferred.
 pub(crate) fn arrange(
     mut rows: Vec<KeyRow>,
     lanes: &[Lane],
@@ -96,6 +101,7 @@ pub(crate) fn arrange(
     updates: &HashMap<String, KeyUpdate<String>>,
 ) -> Vec<KeyChange> {
     rows.retain(|row| !row.is_new());
+    // Group the rows by key, with each message once and in publish order.
     rows.sort_unstable_by(|a, b| (&a.place, a.seq, &a.id).cmp(&(&b.place, b.seq, &b.id)));
     rows.dedup_by(|a, b| a.place == b.place && a.id == b.id);
     rows.chunk_by(|a, b| a.place == b.place).filter_map(|rows| arrange_key(rows, lanes, mode, pick, updates)).collect()
@@ -110,8 +116,9 @@ pub(crate) fn arrange(
 pub(crate) fn keys_with_hidden_first_attempts(rows: &[KeyRow], lanes: &[Lane]) -> Vec<KeyRow> {
     let may_hide_first_attempt = |row: &&KeyRow| {
         let is_held = row.state.as_deref() == Some(State::Held.as_str());
-        let may_start = matches!(row.order(lanes), Order::Limited { .. }) && row.free_at <= row.now;
-        is_held && may_start && (row.is_retry() || row.is_circuit_open())
+        let is_limited = matches!(row.order(lanes), Order::Limited { .. });
+        let is_paused = row.free_at > row.now;
+        is_held && is_limited && !is_paused && (row.is_retry() || row.is_circuit_open())
     };
     let keys: BTreeMap<&str, &KeyRow> = rows.iter().filter(may_hide_first_attempt).map(|row| (&*row.place, row)).collect();
     keys.into_values().cloned().collect()
@@ -126,34 +133,54 @@ fn arrange_key(
     pick: Pick,
     updates: &HashMap<String, KeyUpdate<String>>,
 ) -> Option<KeyChange> {
-    let row = rows.first()?;
+    // All rows have the same values in the key's columns.
+    let key_row = rows.first()?;
     let mut key = StoredKey {
-        head: row.head.clone(),
-        turns: serde_json::from_str(&row.turns).unwrap_or_default(),
-        free_at: row.free_at,
-        failures: u32::try_from(row.failures).unwrap_or(u32::MAX),
-        cause: row.cause.clone(),
+        head: key_row.head.clone(),
+        turns: serde_json::from_str(&key_row.turns).unwrap_or_default(),
+        free_at: key_row.free_at,
+        failures: u32::try_from(key_row.failures).unwrap_or(u32::MAX),
+        cause: key_row.cause.clone(),
     };
-    let applied = rows.iter().filter_map(|row| updates.get(row.id.as_ref()?).filter(|update| key.has_slot(&update.id)));
-    let applied: Vec<&KeyUpdate<String>> = applied.collect();
-    key.apply(&applied, row.now);
+
+    // Only the result of a message that has a slot changes the key.
+    let own_updates = rows.iter().filter_map(|row| updates.get(row.id.as_ref()?));
+    let applied: Vec<&KeyUpdate<String>> = own_updates.filter(|update| key.has_slot(&update.id)).collect();
+    key.apply(&applied, key_row.now);
+
     let messages = rows.iter().filter_map(|row| row.message(updates)).collect();
     let retries: Vec<String> = rows.iter().filter(|row| row.is_retry()).filter_map(|row| row.id.clone()).collect();
-    let arranged = mode.arrange(&key.to_key(row.order(lanes), row.now, messages), &retries, pick);
+    let arranged = mode.arrange(&key.to_key(key_row.order(lanes), key_row.now, messages), &retries, pick);
     if applied.is_empty() && arranged.is_none() {
         return None;
     }
-    let (mut given, mut held, mut yielded, mut is_over) = (Vec::new(), Vec::new(), None, false);
+
+    let mut change = KeyChange {
+        place: key_row.place.clone(),
+        version: key_row.version.clone(),
+        key,
+        given: Vec::new(),
+        held: Vec::new(),
+        yielded: None,
+        is_over: false,
+    };
     if let Some(arranged) = arranged {
-        let pending = rows.iter().filter(|row| row.state.as_deref() == Some(State::Pending.as_str()));
-        // Find a pending message that had a slot and is now held, because a first attempt gets that
-        // slot.
-        let loses_slot = |id: &&String| pick == Pick::FirstAttempts && key.turns.contains(id) && arranged.held.contains(id);
-        yielded = pending.filter_map(|row| row.id.as_ref()).find(loses_slot).cloned();
-        (key.head, key.turns) = (arranged.head, arranged.turns);
-        (given, held, is_over) = (arranged.given, arranged.held, arranged.is_over);
+        if pick == Pick::FirstAttempts {
+            change.yielded = yielding_retry(rows, &change.key.turns, &arranged.held);
+        }
+        change.key.head = arranged.head;
+        change.key.turns = arranged.turns;
+        change.given = arranged.given;
+        change.held = arranged.held;
+        change.is_over = arranged.is_over;
     }
-    Some(KeyChange { place: row.place.clone(), version: row.version.clone(), key, given, held, yielded, is_over })
+    Some(change)
+}
+
+/// Finds a pending message that had a slot and is now held, because a first attempt gets that slot.
+fn yielding_retry(rows: &[KeyRow], had_slot: &[String], now_held: &[String]) -> Option<String> {
+    let pending = rows.iter().filter(|row| row.state.as_deref() == Some(State::Pending.as_str()));
+    pending.filter_map(|row| row.id.as_ref()).find(|id| had_slot.contains(id) && now_held.contains(id)).cloned()
 }
 
 impl ArrangeMode {
@@ -165,13 +192,17 @@ impl ArrangeMode {
         pick: Pick,
     ) -> Option<Arranged<Id>> {
         let only_free_keys = self == ArrangeMode::SlotsFreed;
-        let is_busy_or_paused = key.head.is_some() || key.rests;
-        if key.order == Order::None || (only_free_keys && is_busy_or_paused) {
+        let is_paused = key.rests;
+        let is_free = key.head.is_none() && !is_paused;
+        if key.order == Order::None || (only_free_keys && !is_free) {
             return None;
         }
-        let arranged = key.arrange_with(self == ArrangeMode::Idle, retries, pick);
-        // A limited key keeps its row, since its next message usually arrives soon.
-        let is_over = arranged.is_over && (!only_free_keys || matches!(key.order, Order::ByKey { .. }));
+        let holds_all = self == ArrangeMode::Idle;
+        let arranged = key.arrange_with(holds_all, retries, pick);
+        // A limited key that has just freed a slot keeps its row even without messages, since its
+        // next one usually arrives soon.
+        let keeps_row = only_free_keys && matches!(key.order, Order::Limited { .. });
+        let is_over = arranged.is_over && !keeps_row;
         let is_changed =
             is_over || arranged.head != key.head || arranged.turns != key.turns || !arranged.held.is_empty();
         is_changed.then_some(Arranged { is_over, ..arranged })
@@ -214,14 +245,20 @@ impl KeyRow {
     }
 }
 
-/// Returns how many due messages of a topic one statement reads.
+/// Returns the size of the *window*: how many due messages of a topic one statement reads.
 ///
 /// The window is small, because each message costs a key lookup, and those that can start usually
 /// come first. A busy relay doesn't hold the messages that cannot start, so it needs a larger
 /// window to fill a large claim.
 pub(crate) fn window_size(lanes: &[Lane], mode: ArrangeMode) -> i64 {
-    let rows_max = if lanes.iter().all(|lane| lane.idle == 0) { slots_max(lanes).clamp(500, 2000) } else { 500 };
-    if mode == ArrangeMode::SlotsFreed { 0 } else { (8 * slots_max(lanes)).clamp(200, rows_max) }
+    if mode == ArrangeMode::SlotsFreed {
+        return 0;
+    }
+    let claim_size = slots_max(lanes);
+    let is_busy = lanes.iter().all(|lane| lane.idle == 0);
+    let rows_max = if is_busy { claim_size.clamp(500, 2000) } else { 500 };
+    // Read several claims' worth, because some of the messages can't start.
+    (8 * claim_size).clamp(200, rows_max)
 }
 
 /// Returns how many free keys of a topic one statement reads, which is enough for a few claims.
@@ -229,7 +266,7 @@ pub(crate) fn keys_max(lanes: &[Lane]) -> i64 {
     4 * slots_max(lanes)
 }
 
-/// Returns the slots of the largest lane.
+/// Returns the most messages that any of these lanes claims.
 pub(crate) fn slots_max(lanes: &[Lane]) -> i64 {
     i64::from(lanes.iter().map(|lane| lane.slots).max().unwrap_or(0))
 }

@@ -11,12 +11,13 @@ use crate::change::Change;
 /// A key's row.
 #[derive(Clone, Debug, Serialize)]
 pub(crate) struct StoredKey<Id> {
-    /// For an ordered key, the message that has the slot. For a limited key, it is set when no slot
-    /// is free.
+    /// `None` means that the key has a free slot. Otherwise, for an ordered key, it is the message
+    /// that has the slot. For a limited key, it is one of its messages, and marks the key as full.
     pub(crate) head: Option<Id>,
     /// For a limited key, the messages that have a slot. It is named after its column.
     pub(crate) turns: Vec<Id>,
-    /// When its slot became free or its pause ends. Milliseconds since the epoch.
+    /// The time from which a free slot may be used. If it is in the future, the key is paused until
+    /// then. Milliseconds since the epoch.
     pub(crate) free_at: i64,
     /// The consecutive failures of its target.
     pub(crate) failures: u32,
@@ -30,6 +31,7 @@ pub(crate) struct KeyUpdate<Id> {
     pub(crate) id: Id,
     /// Next state of the message.
     pub(crate) state: State,
+    /// Whether the message has no delay in that state, and so can be given a slot at once.
     pub(crate) is_due: bool,
     /// Whether the message frees its slot.
     pub(crate) frees_slot: bool,
@@ -57,28 +59,35 @@ impl<Id: PartialEq> StoredKey<Id> {
         Id: Clone,
     {
         let (head, turns) = (self.head.clone(), self.turns.clone());
-        Key { order, head, turns, rests: self.free_at > now, failures: self.failures, messages }
+        let is_paused = self.free_at > now;
+        Key { order, head, turns, rests: is_paused, failures: self.failures, messages }
     }
 
     /// Applies the updates together, since one statement can settle several messages of a key.
     pub(crate) fn apply(&mut self, updates: &[&KeyUpdate<Id>], now: i64) {
         let frees_slot = updates.iter().any(|update| update.frees_slot);
         if frees_slot {
+            // The key is no longer full, whichever of its messages `head` has named.
             self.head = None;
             self.turns.retain(|id| !updates.iter().any(|update| update.frees_slot && update.id == *id));
         }
-        // The longest pause wins, and never shortens a pause that is already running.
+
         let longest_pause = updates.iter().max_by_key(|update| update.pause_ms).filter(|update| update.pause_ms > 0);
-        let until = now + longest_pause.map_or(0, |update| update.pause_ms);
-        if let Some(longest_pause) = longest_pause.filter(|_| until >= self.free_at) {
-            self.cause = longest_pause.cause.map(str::to_owned);
+        if let Some(pause) = longest_pause {
+            let paused_until = now + pause.pause_ms;
+            // A new pause never shortens one that is already running.
+            if paused_until >= self.free_at {
+                self.free_at = paused_until;
+                self.cause = pause.cause.map(str::to_owned);
+            }
+        } else if frees_slot {
+            // The slot can be used from now on, or from the end of a running pause.
+            self.free_at = self.free_at.max(now);
         }
-        if frees_slot || longest_pause.is_some() {
-            self.free_at = self.free_at.max(until);
-        }
+
         let failures = || updates.iter().filter_map(|update| update.failures);
         self.failures = match failures().min() {
-            // Any success resets the count.
+            // A success reports zero failures, and resets the count. Otherwise the highest count wins.
             Some(0) => 0,
             _ => failures().fold(self.failures, u32::max),
         };
@@ -94,7 +103,7 @@ impl<Id> KeyUpdate<Id> {
     pub(crate) fn of(id: Id, change: &Change) -> Self {
         KeyUpdate {
             id,
-            // The pseudo-state `deleted` counts as delivered.
+            // If delivered messages are deleted at once, the change says `deleted`, which is no `State`.
             state: State::parse(change.state).unwrap_or(State::Delivered),
             is_due: change.after_ms <= 0,
             frees_slot: change.frees_key,

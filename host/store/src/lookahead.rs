@@ -60,9 +60,10 @@ pub(crate) struct Lookahead {
     pub(crate) is_idle: bool,
     /// When the last run started, and how long it took.
     last_run: Option<(Instant, Duration)>,
-    /// The topic of the last run, if that found a message. Every second claim continues there.
+    /// The topic of the last run, if that found a message. The next run there doesn't wait for the
+    /// interval.
     productive_topic: Option<Arc<str>>,
-    /// Set by a run, so that the next claim doesn't start with another.
+    /// Set by a run, so that at most every second claim starts with one.
     has_just_run: bool,
     /// Counts the periodic runs, to rotate through the lanes.
     periodic_runs: usize,
@@ -86,12 +87,19 @@ struct Cursor {
 impl Lookahead {
     /// Returns the lane in which this claim should start with a run, or `None` if no run is due.
     pub(crate) fn next_lane<'a>(&mut self, lanes: &[&'a Lane]) -> Option<&'a Lane> {
-        if lanes.is_empty() || std::mem::take(&mut self.has_just_run) {
+        if lanes.is_empty() {
+            return None;
+        }
+        if self.has_just_run {
+            self.has_just_run = false;
             return None;
         }
         let factor = if self.is_idle { IDLE_INTERVAL_FACTOR } else { INTERVAL_FACTOR };
-        let is_due = self.last_run.is_none_or(|(started_at, took)| started_at.elapsed() >= (factor * took).max(INTERVAL_MIN));
-        if self.has_backlog && is_due {
+        let has_interval_passed = self.last_run.is_none_or(|(started_at, took)| {
+            let interval = (factor * took).max(INTERVAL_MIN);
+            started_at.elapsed() >= interval
+        });
+        if self.has_backlog && has_interval_passed {
             self.periodic_runs = self.periodic_runs.wrapping_add(1);
             return Some(lanes[self.periodic_runs % lanes.len()]);
         }
@@ -114,9 +122,13 @@ pub(crate) async fn claim_ahead(
     // A database error is ignored here, because the claim of the oldest window reports it.
     let fills_a_window = run.execute(start).await.unwrap_or(false);
     let mut state = state.lock();
-    state.cursors.extend(fills_a_window.then(|| (lane.topic.clone(), run.cursor)));
+    // A topic that doesn't fill a window has no messages for a cursor to visit.
+    if fills_a_window {
+        state.cursors.insert(lane.topic.clone(), run.cursor);
+    }
     state.last_run = Some((started_at, started_at.elapsed()));
-    (state.has_just_run, state.productive_topic) = (true, (!run.claims.is_empty()).then(|| lane.topic.clone()));
+    state.has_just_run = true;
+    state.productive_topic = if run.claims.is_empty() { None } else { Some(lane.topic.clone()) };
     (run.claims, run.more)
 }
 
@@ -127,53 +139,71 @@ struct Run<'a, Store> {
     mode: ArrangeMode,
     cursor: Cursor,
     claims: Vec<ClaimedMessage>,
+    /// Whether another claim may find more.
     more: bool,
 }
 
 impl<Store: ClaimOperations> Run<'_, Store> {
-    /// Returns false if the topic's due messages don't even fill one window.
+    /// Tries the newest messages and the cursor, until one of them yields a claim. Returns false if
+    /// the topic's due messages don't even fill one window.
     async fn execute(&mut self, start: Position) -> Result<bool, StoreError> {
-        let rows = window_size(std::slice::from_ref(self.lane), self.mode);
-        let newest = self.store.window_start(&self.lane.topic, start, Edge::Last(rows)).await?;
+        let window_rows = window_size(std::slice::from_ref(self.lane), self.mode);
+        let newest_window = self.store.window_start(&self.lane.topic, start, Edge::Last(window_rows)).await?;
+        let fills_a_window = newest_window.is_some();
         let cursor_goes_first = self.cursor.goes_first;
         self.cursor.goes_first = !cursor_goes_first;
-        if newest.is_some() && cursor_goes_first {
-            self.advance_cursor(start, rows).await?;
+        if fills_a_window && cursor_goes_first {
+            self.advance_cursor(start, window_rows).await?;
         }
-        // A claim takes the oldest messages of a window, which may belong to a backlog too. So a
-        // busy relay first tries two narrower windows of the very newest messages.
-        let (slots, is_busy) = (i64::from(self.lane.slots), self.mode == ArrangeMode::Busy);
-        for size in [slots, 16 * slots].into_iter().filter(|size| is_busy && *size < rows) {
-            if self.claims.is_empty()
-                && let Some(narrow) = self.store.window_start(&self.lane.topic, start, Edge::Last(size)).await?
+        if self.mode == ArrangeMode::Busy {
+            self.claim_very_newest(start, window_rows).await?;
+        }
+        if let Some(newest_window) = newest_window
+            && self.claims.is_empty()
+        {
+            let has_claimed = self.claim_window(newest_window).await?;
+            if !has_claimed && !cursor_goes_first {
+                self.advance_cursor(start, window_rows).await?;
+            }
+        }
+        Ok(fills_a_window)
+    }
+
+    /// Tries two narrow windows at the end of the topic, with the sizes of 1 and of 16 claims. A
+    /// claim takes the oldest messages of a window, so in the full newest window it might take only
+    /// more of a backlog.
+    async fn claim_very_newest(&mut self, start: Position, window_rows: i64) -> Result<(), StoreError> {
+        let claim_size = i64::from(self.lane.slots);
+        for narrow_rows in [claim_size, 16 * claim_size] {
+            if narrow_rows < window_rows
+                && self.claims.is_empty()
+                && let Some(narrow) = self.store.window_start(&self.lane.topic, start, Edge::Last(narrow_rows)).await?
             {
                 self.claim_window(narrow).await?;
             }
         }
-        let Some(newest) = newest else { return Ok(false) };
-        if self.claims.is_empty() && !self.claim_window(newest).await? && !cursor_goes_first {
-            self.advance_cursor(start, rows).await?;
-        }
-        Ok(true)
+        Ok(())
     }
 
     /// Moves the cursor until it finds a message, the end or its time limit.
-    async fn advance_cursor(&mut self, start: Position, rows: i64) -> Result<(), StoreError> {
+    async fn advance_cursor(&mut self, start: Position, window_rows: i64) -> Result<(), StoreError> {
         let (started_at, store, topic) = (Instant::now(), self.store, &self.lane.topic);
         if self.cursor.paused_until.is_some_and(|until| started_at < until) {
             return Ok(());
         }
         if self.cursor.position.is_none() {
-            self.cursor.position = store.window_start(topic, start, Edge::After(rows)).await?;
+            // A new pass begins after the oldest window, which every claim reads anyway.
+            self.cursor.position = store.window_start(topic, start, Edge::After(window_rows)).await?;
         }
         while let Some(position) = self.cursor.position {
             // Find the next window first. Claiming may hold messages, which removes them from this
             // window and would shift its end.
-            let next = store.window_start(topic, position, Edge::After(rows)).await?;
+            let next = store.window_start(topic, position, Edge::After(window_rows)).await?;
             if self.claim_window(position).await? {
                 self.cursor.has_claimed = true;
                 break;
             }
+            // The pass ends if there is no later window.
             self.cursor.position = next.filter(|next| *next > position);
             if started_at.elapsed() >= CURSOR_TIME_MAX {
                 break;
@@ -181,8 +211,9 @@ impl<Store: ClaimOperations> Run<'_, Store> {
         }
         let cursor = &mut self.cursor;
         cursor.took += started_at.elapsed();
-        self.more |= cursor.position.is_some() || cursor.has_claimed;
-        if cursor.position.is_none() {
+        let is_pass_over = cursor.position.is_none();
+        self.more |= !is_pass_over || cursor.has_claimed;
+        if is_pass_over {
             let pause = if cursor.has_claimed { Duration::ZERO } else { (INTERVAL_FACTOR * cursor.took).min(CURSOR_PAUSE_MAX) };
             *cursor =
                 Cursor { paused_until: Some(Instant::now() + pause), goes_first: cursor.goes_first, ..Cursor::default() };
@@ -193,7 +224,8 @@ impl<Store: ClaimOperations> Run<'_, Store> {
     /// Gives slots to the keys in one window, and returns whether it claimed a message there.
     async fn claim_window(&mut self, start: Position) -> Result<bool, StoreError> {
         let (lanes, starts) = (std::slice::from_ref(self.lane), Starts([(self.lane.topic.clone(), start)].into()));
-        self.more |= self.store.arrange(lanes, self.mode, self.terms.pick, &starts).await? > 0;
+        let changed_keys = self.store.arrange(lanes, self.mode, self.terms.pick, &starts).await?;
+        self.more |= changed_keys > 0;
         self.claims = self.store.lease_due(lanes, self.terms, &starts).await?;
         Ok(!self.claims.is_empty())
     }

@@ -46,6 +46,7 @@ impl std::panic::UnwindSafe for MemoryStore {}
 /// All tables of the outbox.
 pub(crate) struct Table {
     pub(crate) rows: BTreeMap<MessageId, Row>,
+    /// The paused topics.
     paused: BTreeSet<String>,
     keys: keys::StoredKeys,
     /// The topics of cancelled messages, by ID and kind of record.
@@ -87,7 +88,7 @@ pub(crate) struct Row {
     delivered_at: Option<i64>,
     dead_at: Option<i64>,
     history: Vec<HistoryEntry>,
-    /// Part of the last entry of `history`.
+    /// The databases store `wait` and `carryover` in the last entry of `history`.
     wait: Option<Wait>,
     carryover: Carryover,
     checkpoint: Option<Checkpoint>,
@@ -158,7 +159,7 @@ impl MemoryStore {
         id
     }
 
-    /// Deletes all messages, pauses and keys.
+    /// Deletes everything except the audit log, the rollups and the shared limits.
     pub fn clear(&self) {
         let mut table = self.table();
         table.rows.clear();
@@ -220,6 +221,7 @@ impl Table {
     /// Returns a new lease ID. The sequence of IDs is the same in every run.
     fn next_lease(&mut self) -> LeaseId {
         self.lease_counter += 1;
+        // The low half is an arbitrary constant: "outboxd!" in ASCII.
         LeaseId(Uuid::from_u128((u128::from(self.lease_counter) << 64) | 0x6f75_7462_6f78_6421))
     }
 
@@ -237,14 +239,19 @@ impl Row {
     /// Whether no plugin was called with the message before its current attempt. This matches the
     /// SQL slot `{is_first_attempt}`.
     fn is_first_attempt(&self) -> bool {
-        let is_not_called = |reason: &String| NOT_CALLED_REASONS.iter().any(|not_called| not_called.as_str() == reason);
-        self.attempts <= u32::from(self.state == State::Processing) && self.reason.as_ref().is_none_or(is_not_called)
+        // A claim counts its attempt at once, so a message in flight already has one.
+        let current_attempts = u32::from(self.state == State::Processing);
+        // A released attempt isn't counted, but it leaves a reason, which shows whether it made a call.
+        let implies_no_call = |reason: &String| NOT_CALLED_REASONS.iter().any(|known| known.as_str() == reason);
+        self.attempts <= current_attempts && self.reason.as_ref().is_none_or(implies_no_call)
     }
 
     /// Returns the last history entry as JSON, as the databases do. Returns `None` if the message
     /// has not failed.
     fn last_entry(&self) -> Option<String> {
-        let mut entry = serde_json::json!(self.history.last().filter(|_| self.reason.is_some())?);
+        let has_failed = self.reason.is_some();
+        let last = if has_failed { self.history.last() } else { None };
+        let mut entry = serde_json::json!(last?);
         entry["wait"] = serde_json::json!(self.wait);
         entry["carryover"] = serde_json::json!(self.carryover);
         Some(entry.to_string())

@@ -49,6 +49,7 @@ pub async fn repair(options: &StoreOptions) -> Result<Option<String>, StoreError
         DatabaseKind::Sqlite => sqlite::repair(options).await,
     };
     repaired.map_err(|error| match error {
+        // The error names the unique index on the dedup key, which could not be built.
         StoreError::Refused(reason) if reason.contains("dedup") => StoreError::Refused(format!(
             "{reason}; messages with the same topic and dedup_key were published while the index was missing, so delete the duplicates or set their dedup_key to null"
         )),
@@ -64,6 +65,7 @@ pub async fn repair(options: &StoreOptions) -> Result<Option<String>, StoreError
 ///
 /// It first builds the index of endpoint copies if that is missing, which reads the whole table and has no time limit.
 pub async fn enable_features(options: &StoreOptions) -> Result<(), StoreError> {
+    // Endpoints were added last, so an outbox that has them has the earlier features too.
     let is_enabled = within_a_minute(connect::schema(options)).await?.has_endpoints;
     match connect::kind(&options.url)? {
         DatabaseKind::Postgres => postgres::enable_features(options, is_enabled).await,
@@ -140,18 +142,19 @@ pub async fn check_version(options: &StoreOptions) -> Result<Migrated, StoreErro
             DatabaseKind::Sqlite => sqlite::check_version(options).await,
         }
     };
-    let plan = timeout(TIMEOUT, work).await.unwrap_or_else(|_| Err(StoreError::timed_out(TIMEOUT)))?;
-    require_version_min(plan, options)
+    let versions = timeout(TIMEOUT, work).await.unwrap_or_else(|_| Err(StoreError::timed_out(TIMEOUT)))?;
+    require_version_min(versions, options)
 }
 
-pub(crate) fn require_version_min(plan: Migrated, options: &StoreOptions) -> Result<Migrated, StoreError> {
-    if plan.from < VERSION_MIN {
+/// Fails if the database's version, `versions.from`, is too old for this binary.
+pub(crate) fn require_version_min(versions: Migrated, options: &StoreOptions) -> Result<Migrated, StoreError> {
+    if versions.from < VERSION_MIN {
         return Err(StoreError::Broken(format!(
             "table {} has schema version {}, this binary needs {}; run \"outboxd migrate\"",
-            options.table, plan.from, plan.to
+            options.table, versions.from, versions.to
         )));
     }
-    Ok(plan)
+    Ok(versions)
 }
 
 /// Whether printed migrations include their own transaction.

@@ -128,13 +128,15 @@ impl StoreOptions {
 
     /// Whether a relay on PostgreSQL tries to listen for notifications.
     pub(crate) fn listens(&self) -> bool {
-        self.notify == Notify::Listen && (self.pooler == Pooler::None || self.listen_url.is_some())
+        let has_direct_url = self.pooler == Pooler::None || self.listen_url.is_some();
+        self.notify == Notify::Listen && has_direct_url
     }
 }
 
 impl Default for StoreOptions {
     fn default() -> Self {
-        let jitter = Jitter::new(f64::from(Uuid::new_v4().as_bytes()[0]) / 255.0);
+        let random_byte = Uuid::new_v4().as_bytes()[0];
+        let jitter = Jitter::new(f64::from(random_byte) / 255.0);
         StoreOptions {
             url: "sqlite:outbox.db".into(),
             url_reader: None,

@@ -48,28 +48,35 @@ pub(crate) async fn run(
         }
     })?;
     let (took, now_us) = (began.elapsed(), rows.first().map_or(0, |row| row.now_us));
-    let (mut oldest, mut topics) = (Starts::default(), BTreeMap::new());
+    // A topic can have several rows. Find its earliest position, and how long it has been due.
+    let mut oldest = Starts::default();
+    let mut overdue_us_by_topic = BTreeMap::new();
     for OldestRow { topic, due_us, id, is_paused, .. } in rows {
         let Some(topic) = topic else { continue };
         if let Ok(name) = str::from_utf8(&topic) {
-            let id = MessageId(id.unwrap_or_default());
-            let found = due_us.filter(|due_us| *due_us > 0).map_or(Starts::FIRST, |due_us| Position { due_us, id });
-            oldest.0.entry(name.into()).and_modify(|first| *first = found.min(*first)).or_insert(found);
+            let position = match due_us {
+                Some(due_us) if due_us > 0 => Position { due_us, id: MessageId(id.unwrap_or_default()) },
+                // Only a read from the topic's start finds a time that is unknown, or before 1970.
+                _ => Starts::FIRST,
+            };
+            oldest.0.entry(name.into()).and_modify(|first| *first = position.min(*first)).or_insert(position);
         }
         if !is_paused {
-            let overdue_us = topics.entry(topic).or_insert(i64::MIN);
-            *overdue_us = (now_us - due_us.unwrap_or(now_us)).max(*overdue_us);
+            let overdue_us = now_us - due_us.unwrap_or(now_us);
+            let longest_us = overdue_us_by_topic.entry(topic).or_insert(i64::MIN);
+            *longest_us = overdue_us.max(*longest_us);
         }
     }
     bounds.lock().polled(poll, Polled { oldest: &oldest, now_us, began: began.into_std(), took });
-    let mut topics = Vec::from_iter(topics);
-    topics.sort_by_key(|(_, due_us)| std::cmp::Reverse(*due_us));
-    Ok(topics.into_iter().map(|(topic, due_us)| (topic, due_us.div_euclid(1000))).collect())
+    let mut topics = Vec::from_iter(overdue_us_by_topic);
+    topics.sort_by_key(|(_, overdue_us)| std::cmp::Reverse(*overdue_us));
+    Ok(topics.into_iter().map(|(topic, overdue_us)| (topic, overdue_us.div_euclid(1000))).collect())
 }
 
 /// Returns the next poll of the delivery loop.
 pub(crate) async fn plan(state: &ClaimState, records: &impl OutboxRecords) -> Poll {
     let poll = state.bounds.lock().plan(Instant::now().into_std());
+    // A long poll reads through all dead entries. The rollups show which topics have many.
     if poll.is_long() {
         read_rollups_once(state, records).await;
     }
@@ -107,7 +114,9 @@ async fn count_earlier_claims(bounds: &Mutex<DueBounds>, records: &impl OutboxRe
     let mut bounds = bounds.lock();
     for (_, rollup) in rollups.rows.into_iter().filter(|(_, rollup)| !rollup.topic.is_empty()) {
         let claims = u32::try_from(rollup.delivered.saturating_add(rollup.failed)).unwrap_or(u32::MAX);
-        bounds.claimed(&rollup.topic.into(), claims, false);
+        // The rollups don't say whether those claims would have taken any due message.
+        let takes_any = false;
+        bounds.claimed(&rollup.topic.into(), claims, takes_any);
     }
     Ok(())
 }

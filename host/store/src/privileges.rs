@@ -55,8 +55,8 @@ pub(crate) enum Dialect {
     MySql,
 }
 
-/// The object of a grant. Its name is the suffix that is added to the outbox table's name, and is
-/// empty for that table itself.
+/// The object of a grant. A variant's name is only the suffix that is added to the outbox table's
+/// name, as in `keys` for `outbox_keys`. It is empty for that table itself.
 #[derive(Clone, Copy)]
 pub(crate) enum Object {
     /// `column` is any column of the table. The check on MySQL needs one to try out a privilege.
@@ -68,6 +68,7 @@ pub(crate) enum Object {
     Function(&'static str),
     Procedure(&'static str),
     Schema,
+    /// No object: the privilege is a role to join, or includes its own `on` clause.
     Server,
 }
 
@@ -177,11 +178,11 @@ impl Privileges {
     }
 
     fn needs(&self, feature: Feature) -> impl Iterator<Item = &'static Need> {
-        // Everyone may use the default schema, unless that was revoked.
-        let applies = |need: &Need| self.schema.is_some() || !matches!(need.object, Schema);
+        // The default schema needs no grant, since everyone may use it unless that was revoked.
+        let is_on_default_schema = |need: &Need| matches!(need.object, Schema) && self.schema.is_none();
         NEEDS
             .iter()
-            .filter(move |need| need.feature == feature && need.dialects.contains(&self.dialect) && applies(need))
+            .filter(move |need| need.feature == feature && need.dialects.contains(&self.dialect) && !is_on_default_schema(need))
     }
 
     /// Returns an object's name without quotes and without its schema.
@@ -192,18 +193,24 @@ impl Privileges {
     fn grant(&self, need: &Need, role: &str) -> String {
         let quote = if self.dialect == MySql { backquoted } else { plain_or_quoted };
         let schema = self.schema.as_deref().map(quote);
-        let name = |suffix| Vec::from_iter(schema.iter().cloned().chain([quote(&self.name(suffix))])).join(".");
+        let qualified = |suffix: &str| match &schema {
+            Some(schema) => format!("{schema}.{}", quote(&self.name(suffix))),
+            None => quote(&self.name(suffix)),
+        };
         let object = match need.object {
-            Table { name: suffix, .. } => format!(" on {}", name(suffix)),
-            Sequence(suffix) => format!(" on sequence {}", name(suffix)),
-            Function(suffix) => format!(" on function {}", name(suffix)),
-            Procedure(suffix) => format!(" on procedure {}", name(suffix)),
+            Table { name: suffix, .. } => format!(" on {}", qualified(suffix)),
+            Sequence(suffix) => format!(" on sequence {}", qualified(suffix)),
+            Function(suffix) => format!(" on function {}", qualified(suffix)),
+            Procedure(suffix) => format!(" on procedure {}", qualified(suffix)),
             Schema => format!(" on schema {}", schema.as_deref().unwrap_or_default()),
             Server => String::new(),
         };
-        let role = match (self.dialect, role.rsplit_once('@').unwrap_or((role, "%"))) {
-            (MySql, (user, host)) => format!("{}@{}", quote(user), quote(host)),
-            _ => quote(role),
+        let role = if self.dialect == MySql {
+            // `%` stands for any host.
+            let (user, host) = role.rsplit_once('@').unwrap_or((role, "%"));
+            format!("{}@{}", quote(user), quote(host))
+        } else {
+            quote(role)
         };
         format!("grant {}{object} to {role}", need.privileges)
     }
@@ -214,7 +221,9 @@ pub(crate) async fn missing(database: &impl Database, feature: Feature) -> Resul
     let Some(privileges) = database.privileges() else { return Ok(None) };
     let mut grants = Vec::new();
     for need in privileges.needs(feature) {
-        grants.extend(database.role_that_lacks(need).await?.map(|role| privileges.grant(need, &role)));
+        if let Some(role) = database.role_that_lacks(need).await? {
+            grants.push(privileges.grant(need, &role));
+        }
     }
     Ok((!grants.is_empty()).then(|| grants.join("; ")))
 }

@@ -81,6 +81,8 @@ impl StoredEntry {
         // A fault is a failure of the plugin itself, rather than of its target.
         let was_fault = match self.reason.and_then(|reason| reason.parse().ok()) {
             Some(Reason::Trap | Reason::Cpu | Reason::Memory | Reason::Denied) => true,
+            // A retry that was released used no attempt. That happens if the plugin was blamed for
+            // it, and also if the target throttled the call, which is no fault.
             Some(Reason::Retry) => self.result == "released" && self.carryover.throttled == 0,
             _ => false,
         };
@@ -107,6 +109,7 @@ pub(crate) fn decode_previous(is_first: bool, last_entry: Option<&str>, times: M
     let carryover = entry.as_ref().map(|entry| entry.carryover).unwrap_or_default();
     let last = entry.map(|entry| Box::new(entry.into_last_attempt(now_ms)));
     let past = Past {
+        // A throttled call uses no attempt, but repeating it is still a retry.
         is_retry: !is_first || carryover.throttled > 0,
         last,
         expires_in: expires_at_ms.map(|at_ms| duration_between(now_ms, at_ms)),
@@ -134,17 +137,23 @@ impl Waiting {
         if self == Waiting::HeldBack { Reason::Overload.as_str() } else { "%" }
     }
 
+    /// Converts the rows of `delayed_messages.sql` to a page of the messages of this kind.
     pub(crate) fn page(self, rows: Vec<DelayedMessageRow>, limit: u32) -> Result<WaitingPage, StoreError> {
         let is_full = rows.len() >= limit as usize;
         let mut page = WaitingPage::default();
         for row in rows {
             let position = Position { due_us: row.due_us, id: MessageId(row.id.0.uuid()?) };
-            page.next = (is_full || row.is_at_bound).then_some(position);
+            // The last row's position remains, as the start of the next page.
+            let may_have_more = is_full || row.is_at_bound;
+            page.next = may_have_more.then_some(position);
             let entry = StoredEntry::parse(row.last_entry.as_ref().map(|text| &*text.0));
+            // If the due time has changed since, the entry no longer says why the message waits.
             let entry = entry.filter(|entry| entry.is_due_at(position));
-            if row.is_wanted
-                && (self == Waiting::Failed || entry.as_ref().is_some_and(|entry| entry.carryover.held_back))
-            {
+            let is_of_this_kind = match self {
+                Waiting::Failed => true,
+                Waiting::HeldBack => entry.as_ref().is_some_and(|entry| entry.carryover.held_back),
+            };
+            if row.is_wanted && is_of_this_kind {
                 page.messages.push(DelayedMessage { position, last: entry.map(|entry| entry.into_last_attempt(row.now_ms)) });
             }
         }

@@ -65,16 +65,22 @@ from_row! {
         id: Text,
         topic: Text,
         key: Option<Text>,
+        /// `None` if it is too large.
         payload: Option<Vec<u8>>,
         payload_bytes: i64,
+        /// `None` if they are too large.
         headers: Option<Text>,
         created_at_ms: i64,
         lease_id: String,
         attempts: i64,
         lapses: i64,
+        /// Whether the previous lease expired.
         lapsed: bool,
+        /// Whether the message itself has expired.
         expired: bool,
+        /// Whether the row records no earlier call of a plugin.
         is_first: bool,
+        /// The last entry of the history, as JSON.
         last_entry: Option<Text>,
         expires_at_ms: Option<i64>,
         now_ms: i64,
@@ -84,34 +90,37 @@ from_row! {
 }
 
 impl ClaimRow {
+    /// An attempt after a lease expiry counts as a retry, since a plugin may have been called.
     pub(crate) fn is_first_attempt(&self) -> bool {
         self.is_first && !self.lapsed
     }
 
+    /// Returns the claim, and what is known about the earlier attempts.
     pub(crate) fn read(self) -> Result<ClaimedMessage, StoreError> {
-        let row = self;
-        let times = MessageTimes { created_at_ms: row.created_at_ms, expires_at_ms: row.expires_at_ms, now_ms: row.now_ms };
-        let previous = decode_previous(row.is_first_attempt(), optional_string(row.last_entry).as_deref(), times);
+        let times = MessageTimes { created_at_ms: self.created_at_ms, expires_at_ms: self.expires_at_ms, now_ms: self.now_ms };
+        let previous = decode_previous(self.is_first_attempt(), optional_string(self.last_entry).as_deref(), times);
+        let are_headers_too_large = self.headers.is_none();
         let claim = Claim {
             message: Message {
-                id: MessageId(row.id.0.uuid()?),
-                topic: row.topic.0.into(),
-                key: optional_string(row.key),
-                payload: match row.payload {
-                    _ if row.headers.is_none() => Payload::HEADERS_TOO_LARGE,
+                id: MessageId(self.id.0.uuid()?),
+                topic: self.topic.0.into(),
+                key: optional_string(self.key),
+                payload: match self.payload {
+                    _ if are_headers_too_large => Payload::HEADERS_TOO_LARGE,
                     Some(bytes) => Payload::Bytes(bytes),
-                    None => Payload::TooLarge { bytes: row.payload_bytes.max(0) as u64 },
+                    None => Payload::TooLarge { bytes: self.payload_bytes.max(0) as u64 },
                 },
-                headers: parse_headers(&optional_string(row.headers).unwrap_or_default()),
-                created_at_ms: row.created_at_ms.max(0) as u64,
+                headers: parse_headers(&optional_string(self.headers).unwrap_or_default()),
+                created_at_ms: self.created_at_ms.max(0) as u64,
             },
-            lease_id: LeaseId(row.lease_id.uuid()?),
-            attempt: Attempt(count(row.attempts)),
-            lapses: count(row.lapses),
-            lapsed: row.lapsed,
+            lease_id: LeaseId(self.lease_id.uuid()?),
+            attempt: Attempt(count(self.attempts)),
+            lapses: count(self.lapses),
+            lapsed: self.lapsed,
+            // `finish_claims` sets the order.
             order: Order::None,
-            key_failures: count(row.key_failures),
-            expired: row.expired,
+            key_failures: count(self.key_failures),
+            expired: self.expired,
         };
         Ok((claim, previous))
     }
@@ -147,6 +156,7 @@ impl<Id> LeaseRow<Id> {
 }
 
 impl LeaseRow<String> {
+    /// Returns the message's ID if the message has a key.
     pub(crate) fn id_of_keyed(&self) -> Option<&str> {
         self.keyed.then_some(&self.id)
     }

@@ -59,6 +59,7 @@ impl Schema {
 
 impl Migration<'_> {
     /// The `works_with` to record. A new outbox has no older relays, so it starts with every feature enabled.
+    /// For that it records its own version, up to the last one that enables a feature.
     pub(crate) fn works_with_after(&self, is_new: bool) -> i64 {
         if is_new && self.version >= FEATURES_VERSION { self.version.min(ENDPOINTS_VERSION) } else { self.works_with }
     }
@@ -99,6 +100,7 @@ pub(crate) fn plan(applied: Option<VersionRow>, table: &TableName) -> Result<Mig
 }
 
 /// Printed migrations also run on existing outboxes, so they have to find out whether the outbox is new.
+/// The 7 is [`ENDPOINTS_VERSION`].
 const ENABLE_IF_NEW: &str = "
 -- A new outbox has no older relays, so it starts with every feature enabled.
 insert into {versions} (version, works_with)
@@ -124,11 +126,13 @@ pub(crate) fn version_inserts(
 }
 
 /// Returns all migrations as one script, for a database that runs them in one transaction.
-/// `versions` is the statement that creates the versions table.
-pub(crate) fn print(names: &Names, versions: &str, record_sql: &Statement, migrations: &[Migration]) -> String {
-    let mut text = format!("{};\n{}", versions.trim_end(), names.render(ENABLE_IF_NEW));
+/// `create_versions` is the statement that creates the versions table.
+pub(crate) fn print(names: &Names, create_versions: &str, record_sql: &Statement, migrations: &[Migration]) -> String {
+    let mut text = format!("{};\n{}", create_versions.trim_end(), names.render(ENABLE_IF_NEW));
     for migration in migrations {
         text += &format!("\n{}", names.render(migration.text));
     }
-    format!("{text}\n{}", version_inserts(record_sql, migrations, 1..=VERSION, false))
+    // `ENABLE_IF_NEW` has dealt with a new outbox already.
+    let is_new = false;
+    format!("{text}\n{}", version_inserts(record_sql, migrations, 1..=VERSION, is_new))
 }

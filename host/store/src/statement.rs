@@ -48,14 +48,18 @@ impl Names {
     fn render_to(&self, mut template: &str, rendered: &mut String) {
         while let Some((before, after)) = template.split_once('{') {
             rendered.push_str(before);
+            // Without a closing brace the name is empty, which is no slot's name.
             let (name, rest) = after.split_once('}').unwrap_or_default();
             template = rest;
+            // If a slot was set more than once, its last value counts.
             let find = |name| self.slots.iter().rfind(|(known, _)| *known == name).map(|(_, slot)| slot);
-            match (find(name), name.strip_suffix("_literal").and_then(find)) {
+            let slot = find(name);
+            let slot_as_literal = name.strip_suffix("_literal").and_then(find);
+            match (slot, slot_as_literal) {
                 (Some(Slot::Text(text)), _) => rendered.push_str(text),
                 (Some(Slot::Fragment(sql)), _) => self.render_to(sql, rendered),
                 (None, Some(Slot::Text(text))) => rendered.push_str(&literal(text)),
-                // The brace belongs to the statement, as in '{}'.
+                // This is no slot. The brace belongs to the SQL, as in '{}', so continue right after it.
                 (None, _) => {
                     rendered.push('{');
                     template = after;
@@ -100,6 +104,7 @@ impl Statement {
     /// Returns the SQL. This is an inherent method so that it also works on a `&Statement`, where
     /// `Clone::clone` would only copy the reference.
     pub(crate) fn clone(&self) -> Arc<str> {
+        // `self` dereferences to the rendered SQL.
         Arc::clone(self)
     }
 }

@@ -16,8 +16,8 @@ use crate::key_slots::{frees_slot, lanes_with_freed_slots};
 /// Asks a settle to claim successors.
 #[derive(Clone, Debug)]
 pub struct Successors {
-    /// The lanes in which to claim, chosen from [`Successors::possible`]. The settle may fill all
-    /// of their slots.
+    /// The topics in which to claim, chosen from [`Successors::possible`]. A lane's `slots` is the
+    /// most messages to claim in its topic.
     pub lanes: Vec<Lane>,
     pub lease: Duration,
     /// The lease ID for all successors. The relay chooses it in advance, so that it can release
@@ -38,14 +38,15 @@ impl Successors {
         Successors { lanes, lease, lease_id: LeaseId(Uuid::new_v4()) }
     }
 
-    /// Returns the lanes in which a settle of these results may claim successors. Each has one slot
-    /// for every key that is freed.
+    /// Returns the lanes in which a settle of these results may claim successors. Each allows one
+    /// message for every key that is freed.
     ///
     /// An ordered topic qualifies only if all results that free its keys are successful deliveries.
     /// So a successor's key never has failures.
     pub fn possible(settlements: &[Settlement]) -> Vec<Lane> {
         let is_success = |settlement: &Settlement| {
-            settlement.transition == Transition::Delivered && settlement.rest.time.is_zero() && settlement.rest.failures == Some(0)
+            let key_pause = &settlement.rest;
+            settlement.transition == Transition::Delivered && key_pause.time.is_zero() && key_pause.failures == Some(0)
         };
         let mut lanes = lanes_with_freed_slots(settlements);
         for unsuccessful in settlements.iter().filter(|settlement| frees_slot(settlement) && !is_success(settlement)) {
@@ -64,7 +65,7 @@ impl Successors {
 }
 
 impl Settled {
-    /// Returns whether a slot was freed that no successor has taken, so that a claim may find something.
+    /// Returns whether a key's slot was freed that no successor has taken, so that a claim may find something.
     pub(crate) fn leaves_free_slots(&self, settlements: &[Settlement]) -> bool {
         settlements.iter().filter(|settlement| frees_slot(settlement)).count() > self.successors.len()
     }

@@ -97,6 +97,7 @@ impl Names {
         // Index names are not qualified, because `create index` always uses the table's schema.
         let mut names = Names::new(table, qualified, quoted);
         names.set("schema", &*schema);
+        // These literals differ from the default, which is just the slot's value as a string.
         names.set("endpoint_index_literal", literal(&qualified(&table.derived("by_endpoint"))));
         names.set("wake_literal", literal(&format!("{}()", qualified(&table.derived("wake")))));
         names.set("channel_literal", literal(&table.channel()));
@@ -108,10 +109,12 @@ impl Names {
             snapshot_age);
         fragments!(names, "postgres/sql/search": scan);
         fragments!(names, "database/sql/fragments": history_if_few);
+        // A message waits to be replayed if it was delivered before, and its attempts start over.
         names.set_fragment(
             "is_waiting_replay",
             r#"({is_first_attempt} and history::jsonb @> '[{"result": "delivered"}]')"#,
         );
+        // The slots that Citus fills differently get their values for plain PostgreSQL.
         crate::postgres::citus::statements::set_plain_slots(&mut names);
         names
     }
@@ -170,7 +173,9 @@ impl Names {
         ] {
             names.set(slot, quoted(&table.derived(suffix)));
         }
-        // Triggers run in the application's SQLite, which may be too old for `unixepoch`.
+        // Both slots are the milliseconds since the epoch. `{now_ms}` is for triggers, which run in
+        // the application's SQLite. That may be too old for `unixepoch`, so it subtracts the epoch's
+        // Julian day instead.
         names.set("now_ms", "cast(round((julianday('now') - 2440587.5) * 86400000) as integer)");
         names.set("now", "cast(round(unixepoch('now', 'subsec') * 1000) as integer)");
         PARAMETERS.into_iter().for_each(|(slot, placeholder)| names.set_fragment(slot, placeholder));
@@ -180,6 +185,7 @@ impl Names {
             "is_waiting_replay",
             r#"({is_first_attempt} and instr(history, '"result":"delivered"') > 0)"#,
         );
+        // 32 random digits, for an endpoint's secret.
         names.set("random_base64", [SQLITE_RANDOM_DIGIT; 32].join("\n        || "));
         names.set("key_index_name", literal(&table.derived("by_key")));
         fragments!(names, "sqlite/sql/fragments":
@@ -208,7 +214,9 @@ impl Names {
             names.set(slot, index(&table.derived(suffix)));
         }
         names.set("stable_ids_stamp", STABLE_IDS_MARKER);
-        // Migrations are recorded after all of them have run, except that printed ones record version 7 first.
+        // Whether the running migrations create a new outbox. Versions are recorded after all have
+        // run, so a new outbox has none yet. Version 7 doesn't count, since printed migrations
+        // record it first.
         names.set_fragment("is_new", "not exists (select 1 from {versions} where version between 1 and 6)");
         names.set("is_cancellation", IS_CANCELLATION);
         names.set("is_first_attempt", is_first_attempt());
@@ -220,7 +228,7 @@ impl Names {
 
 /// The SQL condition that no plugin was called with a message before its current attempt. It is the
 /// same in every database. Its columns are unqualified, so they refer to the innermost outbox table
-/// of the statement.
+/// of the statement. A claim counts its attempt, so a message that is processing already has one.
 fn is_first_attempt() -> String {
     let not_called = NOT_CALLED_REASONS.map(|reason| literal(reason.as_str())).join(", ");
     format!(

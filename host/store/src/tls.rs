@@ -46,14 +46,18 @@ const CERTIFICATE_ERRORS: [(&str, &str); 8] = [
 ];
 
 fn lookup(error: &sqlx::Error, table: &[(&str, &'static str)]) -> Option<&'static str> {
-    let text = error.as_database_error().is_none().then(|| error.to_string())?;
+    // An error that the database itself sent is not from the TLS library.
+    if error.as_database_error().is_some() {
+        return None;
+    }
+    let text = error.to_string();
     table.iter().find(|(name, _)| text.contains(name)).map(|(_, explanation)| *explanation)
 }
 
 /// Explains an error if it means that TLS cannot work with this server.
 pub(crate) fn incompatibility(error: &sqlx::Error) -> Option<&'static str> {
-    // `Error::Tls` is about our own files.
-    matches!(error, sqlx::Error::Io(_)).then(|| lookup(error, &INCOMPATIBLE)).flatten()
+    // A failed handshake is an I/O error. `Error::Tls` is about our own files, not about the server.
+    if matches!(error, sqlx::Error::Io(_)) { lookup(error, &INCOMPATIBLE) } else { None }
 }
 
 /// Explains an error if it is about TLS. Most count as temporary, since a certificate can be replaced while a relay waits.
@@ -79,8 +83,9 @@ fn unreadable_file(url: &str) -> Option<String> {
     let mut files = parameters.filter(|(name, _)| name.starts_with("ssl") && !name.ends_with("mode"));
     files.find_map(|(name, path)| {
         let path = path.replace("%2F", "/").replace("%2f", "/");
-        // The value may also be the PEM text itself, or need more decoding.
-        let error = std::fs::File::open(&path).err().filter(|_| !path.contains(['%', '+', ' ']))?;
-        Some(format!("cannot read {name} {path:?}: {error}"))
+        let error = std::fs::File::open(&path).err()?;
+        // Other values may be the PEM text itself, or need more decoding, so the error proves nothing.
+        let is_plain_path = !path.contains(['%', '+', ' ']);
+        is_plain_path.then(|| format!("cannot read {name} {path:?}: {error}"))
     })
 }

@@ -67,11 +67,11 @@ const ERRORS: [(&str, &str, &[&str], &str); 9] = [
 /// Adds the shared error responses to every operation.
 pub fn with_errors(mut document: OpenApi) -> OpenApi {
     for (status, name, media_types, description) in ERRORS {
-        let response =
-            media_types.iter().fold(ResponseBuilder::new().description(description), |response, media_type| {
-                let schema = if *media_type == JSON { Ref::from_schema_name("Error").into() } else { String::schema() };
-                response.content(*media_type, Content::new(Some(schema)))
-            });
+        let mut response = ResponseBuilder::new().description(description);
+        for media_type in media_types {
+            let schema = if *media_type == JSON { Ref::from_schema_name("Error").into() } else { String::schema() };
+            response = response.content(*media_type, Content::new(Some(schema)));
+        }
         document.components.get_or_insert_default().responses.insert(name.into(), RefOr::T(response.build()));
         for operation in document.paths.paths.values_mut().flat_map(|item| [&mut item.get, &mut item.post]).flatten() {
             operation.responses.responses.insert(status.into(), RefOr::Ref(Ref::from_response_name(name)));
@@ -115,13 +115,11 @@ pub fn with_outboxes(mut document: OpenApi) -> OpenApi {
 /// The names of the query parameters that the operations of `paths` document.
 pub fn query_parameters(paths: &Paths) -> Vec<String> {
     let operations = paths.paths.values().flat_map(|item| [&item.get, &item.post]).flatten();
-    let names =
-        operations.flat_map(|operation| operation.parameters.iter().flatten()).filter_map(
-            |parameter| match parameter {
-                RefOr::T(Parameter { name, parameter_in: ParameterIn::Query, .. }) => Some(name.clone()),
-                _ => None,
-            },
-        );
+    let parameters = operations.flat_map(|operation| operation.parameters.iter().flatten());
+    let names = parameters.filter_map(|parameter| match parameter {
+        RefOr::T(Parameter { name, parameter_in: ParameterIn::Query, .. }) => Some(name.clone()),
+        _ => None,
+    });
     names.collect()
 }
 
@@ -130,12 +128,12 @@ pub struct Filters;
 
 impl IntoParams for Filters {
     fn into_params(_: impl Fn() -> Option<ParameterIn>) -> Vec<Parameter> {
-        let parameter = |(name, repeats, description): (&str, bool, &str)| {
-            let schema = if repeats { Vec::<String>::schema() } else { String::schema() };
+        let to_parameter = |(name, is_repeatable, description): (&str, bool, &str)| {
+            let schema = if is_repeatable { Vec::<String>::schema() } else { String::schema() };
             let parameter =
                 ParameterBuilder::new().name(name).parameter_in(ParameterIn::Query).required(Required::False);
             parameter.description(Some(description)).schema(Some(schema)).build()
         };
-        FILTERS.into_iter().chain(MORE_FILTERS).map(parameter).collect()
+        FILTERS.into_iter().chain(MORE_FILTERS).map(to_parameter).collect()
     }
 }

@@ -53,6 +53,11 @@ impl FromRequestParts<Admin> for RequestedEndpoint {
     }
 }
 
+/// Loads an endpoint again after a change. Its tenant has already been checked.
+async fn reload(admin: &Admin, endpoint: &Endpoint) -> Result<Endpoint, RequestError> {
+    Ok(endpoints::find(&*admin.store, &endpoint.id, None).await?)
+}
+
 #[derive(Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct Paging {
@@ -163,7 +168,7 @@ pub async fn update_endpoint(
 ) -> Result<Json<Endpoint>, RequestError> {
     let Json(UpdateEndpointRequest { url, topics, headers }) = request?;
     endpoints::update(&*admin.store, &operator, &endpoint, Update { url, topics, headers }).await?;
-    Ok(Json(endpoints::find(&*admin.store, &endpoint.id, None).await?))
+    Ok(Json(reload(&admin, &endpoint).await?))
 }
 
 #[derive(Deserialize, ToSchema)]
@@ -207,7 +212,7 @@ pub async fn disable_endpoint(
 ) -> Result<Json<Endpoint>, RequestError> {
     let Json(DisableEndpointRequest { reason }) = request?;
     endpoints::disable(&*admin.store, &operator, &endpoint, reason.as_deref()).await?;
-    Ok(Json(endpoints::find(&*admin.store, &endpoint.id, None).await?))
+    Ok(Json(reload(&admin, &endpoint).await?))
 }
 
 #[derive(Deserialize, ToSchema)]
@@ -243,12 +248,14 @@ pub async fn enable_endpoint(
 ) -> Result<Json<EnabledEndpoint>, RequestError> {
     let Json(EnableEndpointRequest { resend, rate }) = request?;
     let (store, spacing) = (&*admin.store, parse_rate(rate.as_deref())?);
-    let endpoints::Resent { count: resent, in_doubt_skipped } = if resend {
+    let resent = if resend {
         endpoints::resend(store, &operator, &endpoint, spacing, admin.event_types()).await?
     } else {
-        endpoints::enable(store, &operator, &endpoint).await.map(|()| Default::default())?
+        endpoints::enable(store, &operator, &endpoint).await?;
+        endpoints::Resent::default()
     };
-    Ok(Json(EnabledEndpoint { endpoint: endpoints::find(store, &endpoint.id, None).await?, resent, in_doubt_skipped }))
+    let endpoint = reload(&admin, &endpoint).await?;
+    Ok(Json(EnabledEndpoint { endpoint, resent: resent.count, in_doubt_skipped: resent.in_doubt_skipped }))
 }
 
 /// An empty object. A form on another site cannot send JSON.
@@ -266,6 +273,7 @@ pub async fn delete_endpoint(
     RequestedEndpoint(endpoint): RequestedEndpoint,
     request: Body<EmptyRequest>,
 ) -> Result<Json<Done>, RequestError> {
+    // The empty body is required so that a form on another site cannot make this request.
     let Json(EmptyRequest {}) = request?;
     endpoints::delete(&*admin.store, &operator, &endpoint).await?;
     Ok(Json(Done { changed: 1, more: false }))

@@ -92,13 +92,14 @@ pub async fn erase_messages(
     let plan = request.plan(&admin).map_err(RequestError::BadRequest)?;
     // The erasure runs in its own task, so that it continues if the client disconnects.
     let erasure = tokio::spawn(async move {
-        let found = plan.select(&*admin.store, &|_| {}).await?;
+        let ignore_progress = |_: u64| {};
+        let found = plan.select(&*admin.store, &ignore_progress).await?;
         let kept_waiting = if plan.includes_waiting { 0 } else { found.waiting };
         let counts = EraseResult { count: found.count(), kept_waiting, ..EraseResult::default() };
         if request.dry_run {
             return Ok(Json(counts));
         }
-        let (done, warnings) = plan.carry_out(&*admin.store, &operator, found, &|_| {}).await?;
+        let (done, warnings) = plan.carry_out(&*admin.store, &operator, found, &ignore_progress).await?;
         Ok(Json(EraseResult { changed: done.changed, more: done.more, warnings, ..counts }))
     });
     erasure.await.map_err(|_| StoreError::Unavailable("the erasure was interrupted; repeat it".into()))?
@@ -126,7 +127,10 @@ impl EraseRequest {
             headers,
             ..Search::default()
         };
-        let tenant = self.tenant.clone().map(|tenant| routing_for_tenant_filter(admin).map(|plugins| (tenant, plugins))).transpose()?;
+        let tenant = match &self.tenant {
+            Some(tenant) => Some((tenant.clone(), routing_for_tenant_filter(admin)?)),
+            None => None,
+        };
         let recipients =
             ErasePlan::recipients(self.plugin.as_slice(), self.endpoint.as_slice(), &admin.handlers.routing())?;
         Ok(ErasePlan { filter: Erasure { search, tenant }, recipients, includes_waiting: self.include_waiting })

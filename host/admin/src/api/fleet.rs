@@ -2,6 +2,9 @@
 //!
 //! The responses are the same as for one outbox (see `read.rs`), with the field `outbox` added to
 //! each item. An outbox that doesn't respond is left out, and counted in a response header.
+//!
+//! A handler queries the outboxes concurrently through an [`Across`], which merges their results
+//! and remembers which outboxes were unavailable.
 
 use std::cmp::Reverse;
 use std::sync::Arc;
@@ -59,9 +62,9 @@ pub fn router() -> Router<FleetAdmin> {
     let (documented_paths, mut router) = (super::api().into_openapi().paths, Router::new());
     for (path, route) in routes {
         // Each route accepts the query parameters that its single-outbox version documents.
-        let mut paths = documented_paths.clone();
-        paths.paths.retain(|full_path, _| full_path.strip_prefix("/api") == Some(path));
-        let allowed: Arc<[String]> = document::query_parameters(&paths).into();
+        let mut only_this_path = documented_paths.clone();
+        only_this_path.paths.retain(|full_path, _| full_path.strip_prefix("/api") == Some(path));
+        let allowed: Arc<[String]> = document::query_parameters(&only_this_path).into();
         router = router.route(path, route.route_layer(from_fn_with_state(allowed, super::check_parameters)));
     }
     let outbox_required =
@@ -81,10 +84,12 @@ async fn list_outboxes(
 ) -> Result<Json<OutboxList>, RequestError> {
     let (Query(fields), limit) = (fields?, limit?.get().max(1) as usize);
     let after = fields.get("after").unwrap_or_default();
-    let remaining = &selection.outboxes[selection.outboxes.partition_point(|outbox| outbox.name.as_str() <= after)..];
+    let page_start = selection.outboxes.partition_point(|outbox| outbox.name.as_str() <= after);
+    let remaining = &selection.outboxes[page_start..];
+    let has_next_page = remaining.len() > limit;
     Ok(Json(OutboxList {
         outboxes: remaining.iter().take(limit).map(|outbox| outbox.status()).collect(),
-        next: (remaining.len() > limit).then(|| remaining[limit - 1].name.clone()),
+        next: has_next_page.then(|| remaining[limit - 1].name.clone()),
         discovery_errors: selection.discovery_errors.clone(),
     }))
 }
@@ -120,6 +125,7 @@ async fn list_failures(Extension(selection): Extension<SelectedOutboxes>) -> Jso
 
 async fn list_schedules(Extension(selection): Extension<SelectedOutboxes>) -> Result<Response, RequestError> {
     let mut across = selection.across();
+    // With no limit and a constant sort key, this joins the lists in the order of their outboxes.
     let found = across.first(usize::MAX, |_| 0, |admin: Admin| async move { schedules::list(&admin).await }).await?;
     Ok(partial_response(&across, found))
 }
@@ -132,11 +138,12 @@ async fn list_messages(
     let (Query(fields), limit, mut across) = (fields?, limit?.get() as usize, selection.across());
     let filter = &fields.filter(&selection.routing())?;
     let after = fields.after()?;
-    let page = |admin: Admin| async move {
+    let load_page = |admin: Admin| async move {
         let ids = find::all_of(&*admin.store, filter, after, limit).await?;
-        Ok::<_, StoreError>(Found { messages: admin.store.listed(&ids, Extent::ROWS).await?, ..Found::default() })
+        let messages = admin.store.listed(&ids, Extent::ROWS).await?;
+        Ok::<_, StoreError>(Found { messages, ..Found::default() })
     };
-    let found = across.search(limit, page).await?;
+    let found = across.search(limit, load_page).await?;
     let events = Event::across(&mut across, found.messages, &selection.event_types()).await?;
     Ok(partial_response(&across, events))
 }
@@ -151,13 +158,14 @@ async fn search_messages(
     let after = fields.after()?;
     let found = across
         .search(limit, |admin: Admin| async move {
-            find::page_of(find::Rows::Messages, &*admin.store, filter, after, limit, Duration::ZERO).await
+            let time_to_fill_page = Duration::ZERO;
+            find::page_of(find::Rows::Messages, &*admin.store, filter, after, limit, time_to_fill_page).await
         })
         .await?;
-    let (delivered, undelivered): (Vec<_>, Vec<_>) = Event::across(&mut across, found.older, &selection.event_types())
-        .await?
-        .into_iter()
-        .partition(|message| message.item.summary.state == "delivered");
+    // Matches beyond this page are previewed, so that a busy outbox does not hide a quiet one's.
+    let older = Event::across(&mut across, found.older, &selection.event_types()).await?;
+    let (delivered, undelivered): (Vec<_>, Vec<_>) =
+        older.into_iter().partition(|message| message.item.summary.state == "delivered");
     let messages = Event::across(&mut across, found.messages, &selection.event_types()).await?;
     let body = json!({
         "messages": messages,
@@ -177,17 +185,18 @@ async fn get_message(
 ) -> Result<Response, RequestError> {
     let id = parse_id(&id?.0)?;
     let outbox = selection.outbox_of(id).await?;
-    let id = row_id(&*outbox.handle.store, id).await?;
-    let story = outbox.handle.load_message(id).await?.ok_or_else(|| RequestError::NotFound(format!("there is no message {id}")))?;
-    Ok(Json(Named { outbox: outbox.name, item: story }).into_response())
+    let admin = &outbox.handle;
+    let id = row_id(&*admin.store, id).await?;
+    let message = admin.load_message(id).await?.ok_or_else(|| RequestError::NotFound(format!("there is no message {id}")))?;
+    Ok(Json(Named { outbox: outbox.name, item: message }).into_response())
 }
 
 async fn get_activity(Extension(selection): Extension<SelectedOutboxes>, fields: QueryResult<Fields>) -> Result<Response, RequestError> {
     let (Query(fields), mut across) = (fields?, selection.across());
-    let (period, names) = (fields.period()?, &fields.get_all("topic"));
+    let (period, topic_names) = (fields.period()?, &fields.get_all("topic"));
     let mut sum = Traffic::empty(period);
-    let activity = |admin: Admin| async move { Ok::<_, StoreError>(topics::traffic(&admin, period, names).await) };
-    across.each(activity, |_, activity| sum.add(activity)).await?;
+    let load_traffic = |admin: Admin| async move { Ok::<_, StoreError>(topics::traffic(&admin, period, topic_names).await) };
+    across.each(load_traffic, |_outbox, traffic| sum.add(traffic)).await?;
     Ok(partial_response(&across, sum))
 }
 

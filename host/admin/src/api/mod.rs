@@ -31,7 +31,8 @@ use crate::error::RequestError;
 use crate::query::Fields;
 
 pub fn router() -> Router<Admin> {
-    api().split_for_parts().0
+    let (router, _document) = api().split_for_parts();
+    router
 }
 
 fn api() -> OpenApiRouter<Admin> {
@@ -94,7 +95,8 @@ async fn check_parameters(
     request: Request,
     next: Next,
 ) -> Result<Response, RequestError> {
-    Query::<Fields>::try_from_uri(request.uri())?.reject_unknown(&[&Vec::from_iter(allowed.iter().map(String::as_str))])?;
+    let Query(fields) = Query::<Fields>::try_from_uri(request.uri())?;
+    fields.reject_unknown(&[&Vec::from_iter(allowed.iter().map(String::as_str))])?;
     Ok(next.run(request).await)
 }
 

@@ -79,6 +79,7 @@ pub struct OutboxList {
     responses((status = OK, description = "The outboxes with their status.", body = OutboxList)),
 )]
 pub async fn list_outboxes() -> Json<OutboxList> {
+    // A relay with `[outboxes]` serves this path from `fleet.rs` instead.
     Json(OutboxList::default())
 }
 
@@ -130,25 +131,28 @@ pub async fn list_messages(
     let (Query(fields), limit) = (fields?, limit?.get());
     let filter = fields.filter(&admin.handlers.routing())?;
     let after = fields.after()?;
-    if let Some(filter) = as_list_filter(&filter) {
-        let page = admin.store.list(&filter, after, limit).await?.into_iter();
-        let listed = page.map(|summary| Listed { summary, last: None, payload_start: String::new() }).collect();
-        return Ok(Json(Event::all(&*admin.store, listed, &admin.event_types()).await?));
-    }
-    let ids = find::all_of(&*admin.store, &filter, after, limit as usize).await?;
-    Ok(Json(Event::all(&*admin.store, admin.store.listed(&ids, Extent::ROWS).await?, &admin.event_types()).await?))
+    let listed: Vec<Listed> = if let Some(list_filter) = as_list_filter(&filter) {
+        // This faster query returns neither the last attempt nor the start of the payload.
+        let summaries = admin.store.list(&list_filter, after, limit).await?;
+        summaries.into_iter().map(|summary| Listed { summary, last: None, payload_start: String::new() }).collect()
+    } else {
+        let ids = find::all_of(&*admin.store, &filter, after, limit as usize).await?;
+        admin.store.listed(&ids, Extent::ROWS).await?
+    };
+    // An `Event` adds a message's event type and recipients, if it has any.
+    Ok(Json(Event::all(&*admin.store, listed, &admin.event_types()).await?))
 }
 
 /// Converts a filter that has at most one state and no other condition. The store can list such
 /// messages directly, which reads fewer rows than a search.
 fn as_list_filter(Filter { query, recipients, in_doubt }: &Filter) -> Option<MessageFilter> {
     let state = query.search.states.first().copied();
-    let plain = Search { states: Vec::from_iter(state), ..Search::default() };
-    (*query == plain.into() && !recipients.narrows() && !in_doubt).then_some(MessageFilter {
-        state,
-        topic: None,
-        reason: None,
-    })
+    let only_state = Search { states: Vec::from_iter(state), ..Search::default() };
+    let has_other_conditions = *query != only_state.into() || recipients.narrows() || *in_doubt;
+    if has_other_conditions {
+        return None;
+    }
+    Some(MessageFilter { state, topic: None, reason: None })
 }
 
 /// One page of a search.
@@ -188,8 +192,9 @@ pub async fn search_messages(
 ) -> Result<Json<SearchResult>, RequestError> {
     let (Query(fields), limit) = (fields?, limit?.get().max(1));
     let filter = fields.filter(&admin.handlers.routing())?;
+    let time_to_fill_page = Duration::ZERO;
     let found =
-        find::page_of(Rows::Messages, &*admin.store, &filter, fields.after()?, limit as usize, Duration::ZERO).await?;
+        find::page_of(Rows::Messages, &*admin.store, &filter, fields.after()?, limit as usize, time_to_fill_page).await?;
     Ok(Json(SearchResult {
         messages: Event::all(&*admin.store, found.messages, &admin.event_types()).await?,
         count: found.count.count,
@@ -214,7 +219,9 @@ pub async fn get_message(
     id: Result<Path<String>, PathRejection>,
 ) -> Result<Json<FullStory>, RequestError> {
     let Path(id) = id?;
-    let message = admin.load_message(row_id(&*admin.store, parse_id(&id)?).await?).await?;
+    // The ID that a target saw for a copy may differ from the ID of the copy's row.
+    let id_of_row = row_id(&*admin.store, parse_id(&id)?).await?;
+    let message = admin.load_message(id_of_row).await?;
     message.map(Json).ok_or_else(|| RequestError::NotFound(format!("there is no message {id}")))
 }
 
@@ -256,7 +263,8 @@ pub async fn list_causes(
 ) -> Result<Json<Causes>, RequestError> {
     let Query(fields) = fields?;
     let filter = fields.filter(&admin.handlers.routing())?;
-    Ok(Json(topics::causes(&admin, fields.period()?, &filter).await?.0))
+    let (causes, _activity) = topics::causes(&admin, fields.period()?, &filter).await?;
+    Ok(Json(causes))
 }
 
 /// Read the audit log

@@ -70,13 +70,16 @@ impl Outboxes {
     /// Returns the outboxes that `entry` has discovered, or all.
     pub(crate) fn select(&self, entry: Option<&str>) -> SelectedOutboxes {
         let Registry { outboxes, discovery_errors } = &*self.0.lock();
-        let is_selected = |name: &str| entry.is_none() || name.split('/').next() == entry;
+        let is_selected = |name: &str| match entry {
+            Some(entry) => name.split('/').next() == Some(entry),
+            None => true,
+        };
         SelectedOutboxes {
             outboxes: outboxes.values().filter(|outbox| is_selected(&outbox.name)).cloned().collect(),
             discovery_errors: discovery_errors
                 .iter()
                 .filter(|(name, _)| is_selected(name))
-                .flat_map(|(_, lines)| lines.clone())
+                .flat_map(|(_, errors)| errors.clone())
                 .collect(),
         }
     }
@@ -126,8 +129,8 @@ impl SelectedOutboxes {
     /// Finds the one outbox that has a message.
     pub async fn outbox_of(&self, id: MessageId) -> Result<Target<Admin>, RequestError> {
         let (mut across, id_filter) = (self.across(), id.to_string().parse::<IdPart>().map_err(RequestError::BadRequest)?);
-        let found = across.locate(&id_filter).await?;
-        match (&found[..], across.unavailable.first()) {
+        let outboxes_with_id = across.locate(&id_filter).await?;
+        match (&outboxes_with_id[..], across.unavailable.first()) {
             ([(outbox, _)], _) => Ok(outbox.clone()),
             ([(first, _), (second, _), ..], _) => Err(RequestError::BadRequest(format!(
                 "message {id} is in several outboxes, among them {} and {}; add ?outbox=NAME",
@@ -176,15 +179,23 @@ impl Outbox {
     /// environment.
     fn admin_if_available(&self) -> Result<&Admin, String> {
         let admin = self.admin.as_ref()?;
-        if !admin.snapshot.load().answers() {
+        let is_database_available = admin.snapshot.load().answers();
+        if !is_database_available {
             return Err("the database does not respond, or is read-only".into());
         }
-        admin.recent.stop_reasons.environment.borrow().clone().map_or(Ok(admin), Err)
+        let environment_mismatch = admin.recent.stop_reasons.environment.borrow().clone();
+        match environment_mismatch {
+            Some(why) => Err(why),
+            None => Ok(admin),
+        }
     }
 
     /// Why this relay can't deliver from the outbox.
     pub(crate) fn error(&self) -> Option<String> {
-        self.admin_if_available().map_or_else(Some, |admin| admin.recent.why_stopped())
+        match self.admin_if_available() {
+            Ok(admin) => admin.recent.why_stopped(),
+            Err(why) => Some(why),
+        }
     }
 
     pub(super) fn problems(&self) -> Vec<RelayProblem> {
@@ -204,6 +215,7 @@ impl Outbox {
             database: self.database.clone(),
             table: self.table.clone(),
             error: self.error().map(|error| outboxd_base::redact::text(&error).into_owned()),
+            // The unfinished messages, except delayed ones that are not due yet.
             waiting: sum(|stats| stats.live().saturating_sub(stats.scheduled)),
             dead: sum(TopicStats::dead_letters),
             oldest_due_ms: topics.iter().filter_map(|topic| topic.stats.oldest_due_ms).max(),

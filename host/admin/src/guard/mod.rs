@@ -83,31 +83,37 @@ impl Guard {
     async fn admit(&self, request: Request, via: Via) -> Result<Request, Refusal> {
         let peer = request.extensions().get().map_or(IpAddr::V4(Ipv4Addr::UNSPECIFIED), |Peer(peer)| *peer);
         let (mut head, body) = request.into_parts();
-        let (token, credentials) = (self.token.load_full(), Credentials::from_headers(&head.headers));
-        let site = site::check(&head.method, &head.headers, token.is_some())?;
-        let session = match &token {
-            Some(token) => self.authenticate(token, &credentials, &head.headers, peer)?,
+        let (admin_token, credentials) = (self.token.load_full(), Credentials::from_headers(&head.headers));
+        let site = site::check(&head.method, &head.headers, admin_token.is_some())?;
+        let session = match &admin_token {
+            Some(admin_token) => self.authenticate(admin_token, &credentials, &head.headers, peer)?,
             None => Session::default(),
         };
         if session.access == Access::ReadOnly && !matches!(head.method, Method::GET | Method::HEAD) {
             return Err(Refusal::ReadOnly);
         }
-        let body = timeout(BODY_TIMEOUT, to_bytes(body, BODY_BYTES_MAX)).await.map_err(|_| Refusal::TooSlow)?;
-        let (csrf_token, body) = token::split_csrf_token(body.map_err(|_| Refusal::TooLarge)?);
-        let has_valid_csrf_token = csrf_token
-            .zip(session.csrf_token.as_ref())
-            .is_some_and(|(sent, expected)| token::secrets_match(&sent, expected.as_bytes()));
+        let body = match timeout(BODY_TIMEOUT, to_bytes(body, BODY_BYTES_MAX)).await {
+            Ok(Ok(body)) => body,
+            Ok(Err(_)) => return Err(Refusal::TooLarge),
+            Err(_elapsed) => return Err(Refusal::TooSlow),
+        };
+        let (sent_csrf_token, body) = token::split_csrf_token(body);
+        let has_valid_csrf_token = match (&sent_csrf_token, &session.csrf_token) {
+            (Some(sent), Some(expected)) => token::secrets_match(sent, expected.as_bytes()),
+            _ => false,
+        };
+        // If the headers don't show that the request comes from the admin UI, the CSRF token must.
         if site == Site::Unknown && !has_valid_csrf_token {
             return Err(Refusal::ForeignOrigin);
         }
-        head.extensions.insert(Person { who: credentials.audit_name(peer, token.is_some()), via });
+        head.extensions.insert(Person { who: credentials.audit_name(peer, admin_token.is_some()), via });
         head.extensions.insert(session);
         Ok(Request::from_parts(head, Body::from(body)))
     }
 
     fn authenticate(
         &self,
-        token: &SecretString,
+        admin_token: &SecretString,
         credentials: &Credentials,
         headers: &HeaderMap,
         peer: IpAddr,
@@ -118,10 +124,14 @@ impl Guard {
         if !self.rate_limit.allows(peer) {
             return Err(Refusal::TooManyWrongTokens);
         }
-        let Some(access) = credentials.access(token, self.read_only_token.load().as_deref()) else {
+        let Some(access) = credentials.access(admin_token, self.read_only_token.load().as_deref()) else {
             self.rate_limit.record_wrong_token(peer, headers[AUTHORIZATION].as_bytes());
             return Err(Refusal::Unauthorized);
         };
-        Ok(Session { access, csrf_token: credentials.csrf_token().filter(|_| access == Access::Full) })
+        let csrf_token = match access {
+            Access::Full => credentials.csrf_token(),
+            Access::ReadOnly => None,
+        };
+        Ok(Session { access, csrf_token })
     }
 }

@@ -30,24 +30,30 @@ pub enum Site {
 /// an admin token.
 pub fn check(method: &Method, headers: &HeaderMap, has_token: bool) -> Result<Site, Refusal> {
     let header = |name: &str| headers.get(name).map(|value| value.to_str().unwrap_or_default());
-    let host = header(HOST.as_str()).filter(|host| has_token || is_loopback(host)).ok_or(Refusal::ForeignHost)?;
+    let host = header(HOST.as_str()).ok_or(Refusal::ForeignHost)?;
+    // Without a token, the name in Host is the only thing that reveals DNS rebinding.
+    if !has_token && !is_loopback(host) {
+        return Err(Refusal::ForeignHost);
+    }
     let fetch_site = header("sec-fetch-site");
     // Links may lead here, for example from a chat. The linking page cannot read the response, and a GET changes nothing.
     let is_link = method == Method::GET
         && header("sec-fetch-mode") == Some("navigate")
         && header("sec-fetch-dest") == Some("document");
-    if !matches!(fetch_site, None | Some("same-origin" | "none")) && !is_link {
+    let is_cross_site = !matches!(fetch_site, None | Some("same-origin" | "none"));
+    if is_cross_site && !is_link {
         return Err(Refusal::CrossSite);
     }
     let Some(origin) = header(ORIGIN.as_str()) else { return Ok(Site::Own) };
-    let plain_http = origin.strip_prefix("http://");
-    if plain_http.or(origin.strip_prefix("https://")) == Some(host) {
+    let http_origin_host = origin.strip_prefix("http://");
+    let https_origin_host = origin.strip_prefix("https://");
+    if http_origin_host == Some(host) || https_origin_host == Some(host) {
         return Ok(Site::Own);
     }
     // Origin differs from Host. If the browser still calls the request same-origin, a proxy has
     // replaced Host. A DNS rebinding attack is same-origin too, but the attacker has neither the
     // token nor a certificate for HTTPS. So only plain HTTP without a token is unsafe.
-    let may_be_rebound = !has_token && plain_http.is_some_and(|name| !is_loopback(name));
+    let may_be_rebound = !has_token && http_origin_host.is_some_and(|name| !is_loopback(name));
     match fetch_site {
         Some("same-origin") if !may_be_rebound => Ok(Site::Own),
         None if has_token && method == Method::POST => Ok(Site::Unknown),

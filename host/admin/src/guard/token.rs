@@ -70,16 +70,14 @@ impl Credentials {
 
     /// Names the sender for the audit log. The user name is not verified, since all operators share one token.
     pub fn audit_name(&self, peer: IpAddr, has_token: bool) -> String {
-        match self {
+        if let Credentials::Basic { user, password } = self {
             // An operator may paste the token into both fields, and it must not be stored.
-            Credentials::Basic { user, password }
-                if !user.is_empty() && (password.is_empty() || !user.contains(password)) =>
-            {
-                format!("{} from {peer}", outboxd_core::one_line(user, 100))
+            let user_contains_token = !password.is_empty() && user.contains(password);
+            if !user.is_empty() && !user_contains_token {
+                return format!("{} from {peer}", outboxd_core::one_line(user, 100));
             }
-            _ if has_token => format!("the admin token from {peer}"),
-            _ => format!("somebody from {peer}"),
         }
+        if has_token { format!("the admin token from {peer}") } else { format!("somebody from {peer}") }
     }
 }
 
@@ -90,12 +88,14 @@ pub fn secrets_match(given: &[u8], secret: &[u8]) -> bool {
 
 /// Splits the body of a form into its CSRF token and the other fields.
 pub fn split_csrf_token(body: Bytes) -> (Option<Bytes>, Bytes) {
-    let start = CSRF_FIELD.len() + 1;
-    if !body.starts_with(CSRF_FIELD.as_bytes()) || body.get(start - 1) != Some(&b'=') {
+    let starts_with_token = body.starts_with(CSRF_FIELD.as_bytes()) && body.get(CSRF_FIELD.len()) == Some(&b'=');
+    if !starts_with_token {
         return (None, body);
     }
-    let end = body.iter().position(|byte| *byte == b'&').unwrap_or(body.len());
-    (Some(body.slice(start..end)), body.slice(body.len().min(end + 1)..))
+    let token_start = CSRF_FIELD.len() + 1;
+    let token_end = body.iter().position(|byte| *byte == b'&').unwrap_or(body.len());
+    let other_fields_start = (token_end + 1).min(body.len());
+    (Some(body.slice(token_start..token_end)), body.slice(other_fields_start..))
 }
 
 #[cfg(test)]

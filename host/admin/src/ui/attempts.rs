@@ -22,6 +22,7 @@ pub fn list(message: &MessageDetail, records: &[AttemptRecord], shown: &mut Show
     let history = &message.history;
     html! {
         ol.rows {
+            // There is one index more than attempts, for a redrive or replay after the last one.
             @for index in (0..=history.len()).rev() {
                 @if let Some(record) = records.get(index) { (attempt(message, index, record, shown)) }
                 @if is_redriven_before(message, index) { li.redrive { "Redriven" } }
@@ -52,15 +53,17 @@ pub fn attempt(message: &MessageDetail, index: usize, record: &AttemptRecord, sh
         Some(status) => Some(format!("{status} {}", entry.response.as_deref().unwrap_or_default())),
         None => entry.response.clone(),
     };
+    // The history may have a truncated error, so the message's own is preferred if it is the same.
     let error = if is_latest && latest_attempt_has_last_error(message) { &message.summary.last_error } else { &entry.error };
     let error = error.as_deref().map(|error| without_quoted_response(error, entry.response.as_deref()));
+    let reason = shown_reason(entry.reason.as_deref(), entry.error.as_deref()).and_then(describe_reason);
     let version = entry.digest.as_deref().map(short_digest);
     html! {
         li {
             div {
                 b { "Attempt " (entry.attempt) } " " (state_tag(if record.was_routed { "routed" } else { &entry.result })) " "
                 span.hint {
-                    @if let Some(reason) = shown_reason(entry.reason.as_deref(), entry.error.as_deref()).and_then(describe_reason) { (text(reason, 100)) " · " }
+                    @if let Some(reason) = reason { (text(reason, 100)) " · " }
                     "took " (span(entry.took_ms))
                 }
                 dl.facts {
@@ -81,9 +84,11 @@ pub fn attempt(message: &MessageDetail, index: usize, record: &AttemptRecord, sh
 
 fn exchange(exchange: &RecordedExchange, is_expanded: bool, shown: &mut ShownOnce) -> Markup {
     let is_collapsed = !is_expanded && exchange.content.is_some();
-    let details = html! {
+    let headers_and_bodies = html! {
         @for (name, value) in exchange.details() {
-            (preformatted_fact(name, if name == "response" && !is_collapsed { shown.text(&value) } else { &value }))
+            // A collapsed response is not visible, so it doesn't count as shown.
+            @let is_visible_response = name == "response" && !is_collapsed;
+            (preformatted_fact(name, if is_visible_response { shown.text(&value) } else { &value }))
         }
     };
     html! {
@@ -92,9 +97,9 @@ fn exchange(exchange: &RecordedExchange, is_expanded: bool, shown: &mut ShownOnc
             code { (text(&exchange.target(), 1000)) } " "
             span.tag.bad[exchange.has_failed()].good[!exchange.has_failed()] { (text(&exchange.result(), 500)) } " "
             span.hint { "in " (exchange.took_ms) " ms" }
-            @if is_collapsed { details { summary { "Headers and bodies" } dl.facts { (details) } } }
+            @if is_collapsed { details { summary { "Headers and bodies" } dl.facts { (headers_and_bodies) } } }
         }
-        @if !is_collapsed { (details) }
+        @if !is_collapsed { (headers_and_bodies) }
     }
 }
 

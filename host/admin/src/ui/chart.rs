@@ -17,12 +17,13 @@ use crate::operations::format::{counted, number};
 /// Draws a small curve. It is hidden from screen readers, since a number next to it says the same.
 /// `class` is the CSS class for its colour.
 pub fn sparkline(values: &[i64], class: &str) -> Markup {
+    // The image is 20 units high. With a margin of 1, zero is at y = 19 and the peak at y = 1.
     let points = scaled_heights(values, 18).enumerate().map(|(x, height)| format!("{x},{} ", 19 - height));
-    let (points, last) = (points.collect::<String>(), values.len().saturating_sub(1));
+    let (points, last_x) = (points.collect::<String>(), values.len().saturating_sub(1));
     html! {
         @if values.iter().any(|value| *value > 0) {
-            svg class={ "curve " (class) } aria-hidden="true" viewBox={ "0 0 " (last) " 20" } preserveAspectRatio="none" {
-                polygon points={ (points) (last) ",19 0,19" } {}
+            svg class={ "curve " (class) } aria-hidden="true" viewBox={ "0 0 " (last_x) " 20" } preserveAspectRatio="none" {
+                polygon points={ (points) (last_x) ",19 0,19" } {}
                 polyline points=(points) {}
             }
         }
@@ -51,31 +52,12 @@ pub fn chart(activity: &Activity, period: Period) -> Markup {
     let failed_link = |slot: usize| {
         link("/failures", &[("period", Some(period.as_str())), ("at", Some(&moment(activity.start_ms(slot))))])
     };
-    let bars = |values: &[i64], class: &str, noun: &str, link_to: &dyn Fn(usize) -> String| {
-        html! {
-            p.legend {
-                b class=(class) { (counted(values.iter().sum::<i64>(), noun)) }
-                span.hint {
-                    "peak " (number(values.iter().copied().max().unwrap_or(0)))
-                    @if period == Period::Hour { " per minute" } @else { " per half hour" }
-                }
-            }
-            svg class={ "bars " (class) } aria-hidden="true" viewBox={ "0 0 " (values.len() * 10) " 60" } preserveAspectRatio="none" {
-                @for (slot, height) in scaled_heights(values, 60).enumerate().filter(|(_, height)| *height > 0) {
-                    a href=(url(link_to(slot))) tabindex="-1" {
-                        title { (time(slot)) " UTC: " (counted(values[slot], noun)) }
-                        rect.reach x=(slot * 10) width="10" height="60" {}
-                        rect x=(slot * 10 + 1) y=(60 - height) width="8" height=(height) {}
-                    }
-                }
-            }
-        }
-    };
     let slots = total.failed.len();
     html! {
-        (bars(&total.delivered, "good", "delivered message", &delivered_link))
-        (bars(&total.failed, "bad", "failed attempt", &failed_link))
+        (bars(activity, period, &total.delivered, "good", "delivered message", &delivered_link))
+        (bars(activity, period, &total.failed, "bad", "failed attempt", &failed_link))
         p.axis.hint aria-hidden="true" {
+            // The axis has a label at each quarter, with the time of day but not the date.
             @for slot in (0..slots).step_by(slots / 4) { span { (time(slot).rsplit(' ').next().unwrap_or_default()) } }
             span { "now" }
         }
@@ -91,6 +73,30 @@ pub fn chart(activity: &Activity, period: Period) -> Markup {
                             td { a href=(url(failed_link(slot))) { (number(total.failed[slot])) } }
                         }
                     }
+                }
+            }
+        }
+    }
+}
+
+/// Draws one chart with its legend. Each slot is 10 units wide and 60 high. `noun` names what
+/// `values` counts, and `link_to` returns the link for a slot.
+fn bars(activity: &Activity, period: Period, values: &[i64], class: &str, noun: &str, link_to: &dyn Fn(usize) -> String) -> Markup {
+    html! {
+        p.legend {
+            b class=(class) { (counted(values.iter().sum::<i64>(), noun)) }
+            span.hint {
+                "peak " (number(values.iter().copied().max().unwrap_or(0)))
+                @if period == Period::Hour { " per minute" } @else { " per half hour" }
+            }
+        }
+        svg class={ "bars " (class) } aria-hidden="true" viewBox={ "0 0 " (values.len() * 10) " 60" } preserveAspectRatio="none" {
+            @for (slot, height) in scaled_heights(values, 60).enumerate().filter(|(_, height)| *height > 0) {
+                a href=(url(link_to(slot))) tabindex="-1" {
+                    title { (minute(activity.start_ms(slot))) " UTC: " (counted(values[slot], noun)) }
+                    // An invisible column of full height makes even a short bar easy to click.
+                    rect.reach x=(slot * 10) width="10" height="60" {}
+                    rect x=(slot * 10 + 1) y=(60 - height) width="8" height=(height) {}
                 }
             }
         }

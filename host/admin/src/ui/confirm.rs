@@ -33,9 +33,11 @@ pub async fn show(
     fields.reject_unknown(&[&Terms::ALL_NAMES, &["include_expired"]])?;
     let (terms, include_expired) = (fields.terms(), fields.get("include_expired") == Some("true"));
     let filters = terms.pairs().map(|(name, value)| (name.to_owned(), FilterValue::One(value.into()))).collect();
+    // `all` only permits a request without filters. Any filters still apply.
     let request =
         ActionRequest { all: true, filters, include_expired, include_recipients: true, ..ActionRequest::default() };
     let PreparedAction { plan, selected, in_doubt_skipped, .. } = request.prepare(&admin, action).await?;
+    // The parsed filters, narrowed to the states that the action applies to.
     let search = plan.query().map(|query| query.search.clone()).unwrap_or_default();
     let (question, count) = (sentence(&plan.describe(&selected)), selected.ids.len() as u64);
     let consequence = match action {
@@ -46,9 +48,11 @@ pub async fn show(
     };
     // The search that is shown after the action. It drops the filters that a message stops matching
     // once it is delivered, so that the operator sees the deliveries.
-    let result_terms = ["state", "cause", "reason", "failed", "in_doubt"]
-        .iter()
-        .fold(terms.clone(), |terms, name| terms.with(name, &[]));
+    let mut result_terms = terms.clone();
+    for name in ["state", "cause", "reason", "failed", "in_doubt"] {
+        result_terms = result_terms.with(name, &[]);
+    }
+    let spares_dead_letters = action == Action::Discard && !search.takes(MessageState::Dead);
     let body = html! {
         form.panel.pad.question method="post" action=(url(format!("/do/messages/{}", action.as_str()))) {
             (csrf_field())
@@ -67,7 +71,7 @@ pub async fn show(
             }
             (caveats(&selected.caveats, &terms))
             (in_doubt_caveat(in_doubt_skipped, "/confirm/redrive", &terms, &[]))
-            @if action == Action::Discard && !search.takes(MessageState::Dead) {
+            @if spares_dead_letters {
                 p.hint {
                     "Dead letters are not included. "
                     a href=(url(link_with("/confirm/discard", &terms.with("state", &["dead"]), &[]))) { "Discard dead letters instead…" }

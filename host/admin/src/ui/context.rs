@@ -48,8 +48,10 @@ pub fn relative(url: &str) -> String {
 pub fn url(url: impl AsRef<str>) -> String {
     let url = url.as_ref();
     let (address, fragment) = url.split_at(url.find('#').unwrap_or(url.len()));
-    let names_outbox = address.contains("?outbox=") || address.contains("&outbox=");
-    let Some(outbox) = outbox().filter(|_| !names_outbox) else { return relative(url) };
+    if address.contains("?outbox=") || address.contains("&outbox=") {
+        return relative(url);
+    }
+    let Some(outbox) = outbox() else { return relative(url) };
     let (separator, parameter) = (if address.contains('?') { '&' } else { '?' }, link("", &[("outbox", Some(&outbox))]));
     // `link` starts the parameter with `?`, which the separator replaces.
     relative(&format!("{address}{separator}{}{fragment}", &parameter[1..]))

@@ -14,6 +14,7 @@ use crate::error::RequestError;
 use crate::operations::attempts::AttemptRecord;
 use crate::operations::copy_info::CopyInfo;
 use crate::operations::endpoints;
+use crate::operations::filter::Terms;
 use crate::operations::find::{self, Rows};
 use crate::operations::format::{counted, fate, number, sentence};
 use crate::operations::shown_once::ShownOnce;
@@ -36,19 +37,9 @@ pub async fn success_rate_and_log(admin: &Admin, endpoint: &Endpoint, path: &str
     let store = &*admin.store;
     let terms = fields.terms();
     let after = fields.after()?;
-    let rate = success_rate(&endpoints::deliveries(store, endpoint, None, SUCCESS_RATE_SAMPLE).await?.deliveries);
-    let (ids, next, searched): (Vec<String>, _, _) = if terms.is_empty() {
-        let page = endpoints::deliveries(store, endpoint, after, PAGE_SIZE as u32).await?;
-        (page.deliveries.into_iter().map(|delivery| delivery.id).collect(), page.next, None)
-    } else {
-        let endpoint_terms = terms.with("endpoint", &[&endpoint.id]).with("tenant", &[&endpoint.tenant]);
-        let found =
-            find::page_of(Rows::Messages, store, &endpoint_terms.filter(&[]).map_err(RequestError::BadRequest)?, after, PAGE_SIZE, SEARCH_TIME_MAX)
-                .await?;
-        let searched = found.searched.map(|searched| find::describe_search_extent(searched, after, found.next));
-        let ids = found.messages.into_iter().map(|listed| listed.summary.id).collect();
-        (ids, found.next.map(|id| id.to_string()), searched)
-    };
+    let newest = endpoints::deliveries(store, endpoint, None, SUCCESS_RATE_SAMPLE).await?;
+    let rate = success_rate(&newest.deliveries);
+    let LogPage { ids, next, search_extent } = find_page(admin, endpoint, &terms, after).await?;
     let page_link = |after: Option<&str>| link_with(path, &terms, &[("after", after)]);
     let types = admin.event_types();
     let mut rows = Vec::new();
@@ -72,7 +63,7 @@ pub async fn success_rate_and_log(admin: &Admin, endpoint: &Endpoint, path: &str
     let log = html! {
         h2 { "Webhooks, newest first" }
         (filter_form(path, fields))
-        @if let Some(searched) = searched { p.caveat { (sentence(&searched)) ". Continue with the older webhooks below." } }
+        @if let Some(extent) = search_extent { p.caveat { (sentence(&extent)) ". Continue with the older webhooks below." } }
         div #live-deliveries .panel data-live[needs_refresh] {
             @if !rows.is_empty() { ol.rows.log { @for row in rows { (row) } } }
             @else if terms.is_empty() { p.empty { "No webhooks, or retention has deleted them." } }
@@ -86,12 +77,42 @@ pub async fn success_rate_and_log(admin: &Admin, endpoint: &Endpoint, path: &str
     Ok((rate, log))
 }
 
+/// The webhooks on one page of the log.
+struct LogPage {
+    ids: Vec<String>,
+    /// The value of `after` for the next page.
+    next: Option<String>,
+    /// Says how far the search went, if it stopped before the oldest message.
+    search_extent: Option<String>,
+}
+
+/// Lists the endpoint's webhooks directly, or searches among the messages if there are filters.
+async fn find_page(admin: &Admin, endpoint: &Endpoint, terms: &Terms, after: Option<MessageId>) -> Result<LogPage, RequestError> {
+    let store = &*admin.store;
+    if terms.is_empty() {
+        let page = endpoints::deliveries(store, endpoint, after, PAGE_SIZE as u32).await?;
+        let ids = page.deliveries.into_iter().map(|delivery| delivery.id).collect();
+        return Ok(LogPage { ids, next: page.next, search_extent: None });
+    }
+    let endpoint_terms = terms.with("endpoint", &[&endpoint.id]).with("tenant", &[&endpoint.tenant]);
+    // None of the log's filters names a plugin, so parsing them needs no list of plugins.
+    let filter = endpoint_terms.filter(&[]).map_err(RequestError::BadRequest)?;
+    let found = find::page_of(Rows::Messages, store, &filter, after, PAGE_SIZE, SEARCH_TIME_MAX).await?;
+    let search_extent = found.searched.map(|searched| find::describe_search_extent(searched, after, found.next));
+    let ids = found.messages.into_iter().map(|listed| listed.summary.id).collect();
+    Ok(LogPage { ids, next: found.next.map(|id| id.to_string()), search_extent })
+}
+
 /// Shows the share of webhooks that were delivered. Those without a first result yet are ignored.
 fn success_rate(newest: &[EndpointDelivery]) -> Markup {
     let delivered = newest.iter().filter(|delivery| delivery.status == "delivered").count() as u64;
-    let failed =
-        newest.iter().filter(|delivery| delivery.status == "dead" || delivery.status != "delivered" && delivery.reason.is_some()).count()
-            as u64;
+    let has_failed = |delivery: &EndpointDelivery| match delivery.status.as_str() {
+        "delivered" => false,
+        "dead" => true,
+        // An unfinished webhook has a reason once an attempt has failed.
+        _ => delivery.reason.is_some(),
+    };
+    let failed = newest.iter().filter(|delivery| has_failed(delivery)).count() as u64;
     html! {
         @match (100 * delivered).checked_div(delivered + failed) {
             None => span.hint { "no webhooks yet" },
@@ -137,19 +158,22 @@ fn row(
 ) -> Markup {
     let summary = &message.summary;
     let copy = CopyInfo::of(message);
-    let last = message.history.last();
-    let has_body =
+    let topic = copy.as_ref().map_or(&summary.topic, |copy| &copy.topic);
+    let title = event_type.as_ref().unwrap_or(topic);
+    let last_attempt = message.history.last();
+    let has_recorded_body =
         records.last().is_some_and(|record| record.exchanges.iter().any(|exchange| exchange.content.is_some()));
+    let payload_instead_of_body = if has_recorded_body { None } else { message.payload.as_ref() };
     let has_ended = matches!(summary.state.as_str(), "delivered" | "dead");
-    let can_resend =
-        endpoint.state == EndpointState::Enabled && (has_ended || summary.state == "pending" && summary.attempts > 0);
+    let waits_for_retry = summary.state == "pending" && summary.attempts > 0;
+    let can_resend = endpoint.state == EndpointState::Enabled && (has_ended || waits_for_retry);
     html! {
         li {
             details id={ "webhook-" (id) } {
                 summary {
-                    b { (text(event_type.as_ref().unwrap_or(copy.as_ref().map_or(&summary.topic, |copy| &copy.topic)), 200)) } " "
+                    b { (text(title, 200)) } " "
                     (state_tag(&summary.state)) " "
-                    @if let Some(status) = last.and_then(|last| last.http_status) { code.bad[status >= 300] { (status) } " " }
+                    @if let Some(status) = last_attempt.and_then(|entry| entry.http_status) { code.bad[status >= 300] { (status) } " " }
                     span.hint {
                         @let key = copy.as_ref().and_then(|copy| copy.key.as_ref());
                         @if let Some(key) = key { "key " (text(key, 100)) }
@@ -157,14 +181,14 @@ fn row(
                     }
                 }
                 @if let Some(record) = records.last() { ol.rows { (attempt(message, records.len() - 1, record, &mut ShownOnce::default())) } }
-                @if let Some(payload) = message.payload.as_ref().filter(|_| !has_body) {
+                @if let Some(payload) = payload_instead_of_body {
                     dl.facts { (preformatted_fact("payload", payload)) }
                     p.hint { "To keep the headers and the body as they were sent, set " code { "record = \"full\"" } " in the manifest." }
                 }
                 p { a href=(url(format!("/messages/{id}"))) { "All attempts and details" } }
             }
             div.side {
-                (timestamp(last.map_or(summary.created_at_ms, |last| last.at_ms)))
+                (timestamp(last_attempt.map_or(summary.created_at_ms, |entry| entry.at_ms)))
                 @if can_resend {
                     form method="post" action=(url("/do/endpoints/resend-one")) {
                         (csrf_field())

@@ -28,11 +28,14 @@ const MESSAGES_MAX: usize = 50;
 /// No further message is tried after this time.
 const TIME_MAX: Duration = Duration::from_secs(10);
 
+const MODE_RECORDED: &str = "";
+const MODE_CUSTOM: &str = "all";
+const MODE_DELIVERED: &str = "delivered";
 /// The values and labels of the form's field `accepts`, which chooses the simulated responses.
 const RESPONSE_MODES: [(&str, &str); 3] = [
-    ("", "as recorded; 200 for new requests"),
-    ("all", "200 or the custom response, for every request"),
-    ("delivered", "as for a delivered message of the topic"),
+    (MODE_RECORDED, "as recorded; 200 for new requests"),
+    (MODE_CUSTOM, "200 or the custom response, for every request"),
+    (MODE_DELIVERED, "as for a delivered message of the topic"),
 ];
 const STATUS_FIELD: &str = "response_status";
 const HEADERS_FIELD: &str = "response_headers";
@@ -50,11 +53,15 @@ pub async fn run(State(admin): State<Admin>, SubmittedForm { fields, .. }: Submi
     let mut responses = parse_responses(&fields).map_err(RequestError::BadRequest)?;
     let loaded = admin.candidates.load(file).await;
     let (_sandbox_lock, plugin) = loaded.map_err(|why| RequestError::BadRequest(format!("cannot try {file:?}: {why}")))?;
+    // The extra ID only shows whether more messages match.
     let ids = choose_by(&*admin.store, &plugin, filter, MESSAGES_MAX + 1).await?;
     let started = Instant::now();
     let mut runs = Vec::new();
-    while runs.len() < ids.len().min(MESSAGES_MAX) && started.elapsed() < TIME_MAX {
-        runs.push(try_with_record(&*admin.store, &plugin, ids[runs.len()], &mut responses).await?);
+    for id in ids.iter().take(MESSAGES_MAX) {
+        if started.elapsed() >= TIME_MAX {
+            break;
+        }
+        runs.push(try_with_record(&*admin.store, &plugin, *id, &mut responses).await?);
     }
     let outcomes = Vec::from_iter(runs.iter().map(|run| run.tried.clone()));
     let is_deployed = (admin.plugins)().iter().any(|deployed| deployed.digest.as_ref() == Some(&plugin.digest));
@@ -62,9 +69,12 @@ pub async fn run(State(admin): State<Admin>, SubmittedForm { fields, .. }: Submi
     let topics: BTreeSet<&str> = outcomes.iter().map(|outcome| outcome.topic.as_str()).collect();
     let redrive_terms = fields.terms().with("state", &[]).with("topic", &Vec::from_iter(topics));
     // If the plugin may have needed a response body, look for a real response to offer.
-    let sample = match outcomes.iter().find(|outcome| outcome.may_need_a_body) {
-        Some(outcome) => Some(Sample::of_topic(&*admin.store, &outcome.topic).await?.ok()),
-        None => None,
+    let sample_offer = match outcomes.iter().find(|outcome| outcome.may_need_a_body) {
+        Some(outcome) => {
+            let sample = Sample::of_topic(&*admin.store, &outcome.topic).await?;
+            sample_response_offer(sample.ok())
+        }
+        None => html! {},
     };
     let results = html! {
         @if outcomes.is_empty() { p.panel.empty { "No message of this plugin's topics matches." } } @else {
@@ -73,7 +83,7 @@ pub async fn run(State(admin): State<Admin>, SubmittedForm { fields, .. }: Submi
                 a.button href=(url(link_with("/confirm/redrive", &redrive_terms, &[]))) { "Redrive…" }
             }
             @if !is_deployed { p.caveat { "This version is not deployed yet. Move it into the plugins folder of each relay before you redrive." } }
-            @if let Some(sample) = sample { (sample_response_offer(sample)) }
+            (sample_offer)
             @if outcomes.len() < ids.len() { p.caveat { "More messages match. " code { "outboxd plugin try" } " tries any number." } }
             ul.rows.panel { @for run in &runs { (row(run)) } }
         }
@@ -81,20 +91,27 @@ pub async fn run(State(admin): State<Admin>, SubmittedForm { fields, .. }: Submi
     Ok(render_page(&admin, &fields, results).await)
 }
 
-/// Returns the value of [`RESPONSE_MODES`] that applies. A custom response overrides the field
-/// `accepts`, and so does the button in [`sample_response_offer`], which sends `offered`.
+/// Returns the value of [`RESPONSE_MODES`] that applies. The button in [`sample_response_offer`]
+/// sends `offered`, which overrides `accepts`. Filling in a custom response can override both.
 fn response_mode(fields: &Fields) -> &str {
-    match fields.get("offered").or(fields.get("accepts")) {
-        Some("delivered") if fields.get(BODY_FIELD).is_none() => "delivered",
-        None if CUSTOM_RESPONSE_FIELDS.iter().all(|name| fields.get(name).is_none()) => "",
-        _ => "all",
+    let chosen_mode = fields.get("offered").or(fields.get("accepts"));
+    let has_custom_body = fields.get(BODY_FIELD).is_some();
+    match chosen_mode {
+        Some(MODE_DELIVERED) if !has_custom_body => MODE_DELIVERED,
+        // An empty field counts as absent, so this is how `MODE_RECORDED` arrives.
+        None if !has_custom_response(fields) => MODE_RECORDED,
+        _ => MODE_CUSTOM,
     }
+}
+
+fn has_custom_response(fields: &Fields) -> bool {
+    CUSTOM_RESPONSE_FIELDS.iter().any(|name| fields.get(name).is_some())
 }
 
 fn parse_responses(fields: &Fields) -> Result<ResponseSource, String> {
     let body = match (response_mode(fields), fields.get(BODY_FIELD)) {
-        ("", _) => return Ok(ResponseSource::Recorded),
-        ("delivered", _) => Body::OfDelivered,
+        (MODE_RECORDED, _) => return Ok(ResponseSource::Recorded),
+        (MODE_DELIVERED, _) => Body::OfDelivered,
         // Browsers send each line break of a text area as CRLF.
         (_, Some(body)) => Body::Given(vec![body.replace("\r\n", "\n")]),
         (_, None) => Body::Empty,
@@ -105,7 +122,9 @@ fn parse_responses(fields: &Fields) -> Result<ResponseSource, String> {
         Some((name, value)) => Ok((name.trim().to_owned(), value.trim().to_owned())),
         None => Err(format!("the response header {line:?} has no colon; write one \"Name: value\" per line")),
     });
-    Simulated::new(status.transpose()?, &headers.collect::<Result<Vec<_>, _>>()?, body).map(ResponseSource::Assumed)
+    let status = status.transpose()?;
+    let headers = headers.collect::<Result<Vec<_>, _>>()?;
+    Simulated::new(status, &headers, body).map(ResponseSource::Assumed)
 }
 
 /// Says that the plugin may need a response body, and offers to try again with that of a delivered
@@ -141,7 +160,7 @@ async fn render_page(admin: &Admin, fields: &Fields, results: Markup) -> Page {
                 @for (value, name) in RESPONSE_MODES { option value=(value) selected[value == response_mode(fields)] { (name) } }
             } }
             button.primary { "Try" }
-            details open[CUSTOM_RESPONSE_FIELDS.iter().any(|name| fields.get(name).is_some())] {
+            details open[has_custom_response(fields)] {
                 summary { "Custom response" }
                 div.filter {
                     label { "Status" input name=(STATUS_FIELD) type="number" min="200" max="599" placeholder="200" value=[fields.get(STATUS_FIELD)]; }
@@ -156,11 +175,12 @@ async fn render_page(admin: &Admin, fields: &Fields, results: Markup) -> Page {
 }
 
 fn row(run: &DryRun) -> Markup {
-    let tried = &run.tried;
+    let outcome = &run.tried;
+    let result_text = outcome.told();
     html! {
         li { div {
-            a.title href=(url(format!("/messages/{}", tried.id))) { (text(&tried.topic, 200)) " " code { (short_id(&tried.id)) } } " "
-            span.tag.good[tried.is_delivered()].bad[!tried.is_delivered()] { (tried.told()) }
+            a.title href=(url(format!("/messages/{}", outcome.id))) { (text(&outcome.topic, 200)) " " code { (short_id(&outcome.id)) } } " "
+            span.tag.good[outcome.is_delivered()].bad[!outcome.is_delivered()] { (result_text) }
             dl.facts { @for (name, value) in run.details() { dt { (name) } dd { code.lines { (text(&value, 16 << 10)) } } } }
         } }
     }

@@ -61,6 +61,7 @@ pub async fn act(
     let (Path(action), fields, store) = (action?, &form.fields, &*admin.store);
     fields.reject_unknown(&[&["id", "back", "url", "topics", "headers", "no_headers", "grace", "secret", "message"]])?;
     let endpoint = endpoints::find(store, fields.get("id").unwrap_or_default(), None).await?;
+    // The counts for the notice. Most actions change one endpoint, and resends count messages.
     let mut changed = 1;
     let mut in_doubt_skipped = 0;
     match action {
@@ -73,7 +74,8 @@ pub async fn act(
         Action::Disable => endpoints::disable(store, &operator, &endpoint, None).await?,
         Action::Enable => endpoints::enable(store, &operator, &endpoint).await?,
         Action::Resend => {
-            let resent = endpoints::resend(store, &operator, &endpoint, parse_rate(None)?, admin.event_types()).await?;
+            let default_spacing = parse_rate(None)?;
+            let resent = endpoints::resend(store, &operator, &endpoint, default_spacing, admin.event_types()).await?;
             changed = resent.count;
             in_doubt_skipped = resent.in_doubt_skipped;
         }
@@ -82,7 +84,9 @@ pub async fn act(
             let request = Request { ids, endpoint: Some(endpoint.id), ..Request::default() };
             let replay =
                 Replay::new(store, request, admin.handlers.routing(), now_ms()).await?.with_types(admin.event_types());
-            changed = replay.carry_out(store, &replay.select(store, 1).await?, &operator, &|_| {}).await?.changed;
+            let selection = replay.select(store, 1).await?;
+            let ignore_progress = |_: u64| {};
+            changed = replay.carry_out(store, &selection, &operator, &ignore_progress).await?.changed;
         }
         Action::Delete => endpoints::delete(store, &operator, &endpoint).await?,
         Action::Test => endpoints::send_test_event(store, &operator, &endpoint).await.map(|_| ())?,

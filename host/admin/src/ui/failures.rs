@@ -31,13 +31,14 @@ pub async fn show(State(admin): State<Admin>, fields: Result<Query<Fields>, Quer
     let (Causes { mut groups, more }, activity) =
         causes(&admin, period, &fields.filter(&admin.handlers.routing())?).await?;
     retain_failed_at(&mut groups, &activity, at);
+    // The filter on causes is removed, because each row's links add its own cause.
     let terms = fields.terms().with("cause", &[]);
-    let names = Vec::from_iter(terms.pairs().map(|(_, name)| name));
+    let topics_and_plugins = Vec::from_iter(terms.pairs().map(|(_, value)| value));
     let body = html! {
         div.head {
             h1 {
                 "Failures"
-                @if !names.is_empty() { " of " (text(&names.join(", "), 300)) }
+                @if !topics_and_plugins.is_empty() { " of " (text(&topics_and_plugins.join(", "), 300)) }
                 @if let Some(at) = at { " at " (minute(at)) " UTC" }
             }
             (period_switch(period, |period| link_with("/failures", &fields.terms(), &[("period", Some(period))])))
@@ -64,8 +65,10 @@ pub fn selected_time(fields: &Fields) -> Result<Option<i64>, RequestError> {
 /// If `at` is set, keeps only the groups that had failed attempts in its time slot.
 pub fn retain_failed_at(groups: &mut Vec<Group>, activity: &Activity, at: Option<i64>) {
     let Some(at) = at else { return };
-    let slot = usize::try_from(at.saturating_sub(activity.since_ms).div_euclid(activity.slot_ms)).unwrap_or(usize::MAX);
-    groups.retain(|group| group.curve.get(slot) > Some(&0));
+    let offset_ms = at.saturating_sub(activity.since_ms);
+    // A time before the first slot gets an index that no curve has, so no group is kept.
+    let slot = usize::try_from(offset_ms.div_euclid(activity.slot_ms)).unwrap_or(usize::MAX);
+    groups.retain(|group| group.curve.get(slot).is_some_and(|failed_attempts| *failed_attempts > 0));
 }
 
 fn topic_title(topic: &str) -> String {

@@ -56,9 +56,9 @@ impl SubmittedForm {
 
     fn redirect_url_for(&self, action: &str, done: Done) -> String {
         let is_local_path = |path: &&str| {
-            let rest = path.strip_prefix('/');
-            rest.is_some_and(|rest| !rest.starts_with('/'))
-                && path.bytes().all(|byte| byte.is_ascii_graphic() && byte != b'\\')
+            // Browsers read `//host` as another server, and treat a backslash like a slash.
+            let has_only_safe_characters = path.bytes().all(|byte| byte.is_ascii_graphic() && byte != b'\\');
+            path.starts_with('/') && !path.starts_with("//") && has_only_safe_characters
         };
         let path = self.fields.get("back").filter(is_local_path).unwrap_or("/");
         let separator = if path.contains('?') { '&' } else { '?' };
@@ -78,13 +78,15 @@ pub async fn act_on_messages(
     let option_names = ["id", "topic", "reason", "all", "rate", "include_expired", "selection", "back"];
     fields.reject_unknown(&[&option_names, &filter_names.each_ref().map(String::as_str)])?;
     let filters = fields.pairs().filter_map(|(name, value)| {
-        let name = name.strip_prefix(FILTER_PREFIX).or(matches!(name, "topic" | "reason").then_some(name))?;
+        let is_filter_without_prefix = matches!(name, "topic" | "reason");
+        let name = if is_filter_without_prefix { name } else { name.strip_prefix(FILTER_PREFIX)? };
         Some((name.to_owned(), FilterValue::One(value.into())))
     });
     let request = ActionRequest {
         ids: fields.get_all("id").iter().flat_map(|ids| ids.split(' ')).map(Into::into).collect(),
         all: field("all").is_some(),
         filters: filters.collect(),
+        // The default rate counts as no choice, because the notice words it differently.
         rate: field("rate").filter(|rate| rate != RATE_DEFAULT),
         include_expired: field("include_expired").is_some(),
         include_recipients: true,
@@ -93,14 +95,19 @@ pub async fn act_on_messages(
     };
     let prepared = request.prepare(&admin, action).await?;
     let result = prepared.carry_out(&admin, &operator).await?;
-    let spacing_ms = u64::try_from(prepared.plan.spacing.as_millis()).unwrap_or(u64::MAX);
-    let notice_parameters = [
-        request.rate.map(|_| format!("&spacing_ms={spacing_ms}")),
-        (result.skipped > 0).then(|| format!("&skipped={}", result.skipped)),
-        (result.caveats.expired > 0).then(|| format!("&expired={}", result.caveats.expired)),
-        Some(super::notice::in_doubt_parameter(result.in_doubt_skipped)),
-    ];
-    Ok(Redirect::to(&notice_parameters.into_iter().flatten().fold(form.redirect_url(result.done), |url, parameter| url + &parameter)))
+    let mut back = form.redirect_url(result.done);
+    if request.rate.is_some() {
+        let spacing_ms = u64::try_from(prepared.plan.spacing.as_millis()).unwrap_or(u64::MAX);
+        back += &format!("&spacing_ms={spacing_ms}");
+    }
+    if result.skipped > 0 {
+        back += &format!("&skipped={}", result.skipped);
+    }
+    if result.caveats.expired > 0 {
+        back += &format!("&expired={}", result.caveats.expired);
+    }
+    back += &super::notice::in_doubt_parameter(result.in_doubt_skipped);
+    Ok(Redirect::to(&back))
 }
 
 pub async fn act_on_topic(
@@ -121,6 +128,7 @@ pub async fn act_on_plugin(
 ) -> Result<Redirect, ErrorPage> {
     let done =
         actions::act_on_plugin(&admin, &operator, action?.0, form.fields.get("plugin").unwrap_or_default()).await?;
+    // The suffix lets the notice tell a plugin's pause from a topic's.
     Ok(Redirect::to(&form.redirect_url_for(&format!("{}-plugin", form.action), done)))
 }
 
@@ -135,7 +143,9 @@ pub async fn act_on_key(
     let (Path(action), fields) = (action?, &form.fields);
     let mut keys: Vec<(String, String)> =
         fields.get_all("chosen").iter().filter_map(|pair| serde_json::from_str(pair).ok()).collect();
-    keys.extend(fields.get("topic").map(|topic| (topic.into(), fields.get("key").unwrap_or_default().into())));
+    if let Some(topic) = fields.get("topic") {
+        keys.push((topic.into(), fields.get("key").unwrap_or_default().into()));
+    }
     if keys.is_empty() {
         return Err(RequestError::BadRequest("select a key, or name a topic and a key".into()).into());
     }

@@ -78,28 +78,29 @@ impl IntoResponse for ErrorPage {
 /// in the frame. If it redirects, this makes the location relative.
 pub async fn render_in_frame(State(relay): State<RelayInfo>, request: Request, next: Next) -> Response {
     let Session { access, csrf_token, .. } = request.extensions().get::<Session>().cloned().unwrap_or_default();
-    let scope = request.extensions().get::<OutboxScope>().cloned();
-    let context =
-        Context::new(request.uri().path(), scope.as_ref().and_then(|scope| scope.name.as_deref()), csrf_token);
+    // Only a relay with several outboxes sets this.
+    let outbox_scope = request.extensions().get::<OutboxScope>().cloned();
+    let outbox_name = outbox_scope.as_ref().and_then(|scope| scope.name.as_deref());
+    let context = Context::new(request.uri().path(), outbox_name, csrf_token);
     let respond = async {
         let (notice, mut response) = match Query::<Notice>::try_from_uri(request.uri()) {
             Ok(Query(notice)) => (notice.render(), next.run(request).await),
             Err(rejection) => (html! {}, ErrorPage::from(rejection).into_response()),
         };
         if let Some(location) = response.headers_mut().get_mut(LOCATION)
-            && let Some(relative) = location.to_str().ok().and_then(|path| url(path).parse().ok())
+            && let Some(relative_location) = location.to_str().ok().and_then(|path| url(path).parse().ok())
         {
-            *location = relative;
+            *location = relative_location;
         }
         let Some(page) = response.extensions_mut().remove::<Page>() else { return response };
-        (response.status(), Html(document(&relay, scope.as_ref(), access, notice, page).into_string())).into_response()
+        (response.status(), Html(document(&relay, outbox_scope.as_ref(), access, notice, page).into_string())).into_response()
     };
     context.scope(respond).await
 }
 
 fn document(relay: &RelayInfo, scope: Option<&OutboxScope>, access: Access, notice: Markup, page: Page) -> Markup {
     let outbox = scope.and_then(|scope| scope.name.as_deref());
-    let location = match scope {
+    let database_and_table = match scope {
         Some(scope) => scope.outbox.as_ref().map(|outbox| (&outbox.database, &outbox.table)),
         None => Some((&relay.database, &relay.table)),
     };
@@ -140,7 +141,7 @@ fn document(relay: &RelayInfo, scope: Option<&OutboxScope>, access: Access, noti
                 }
                 main #main tabindex="-1" { (notice) (page.body) }
                 footer {
-                    @if let Some((database, table)) = location { (text(database, 300)) " · table " (text(table, 200)) " · " }
+                    @if let Some((database, table)) = database_and_table { (text(database, 300)) " · table " (text(table, 200)) " · " }
                     "outboxd " (relay.version)
                 }
             }

@@ -69,6 +69,7 @@ pub fn filter_form(query: &KeysQuery) -> Markup {
 /// Shows one key. If the key is the ID of an endpoint, `tenant` is the endpoint's tenant.
 fn row(key: &KeySummary, tenant: Option<&String>, back: &str) -> Markup {
     let is_blocked = key.state == KeyState::Blocked.as_str();
+    let blocking_dead_letter = if is_blocked { key.head.as_ref() } else { None };
     html! {
         li {
             input type="checkbox" form="chosen" name="chosen" value=(serde_json::json!([key.topic, key.key]))
@@ -85,7 +86,8 @@ fn row(key: &KeySummary, tenant: Option<&String>, back: &str) -> Markup {
                 }
                 @if let Some(head) = &key.head { " " a href=(url(format!("/messages/{head}"))) { "head of the queue" } }
                 @if let Some(reason) = &key.reason {
-                    div.error { (text(&key.error.as_ref().map_or(reason.clone(), |error| error_with_reason(Some(reason), error)), 400)) }
+                    @let why = key.error.as_ref().map_or(reason.clone(), |error| error_with_reason(Some(reason), error));
+                    div.error { (text(&why, 400)) }
                 }
                 @if is_blocked || key.due_in_ms.is_some() {
                     form method="post" {
@@ -99,10 +101,10 @@ fn row(key: &KeySummary, tenant: Option<&String>, back: &str) -> Markup {
                             button formaction=(url("/do/keys/resume-key")) { "Deliver now" }
                         }
                     }
-                    @if let Some(head) = key.head.as_ref().filter(|_| is_blocked) {
+                    @if let Some(id) = blocking_dead_letter {
                         form method="post" {
                             (csrf_field())
-                            input type="hidden" name="id" value=(head);
+                            input type="hidden" name="id" value=(id);
                             input type="hidden" name="back" value=(back);
                             button formaction=(url("/do/messages/redrive")) { "Redrive the dead letter" }
                         }

@@ -18,6 +18,7 @@ use super::layout::{hidden, link, timestamp, optional_fact, state_tag, text};
 use super::{attempts, endpoint, plugins, recipients, related, waits};
 use crate::Admin;
 use crate::error::RequestError;
+use crate::operations::attempts::FullStory;
 use crate::operations::copy_info::CopyInfo;
 use crate::operations::events::Recipients;
 use crate::operations::format::{describe_reason, number, pretty_json, sentence, shown_reason};
@@ -35,63 +36,77 @@ pub async fn show(
     State(admin): State<Admin>,
     id: Result<Path<String>, PathRejection>,
 ) -> Result<Response, ErrorPage> {
+    // The ID that a target saw for a copy may differ from the ID of the copy's row.
     let id = row_id(&*admin.store, parse_id(&id?.0)?).await?;
-    let Some(full) = admin.load_message(id).await? else { return deleted_message_page(&admin, id).await };
-    let story = &full.story;
+    let Some(loaded) = admin.load_message(id).await? else { return deleted_message_page(&admin, id).await };
+    // The story is the message with its context, such as its plugin and its related messages.
+    let story = &loaded.story;
     let (message, summary) = (&story.message, &story.message.summary);
-    // Each refresh searches for related messages. So the page only refreshes itself while it shows
-    // a message that has not been delivered.
-    let mut messages_on_page = full
-        .recipients
-        .iter()
-        .flat_map(|recipients| &recipients.copies)
-        .map(|copy| &copy.summary)
-        .chain(&story.children.copies)
-        .chain(&story.children.follow_ups)
-        .chain([summary]);
-    let needs_refresh = messages_on_page.any(|message| message.state != "delivered");
-    let (progress, children) = match &full.recipients {
+    let is_event = loaded.recipients.is_some();
+    // Each refresh searches for related messages, so the page only refreshes while it may change.
+    let needs_refresh = shows_undelivered_message(&loaded);
+    let (progress, children) = match &loaded.recipients {
         Some(recipients) => (related::progress(recipients), recipients::list(&admin, recipients).await?),
         None => (state_tag(&summary.state), related::children(&story.children)),
     };
     let waits = waits::section(&admin, id, message).await?;
-    let copy = CopyInfo::of(message);
-    // The page offers to enable an endpoint if this message is a copy for it, or if this is an
-    // event whose only dead copy is for it.
-    let only_dead_copy = full
-        .recipients
-        .iter()
-        .filter(|recipients| recipients.dead == 1)
-        .flat_map(|recipients| &recipients.copies)
-        .find(|copy| copy.summary.state == "dead");
-    let endpoint = match copy.as_ref().or(only_dead_copy.map(|copy| &copy.info)).and_then(|copy| copy.endpoint.as_ref()) {
-        Some(id) => admin.store.endpoint(id).await?,
-        None => None,
-    };
-    let disabled_endpoint = endpoint.filter(|endpoint| endpoint.state == EndpointState::Disabled).map(|endpoint| endpoint.id);
+    // If this message is a copy, the page shows the topic and key of its event.
+    let copy_info = CopyInfo::of(message);
+    let topic = copy_info.as_ref().map_or(&summary.topic, |info| &info.topic);
+    let disabled_endpoint = find_disabled_endpoint(&admin, copy_info.as_ref(), loaded.recipients.as_ref()).await?;
+    // An event's own attempts only make its copies, so they matter only if there were several.
+    let shows_attempts = !is_event || message.history.len() > 1;
+    let mut shown_texts = ShownOnce::default();
     let body = html! {
         div.head {
-            h1 { (related::name(copy.as_ref().map_or(&summary.topic, |copy| &copy.topic), copy.as_ref(), &summary.id)) }
-            (actions(summary, full.recipients.as_ref(), disabled_endpoint.as_deref()))
+            h1 { (related::name(topic, copy_info.as_ref(), &summary.id)) }
+            (actions(summary, loaded.recipients.as_ref(), disabled_endpoint.as_deref()))
         }
-        p #live-state data-live[needs_refresh] { (progress) " " (sentence(&full.headline())) "." }
+        p #live-state data-live[needs_refresh] { (progress) " " (sentence(&loaded.headline())) "." }
         div #live-waits data-live[needs_refresh] { (waits) }
         div.split.even {
-            section #live-facts .panel.pad data-live[needs_refresh] aria-label="Details" { (facts(story, full.event_type.as_deref(), copy.as_ref(), if full.recipients.is_some() { "routed" } else { "delivered" })) }
+            section #live-facts .panel.pad data-live[needs_refresh] aria-label="Details" { (facts(story, loaded.event_type.as_deref(), copy_info.as_ref(), is_event)) }
             section #live-content .panel.pad data-live[needs_refresh] aria-label="Content" { (content(story)) }
         }
         div #live-related data-live[needs_refresh] { (related::parents(story)) (children) }
-        // An event's own attempts only make its copies, so they are shown only if there was more
-        // than one.
-        @if full.recipients.is_none() || message.history.len() > 1 {
-            h2 { @if full.recipients.is_some() { "Routing" } @else { "Attempts, newest first" } }
-            div #live-attempts .panel data-live[needs_refresh] { (attempts::list(message, &full.records, &mut ShownOnce::default())) }
+        @if shows_attempts {
+            h2 { @if is_event { "Routing" } @else { "Attempts, newest first" } }
+            div #live-attempts .panel data-live[needs_refresh] { (attempts::list(message, &loaded.records, &mut shown_texts)) }
         }
-        @if full.recipients.is_none() {
+        @if !is_event {
             p.hint { "To save this message as a test case, run " code { "outboxd messages record " (summary.id) " --redact" } }
         }
     };
     Ok(Page::new("Message", body).into_response())
+}
+
+/// Whether the message, or one of its copies or follow-ups, has not been delivered.
+fn shows_undelivered_message(FullStory { story, recipients, .. }: &FullStory) -> bool {
+    let is_undelivered = |summary: &MessageSummary| summary.state != "delivered";
+    is_undelivered(&story.message.summary)
+        || story.children.copies.iter().any(is_undelivered)
+        || story.children.follow_ups.iter().any(is_undelivered)
+        || recipients.iter().flat_map(|recipients| &recipients.copies).any(|copy| is_undelivered(&copy.summary))
+}
+
+/// Returns the ID of a disabled endpoint that the page offers to enable. For a copy, that is its
+/// own endpoint. For an event, it is the endpoint of its only dead copy.
+async fn find_disabled_endpoint(
+    admin: &Admin,
+    copy_info: Option<&CopyInfo>,
+    recipients: Option<&Recipients>,
+) -> Result<Option<String>, ErrorPage> {
+    let copy_info = copy_info.or(recipients.and_then(only_dead_copy));
+    let Some(id) = copy_info.and_then(|info| info.endpoint.as_ref()) else { return Ok(None) };
+    let endpoint = admin.store.endpoint(id).await?;
+    Ok(endpoint.filter(|endpoint| endpoint.state == EndpointState::Disabled).map(|endpoint| endpoint.id))
+}
+
+fn only_dead_copy(recipients: &Recipients) -> Option<&CopyInfo> {
+    if recipients.dead != 1 {
+        return None;
+    }
+    recipients.copies.iter().find(|copy| copy.summary.state == "dead").map(|copy| &copy.info)
 }
 
 /// Shows the undelivered copies and follow-ups of a message that was deleted on delivery. Without
@@ -112,6 +127,10 @@ async fn deleted_message_page(admin: &Admin, id: MessageId) -> Result<Response, 
 /// Shows the buttons for the message's state. If its endpoint is disabled, it offers to enable that
 /// instead of a redrive, which would only fail again.
 fn actions(summary: &MessageSummary, recipients: Option<&Recipients>, disabled_endpoint: Option<&str>) -> Markup {
+    let is_event = recipients.is_some();
+    let disabled_recipient = if is_event { disabled_endpoint } else { None };
+    let has_failing_recipients = recipients.is_some_and(|recipients| recipients.failing > 0);
+    let has_dead_recipients = recipients.is_some_and(|recipients| recipients.dead > 0);
     html! {
         form.actions method="post" {
             (csrf_field())
@@ -129,9 +148,14 @@ fn actions(summary: &MessageSummary, recipients: Option<&Recipients>, disabled_e
                 },
                 "delivered" => {
                     a.button href=(url(super::replay::link_for_message(&summary.id))) { "Replay…" }
-                    @if recipients.is_some_and(|recipients| recipients.failing > 0) { button formaction=(url("/do/messages/retry-now")) { "Retry the failing recipients now" } }
-                    @if let Some(id) = disabled_endpoint.filter(|_| recipients.is_some()) { a.button.primary href=(url(endpoint::path(id))) { "Enable the endpoint…" } }
-                    @else if recipients.is_some_and(|recipients| recipients.dead > 0) { button.primary formaction=(url("/do/messages/redrive")) { "Redrive the dead letters" } }
+                    @if has_failing_recipients {
+                        button formaction=(url("/do/messages/retry-now")) { "Retry the failing recipients now" }
+                    }
+                    @if let Some(id) = disabled_recipient {
+                        a.button.primary href=(url(endpoint::path(id))) { "Enable the endpoint…" }
+                    } @else if has_dead_recipients {
+                        button.primary formaction=(url("/do/messages/redrive")) { "Redrive the dead letters" }
+                    }
                 },
                 state => {
                     @if state == "pending" { button.primary formaction=(url("/do/messages/retry-now")) { "Retry now" } }
@@ -142,23 +166,28 @@ fn actions(summary: &MessageSummary, recipients: Option<&Recipients>, disabled_e
     }
 }
 
-fn facts(story: &Story, event_type: Option<&str>, copy: Option<&CopyInfo>, delivered_label: &str) -> Markup {
+fn facts(story: &Story, event_type: Option<&str>, copy_info: Option<&CopyInfo>, is_event: bool) -> Markup {
     let (message, summary) = (&story.message, &story.message.summary);
+    let key = copy_info.map_or(&summary.key, |info| &info.key);
+    let reason = shown_reason(summary.reason.as_deref(), summary.last_error.as_deref()).and_then(describe_reason);
+    // An error that the list of attempts shows is not repeated here.
+    let error = if attempts::latest_attempt_has_last_error(message) { None } else { summary.last_error.as_deref() };
+    let delivered_label = if is_event { "routed" } else { "delivered" };
     let time_fact = |name: &str, at: Option<i64>| html! { @if let Some(at) = at { dt { (name) } dd { (timestamp(at)) } } };
     html! {
         dl.facts {
             (optional_fact("ID", Some(&summary.id)))
             (optional_fact("event type", event_type))
-            @if let Some(CopyInfo { tenant: Some(tenant), endpoint: Some(id), .. }) = copy {
+            @if let Some(CopyInfo { tenant: Some(tenant), endpoint: Some(id), .. }) = copy_info {
                 dt { "customer" } dd { a href=(url(endpoint::path(id))) { (text(tenant, 255)) " " code { (text(id, 255)) } } }
             }
-            @if let Some(key) = copy.map_or(&summary.key, |copy| &copy.key) { dt { "key" } dd { a href=(url(link("/messages", &[("key", Some(key))]))) { (text(key, 2000)) } } }
+            @if let Some(key) = key { dt { "key" } dd { a href=(url(link("/messages", &[("key", Some(key))]))) { (text(key, 2000)) } } }
             (optional_fact("dedup key", message.dedup_key.as_deref()))
             @if let Some(plugin) = &story.plugin { dt { "plugin" } dd { a href=(url(plugins::path(plugin))) { (text(plugin, 100)) } } }
             @if story.redrives > 0 { dt { "redrives" } dd { (story.redrives) " (see the " a href=(url("/changes")) { "audit log" } ")" } }
             @if story.replays > 0 { dt { "replays" } dd { (story.replays) " (see the " a href=(url("/changes")) { "audit log" } ")" } }
-            @if let Some(reason) = shown_reason(summary.reason.as_deref(), summary.last_error.as_deref()).and_then(describe_reason) { dt { "reason" } dd { (text(reason, 100)) } }
-            (optional_fact("error", summary.last_error.as_deref().filter(|_| !attempts::latest_attempt_has_last_error(message))))
+            @if let Some(reason) = reason { dt { "reason" } dd { (text(reason, 100)) } }
+            (optional_fact("error", error))
             @if summary.lapses > 0 { dt { "expired leases" } dd { (summary.lapses) " (its relay crashed or hung during an attempt)" } }
             (time_fact("published", Some(summary.created_at_ms)))
             (time_fact("due", story.due_at_ms))

@@ -1,5 +1,7 @@
 //! The page that searches for messages. The list of dead letters is the same page with
 //! `state=dead`.
+//!
+//! Each row is an [`Event`]: a message, together with its recipients if it was fanned out.
 
 use std::time::Duration;
 
@@ -43,16 +45,18 @@ impl MessageSearch {
         fields.reject_unknown(&[&Terms::ALL_NAMES, &["after"], notice::PARAMETERS])?;
         let mut filter = fields.filter(plugins)?;
         let query = &mut filter.query;
-        let title = if query.search.states == [MessageState::Dead] { "Dead letters" } else { "Messages" };
-        // Discarded messages need no more attention, so they are not listed among the dead letters.
-        let hides_discarded =
-            query.search.states == [MessageState::Dead] && query.search.reasons.is_empty() && query.id.is_none();
+        let lists_dead_letters = query.search.states == [MessageState::Dead];
+        let title = if lists_dead_letters { "Dead letters" } else { "Messages" };
+        // Discarded messages need no more attention, so they are not listed among the dead letters
+        // unless the operator asks for a reason or an ID. The filter `failed` excludes them.
+        let hides_discarded = lists_dead_letters && query.search.reasons.is_empty() && query.id.is_none();
         query.search.failed |= hides_discarded;
         Ok(MessageSearch { title, terms: fields.terms(), filter, after: fields.after()?, hides_discarded })
     }
 
     /// Links to the discarded messages, if they are hidden.
     pub fn discarded_link(&self) -> Markup {
+        // The link removes `failed` and `cause`, and searches for the reason instead.
         let discarded = self.terms.with("reason", &["discarded"]).with("failed", &[]).with("cause", &[]);
         html! {
             @if self.hides_discarded {
@@ -65,14 +69,17 @@ impl MessageSearch {
 pub async fn show(State(admin): State<Admin>, fields: Result<Query<Fields>, QueryRejection>) -> PageResult {
     let Query(fields) = fields?;
     let search = MessageSearch::parse(&fields, &admin.handlers.routing())?;
-    let discarded = search.discarded_link();
+    let discarded_link = search.discarded_link();
     let MessageSearch { title, terms, filter, after, .. } = search;
     let query = &filter.query;
-    let found = find::page_of(Rows::Events, &*admin.store, &filter, after, PAGE_SIZE, Duration::ZERO).await?;
-    let tenant_endpoints = endpoints::of_tenant(&admin, fields.get("tenant").or(query.search.text.as_deref())).await;
-    let advice = if found.searched.is_some() { find::index_advice(&*admin.store, query).await } else { None };
+    let time_to_fill_page = Duration::ZERO;
+    let found = find::page_of(Rows::Events, &*admin.store, &filter, after, PAGE_SIZE, time_to_fill_page).await?;
+    // The text in the search field may be a tenant's name too.
+    let possible_tenant = fields.get("tenant").or(query.search.text.as_deref());
+    let tenant_endpoints = endpoints::of_tenant(&admin, possible_tenant).await;
+    let has_stopped_early = found.searched.is_some();
+    let index_advice = if has_stopped_early { find::index_advice(&*admin.store, query).await } else { None };
     let page_link = |after: Option<&str>| link_with("/messages", &terms, &[("after", after)]);
-    let applies = |action: Action| action.states().iter().any(|state| query.search.takes(*state));
     let is_empty = found.messages.is_empty() && found.older_undelivered.is_empty();
     let events = Event::all(&*admin.store, found.messages, &admin.event_types()).await?;
     let older = Event::all(&*admin.store, found.older_undelivered, &admin.event_types()).await?;
@@ -82,46 +89,24 @@ pub async fn show(State(admin): State<Admin>, fields: Result<Query<Fields>, Quer
         (tenant_endpoints)
         div.head {
             (heading(found.count, events.iter(), after, found.next))
-            @if !is_empty {
-                div.actions role="group" aria-label="Actions on all matches" {
-                    @if applies(Action::Redrive) { a.button href=(url(link_with("/try", &terms, &[]))) { "Try a plugin…" } }
-                    @if query.search.states == [MessageState::Delivered] {
-                        // A replay to an endpoint keeps the state filter, so that it sends only the
-                        // listed messages. Without it, the endpoint would also get those that it
-                        // missed.
-                        @let states = if terms.values("endpoint").is_empty() { vec![] } else { terms.values("state") };
-                        a.button href=(url(link_with("/confirm/replay", &terms.with("state", &states), &[]))) { "Replay all…" }
-                    }
-                    @for (action, word) in ACTIONS.into_iter().filter(|(action, _)| applies(*action)) {
-                        a.button href=(url(link_with(&format!("/confirm/{}", action.as_str()), &terms, &[]))) {
-                            (word.trim_end_matches(" now")) " all…"
-                        }
-                    }
-                }
-            }
+            @if !is_empty { (actions_on_all(&terms, &filter)) }
         }
-        (discarded)
+        (discarded_link)
         @if let Some(searched) = found.searched {
             p.caveat { (sentence(&find::describe_search_extent(searched, after, found.next))) ". Filter by state or time, or continue with the older messages below." }
         }
-        @if let Some(advice) = advice { p.caveat { (sentence(advice)) "." } }
+        @if let Some(advice) = index_advice { p.caveat { (sentence(advice)) "." } }
         @if is_empty {
             p.panel.empty { "No messages match." @if let Some(advice) = find::field_advice(query) { " " (text(&sentence(&advice), 500)) } }
         } @else {
             form.panel method="post" {
                 (csrf_field())
                 (hidden("back", &page_link(fields.get("after"))))
-                div.bar role="group" aria-label="Actions on the selected messages" {
-                    label.all hidden { input type="checkbox" data-all; " All" }
-                    span.hint { "Selected:" }
-                    @for (action, word) in ACTIONS.into_iter().filter(|(action, _)| applies(*action) || *action == Action::Discard) {
-                        button.harsh[action == Action::Discard] formaction=(url(format!("/do/messages/{}", action.as_str()))) { (word) }
-                    }
-                }
-                ul.rows { @for message in &events { (row(message, None)) } }
+                (actions_on_selected(&filter))
+                ul.rows { @for event in &events { (row(event, None)) } }
                 @if !older.is_empty() {
                     h3.bar { "Older matches that were not delivered" }
-                    ul.rows { @for message in &older { (row(message, None)) } }
+                    ul.rows { @for event in &older { (row(event, None)) } }
                 }
             }
         }
@@ -131,6 +116,45 @@ pub async fn show(State(admin): State<Admin>, fields: Result<Query<Fields>, Quer
         }
     };
     Ok(Page::new(title, body))
+}
+
+/// Whether the filter can match a message in a state that the action applies to.
+fn can_apply(action: Action, filter: &Filter) -> bool {
+    action.states().iter().any(|state| filter.query.search.takes(*state))
+}
+
+/// Shows the links to the pages that act on all matches.
+fn actions_on_all(terms: &Terms, filter: &Filter) -> Markup {
+    html! {
+        div.actions role="group" aria-label="Actions on all matches" {
+            @if can_apply(Action::Redrive, filter) { a.button href=(url(link_with("/try", terms, &[]))) { "Try a plugin…" } }
+            @if filter.query.search.states == [MessageState::Delivered] {
+                // A replay to an endpoint keeps the state filter, so that it sends only the listed
+                // messages. Without it, the endpoint would also get those that it missed.
+                @let states = if terms.values("endpoint").is_empty() { vec![] } else { terms.values("state") };
+                a.button href=(url(link_with("/confirm/replay", &terms.with("state", &states), &[]))) { "Replay all…" }
+            }
+            @for (action, word) in ACTIONS.into_iter().filter(|(action, _)| can_apply(*action, filter)) {
+                a.button href=(url(link_with(&format!("/confirm/{}", action.as_str()), terms, &[]))) {
+                    // "Retry now" becomes "Retry all…".
+                    (word.trim_end_matches(" now")) " all…"
+                }
+            }
+        }
+    }
+}
+
+/// Shows the buttons for the rows that the operator selects. Discard is offered for every filter.
+fn actions_on_selected(filter: &Filter) -> Markup {
+    html! {
+        div.bar role="group" aria-label="Actions on the selected messages" {
+            label.all hidden { input type="checkbox" data-all; " All" }
+            span.hint { "Selected:" }
+            @for (action, word) in ACTIONS.into_iter().filter(|(action, _)| can_apply(*action, filter) || *action == Action::Discard) {
+                button.harsh[action == Action::Discard] formaction=(url(format!("/do/messages/{}", action.as_str()))) { (word) }
+            }
+        }
+    }
 }
 
 /// Shows the number of results. If this page has all of them, that is the number of rows. Otherwise
@@ -144,8 +168,9 @@ pub fn heading<'a>(
     let rows = events.len();
     let has_recipients = events.into_iter().any(|event| event.recipients.is_some());
     let noun = if after.is_some() { "older message" } else { "message" };
+    let has_all_results = next.is_none() || rows as u64 == count.count;
     html! {
-        @if next.is_none() || rows as u64 == count.count { h2 { (counted(rows as u64, noun)) } } @else {
+        @if has_all_results { h2 { (counted(rows as u64, noun)) } } @else {
             h2 { (sentence(&count.with(noun))) }
             @if has_recipients { span.hint { "including a copy for each recipient of an event" } }
         }
@@ -155,7 +180,11 @@ pub fn heading<'a>(
 /// Shows the search form. It has a field for each value of each filter, so that none is lost or
 /// hidden when the form is sent again.
 pub fn filter_form<'a>(terms: &Terms, topics: impl Iterator<Item = &'a String>) -> Markup {
-    let values = |name: &str| Some(terms.values(name)).filter(|values| !values.is_empty()).unwrap_or(vec![""]);
+    // A filter without a value gets one empty field.
+    let values = |name: &str| {
+        let given = terms.values(name);
+        if given.is_empty() { vec![""] } else { given }
+    };
     let input = |name: &str, example: &str| {
         html! {
             @for value in values(name) {
@@ -186,7 +215,7 @@ pub fn filter_form<'a>(terms: &Terms, topics: impl Iterator<Item = &'a String>) 
         ("since", "2h or 02:14"),
         ("until", "2026-11-30"),
     ];
-    let is_open = terms.pairs().any(|(name, _)| !["text", "state", "topic", "cause"].contains(&name));
+    let uses_more_filters = terms.pairs().any(|(name, _)| !["text", "state", "topic", "cause"].contains(&name));
     html! {
         form.filter.panel action=(relative("/messages")) aria-label="Filter" {
             (outbox_field())
@@ -195,7 +224,7 @@ pub fn filter_form<'a>(terms: &Terms, topics: impl Iterator<Item = &'a String>) 
             (input("topic", ""))
             @if !terms.values("cause").is_empty() { (input("cause", "")) }
             button.primary { "Search" }
-            details open[is_open] {
+            details open[uses_more_filters] {
                 summary { "More filters" }
                 div.filter {
                     @for (name, example) in more_filters { (input(name, example)) }

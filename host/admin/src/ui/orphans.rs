@@ -17,8 +17,9 @@ pub async fn list(admin: &Admin, plugins: &[PluginInfo]) -> Markup {
         |copies: CopyTopic| plugins.iter().any(|plugin| plugin.is_loading() && plugin.name == copies.plugin());
     let has_plugin =
         |topic: &str| admin.handlers.route(topic).is_some() || CopyTopic::parse(topic).is_some_and(is_loading);
-    let found = find(&admin.snapshot.load().topics, has_plugin, &broken);
-    let found = match confirmed(&*admin.store, found, Orphans::topic).await {
+    // `find` guesses from the topics' names, and `confirmed` checks that they really hold copies.
+    let suspected = find(&admin.snapshot.load().topics, has_plugin, &broken);
+    let found = match confirmed(&*admin.store, suspected, Orphans::topic).await {
         Ok(found) => found,
         Err(error) => {
             return html! { p.problem { "Copies without a plugin could not be checked: " (text(&error.to_string(), 500)) } };

@@ -16,10 +16,10 @@ use super::plugin_table::{PluginGroup, Table};
 use super::{brokers, chart, orphans, plugins, schedules, status};
 use crate::Admin;
 use crate::operations::activity::Activity;
-use crate::operations::causes::group;
+use crate::operations::causes;
 use crate::operations::format::cause_title;
 use crate::query::Fields;
-use crate::topics::{Topic, by_urgency, traffic};
+use crate::topics::{Topic, activity_without_fan_out, by_urgency};
 
 /// Most causes on this page.
 const CAUSES_MAX: usize = 3;
@@ -27,20 +27,21 @@ const CAUSES_MAX: usize = 3;
 pub async fn show(State(admin): State<Admin>, fields: Result<Query<Fields>, QueryRejection>) -> PageResult {
     let Query(fields) = fields?;
     let (period, sort) = (fields.period()?, fields.get("sort"));
-    let (traffic, paused) = tokio::join!(traffic(&admin, period, &[]), plugins::paused_names(&admin));
-    let activity = traffic.without_routing();
+    let (activity, paused_plugins) = tokio::join!(activity_without_fan_out(&admin, period), plugins::paused_names(&admin));
     let loaded_plugins = (admin.plugins)();
     let brokers = admin.brokers.list();
     let schedule_statuses = crate::schedules::list(&admin).await;
-    let orphans = orphans::list(&admin, &loaded_plugins).await;
+    let copies_without_plugin = orphans::list(&admin, &loaded_plugins).await;
+    // The table uses the manifests' routing to tell which topics belong to which plugin.
     let table = Table { activity: &activity, routing: &admin.handlers.routing(), period, path: "/", sort };
     let mut topics = by_urgency(&admin, &activity);
     // Each plugin takes its topics out of the list, which leaves those without a plugin.
     let mut groups = Vec::from_iter(loaded_plugins.iter().map(|plugin| PluginGroup {
         plugin,
-        is_paused: paused.contains(&plugin.name),
+        is_paused: paused_plugins.contains(&plugin.name),
         topics: table.take_topics_of(&plugin.name, &mut topics),
     }));
+    // Plugins that failed to load come first. The others are sorted by their most urgent topic.
     groups.sort_by_key(|group| Reverse((group.plugin.error.is_some(), group.topics.first().map(Topic::urgency))));
     let counted_at = admin.snapshot.load().counted_at;
     let hint = html! { @if let Some(at) = counted_at { "Counted " (span(at.elapsed().as_secs() * 1000)) " ago." } };
@@ -64,7 +65,7 @@ pub async fn show(State(admin): State<Admin>, fields: Result<Query<Fields>, Quer
                 a.button href=(url("/try")) { "Try a plugin…" }
             }
             div #live-plugins data-live {
-                (orphans)
+                (copies_without_plugin)
                 @if counted_at.is_none() { p.caveat { "Unknown until the messages are counted." } }
                 div.panel {
                     @if groups.is_empty() { (plugins::empty_notice()) }
@@ -79,17 +80,18 @@ pub async fn show(State(admin): State<Admin>, fields: Result<Query<Fields>, Quer
 }
 
 fn most_common_failures(activity: &Activity, period: Period) -> Markup {
-    let groups = group(activity, &[]);
+    // Only the failed attempts are grouped. Passing messages too would need a query.
+    let failures = causes::group(activity, &[]);
     let page_link = |cause| link("/failures", &[("period", Some(period.as_str())), ("cause", cause)]);
     html! {
         h3 { "Most common failures" }
-        @if groups.is_empty() { p.hint { "No attempts failed in the last " (period.as_str()) "." } }
-        @for group in groups.iter().take(CAUSES_MAX) {
+        @if failures.is_empty() { p.hint { "No attempts failed in the last " (period.as_str()) "." } }
+        @for failure in failures.iter().take(CAUSES_MAX) {
             div.cause {
-                a.title href=(url(page_link(Some(&group.cause)))) { (text(&cause_title(&group.cause), 500)) }
-                p.hint { (group.how_often().unwrap_or_default()) }
+                a.title href=(url(page_link(Some(&failure.cause)))) { (text(&cause_title(&failure.cause), 500)) }
+                p.hint { (failure.how_often().unwrap_or_default()) }
             }
         }
-        @if groups.len() > CAUSES_MAX { a href=(url(page_link(None))) { "All " (groups.len()) " causes" } }
+        @if failures.len() > CAUSES_MAX { a href=(url(page_link(None))) { "All " (failures.len()) " causes" } }
     }
 }

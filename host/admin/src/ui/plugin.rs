@@ -17,7 +17,7 @@ use crate::Admin;
 use crate::error::RequestError;
 use crate::operations::format::{counted, number, short_digest};
 use crate::query::Fields;
-use crate::topics::{by_urgency, traffic};
+use crate::topics::{activity_without_fan_out, by_urgency};
 
 pub async fn show(
     State(admin): State<Admin>,
@@ -28,12 +28,13 @@ pub async fn show(
     let plugin = (admin.plugins)().into_iter().find(|plugin| plugin.name == name);
     let plugin = &plugin.ok_or_else(|| RequestError::NotFound(format!("this relay has no plugin {name:?}")))?;
     let period = fields.period()?;
-    let activity = &traffic(&admin, period, &[]).await.without_routing();
+    let activity = &activity_without_fan_out(&admin, period).await;
     let is_paused = plugins::paused_names(&admin).await.contains(&name);
     let status = plugins::statuses(&admin).into_iter().find(|status| *status.plugin == name);
     let path = &plugins::path(&name);
     let table = Table { activity, routing: &admin.handlers.routing(), period, path, sort: fields.get("sort") };
     let topics = table.take_topics_of(&name, &mut by_urgency(&admin, activity));
+    // Only a plugin that delivers to endpoints says where a message names its tenant.
     let has_endpoints = table.routing.iter().any(|routing| routing.plugin == name && routing.tenant.is_some());
     let body = html! {
         div.head {

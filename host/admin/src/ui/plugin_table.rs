@@ -1,8 +1,7 @@
 //! The table of plugins, with each plugin's topics in collapsible rows below it.
 //!
-//! *Routing* is the fan-out step, which only copies a message for its subscribers or endpoints. It
-//! is not counted as a delivery. A topic whose messages are only routed gets no row unless it needs
-//! attention.
+//! Fan-out only copies a message for its subscribers or endpoints, and is not counted as a
+//! delivery. So a topic whose messages are only fanned out gets no row unless it needs attention.
 
 use std::cmp::Reverse;
 
@@ -30,8 +29,8 @@ const COLUMNS: [(&str, &str); 6] = [
     ("wait", "Longest wait"),
 ];
 
-/// A topic that is only routed gets a row if its messages have waited this long. Milliseconds.
-const SLOW_ROUTING_MS: u64 = 10_000;
+/// A topic that is only fanned out gets a row if its messages have waited this long. Milliseconds.
+const SLOW_FAN_OUT_MS: u64 = 10_000;
 
 /// A plugin with its topics.
 pub struct PluginGroup<'a> {
@@ -50,8 +49,9 @@ enum RowKind {
 
 /// The data and settings that all rows share.
 pub struct Table<'a> {
-    /// The attempts over time, not including routing.
+    /// The attempts over time, not including fan-out.
     pub activity: &'a Activity,
+    /// Which topics each running plugin owns or subscribes to.
     pub routing: &'a [Routing],
     pub period: Period,
     /// The path of the page.
@@ -71,7 +71,7 @@ impl Table<'_> {
     pub fn render_plugins(&self, mut groups: Vec<PluginGroup<'_>>, others: Vec<Topic>) -> Markup {
         match self.sort {
             Some("topic") => groups.sort_by_key(|group| group.plugin.name.as_str()),
-            Some(column) => groups.sort_by_key(|group| Reverse(self.column_value(column, &group.topics).0)),
+            Some(column) => groups.sort_by_key(|group| Reverse(self.column_value(column, &group.topics))),
             None => {}
         }
         self.with_header(html! {
@@ -87,22 +87,17 @@ impl Table<'_> {
         )
     }
 
+    /// Links to this page, sorted by the column `sort`.
     fn sort_link(&self, sort: Option<&str>) -> String {
         link(self.path, &[("period", Some(self.period.as_str())), ("sort", sort)])
     }
 
-    /// Wraps the rows in the table. A click on a heading sorts by its column, and a second click
-    /// removes the sorting.
+    /// Wraps the rows in the table.
     fn with_header(&self, bodies: Markup) -> Markup {
         html! {
             table.topics aria-labelledby="plugins" {
                 thead { tr {
-                    @for (column, name) in COLUMNS {
-                        @let is_sorted = self.sort == Some(column);
-                        th scope="col" aria-sort=[is_sorted.then_some(if column == "topic" { "ascending" } else { "descending" })] {
-                            a href=(url(format!("{}#plugins", self.sort_link((!is_sorted).then_some(column))))) { (name) }
-                        }
-                    }
+                    @for (column, name) in COLUMNS { (self.heading(column, name)) }
                     th scope="col" { span.unseen { "Actions" } }
                 } }
                 (bodies)
@@ -110,65 +105,86 @@ impl Table<'_> {
         }
     }
 
-    /// Sorts topics, and leaves out those that are only routed, unless that needs attention.
+    /// Shows a column's heading. A click sorts by the column, and a second click removes the sorting.
+    fn heading(&self, column: &str, name: &str) -> Markup {
+        let is_sorted = self.sort == Some(column);
+        let direction = if column == "topic" { "ascending" } else { "descending" };
+        let sort_after_click = if is_sorted { None } else { Some(column) };
+        html! {
+            th scope="col" aria-sort=[is_sorted.then_some(direction)] {
+                a href=(url(format!("{}#plugins", self.sort_link(sort_after_click)))) { (name) }
+            }
+        }
+    }
+
+    /// Sorts topics, and leaves out those that are only fanned out, unless they need attention.
     fn visible_topics(&self, mut topics: Vec<Topic>) -> Vec<Topic> {
         topics.retain(|topic| {
             let stats = &topic.stats;
-            let needs_attention = stats.dead_letters() > 0 || stats.oldest_due_ms > Some(SLOW_ROUTING_MS);
-            !self.is_only_routed(&stats.topic) || needs_attention || stats.paused
+            let needs_attention = stats.dead_letters() > 0 || stats.oldest_due_ms > Some(SLOW_FAN_OUT_MS);
+            !self.is_only_fanned_out(&stats.topic) || needs_attention || stats.paused
         });
         match self.sort {
             Some("topic") => topics.sort_by(|a, b| a.stats.topic.cmp(&b.stats.topic)),
-            Some(column) => topics.sort_by_key(|topic| Reverse(self.column_value(column, std::slice::from_ref(topic)).0)),
+            Some(column) => topics.sort_by_key(|topic| Reverse(self.column_value(column, std::slice::from_ref(topic)))),
             None => {}
         }
         topics
     }
 
-    fn is_only_routed(&self, topic: &str) -> bool {
+    fn is_only_fanned_out(&self, topic: &str) -> bool {
         match self.routing.iter().find(|plugin| plugin.owns(topic)) {
-            Some(plugin) => plugin.tenant.is_some() && !CopyTopic::is_for_endpoints(topic),
+            // A plugin for endpoints delivers only its endpoint copies, and fans out its other topics.
+            Some(owner) => {
+                let delivers_to_endpoints = owner.tenant.is_some();
+                delivers_to_endpoints && !CopyTopic::is_for_endpoints(topic)
+            }
             None => self.routing.iter().any(|plugin| plugin.subscribes_to(topic)),
         }
     }
 
-    /// Returns a column's value for these topics together, and the points of its sparkline. Columns
-    /// without a sparkline have no points.
-    fn column_value(&self, column: &str, topics: &[Topic]) -> (u64, Vec<i64>) {
-        let combine = |a: i64, b: i64| if column == "wait" { a.max(b) } else { a.saturating_add(b) };
-        let curves = topics.iter().filter_map(|topic| self.activity.topics.get(&topic.stats.topic));
-        let curves = curves.map(|curves| match column {
-            "delivered" => curves.delivered.clone(),
-            "failed" => curves.failed.clone(),
-            "wait" => curves.waited_ms.clone(),
-            _ => Vec::new(),
-        });
-        let curve = curves
-            .reduce(|total, curve| total.into_iter().zip(curve).map(|(a, b)| combine(a, b)).collect())
-            .unwrap_or_default();
+    /// Returns a column's value for these topics together.
+    fn column_value(&self, column: &str, topics: &[Topic]) -> u64 {
         let counts = topics.iter().map(|topic| &topic.stats);
-        let value = match column {
+        match column {
             "waiting" => counts.map(|stats| stats.live().saturating_sub(stats.scheduled)).sum(),
             "dead" => counts.map(|stats| stats.dead_letters()).sum(),
             "wait" => counts.filter_map(|stats| stats.oldest_due_ms).max().unwrap_or(0),
-            _ => curve.iter().sum::<i64>().unsigned_abs(),
-        };
-        (value, curve)
+            // "delivered" and "failed" are totals over the period.
+            _ => self.column_curve(column, topics).iter().sum::<i64>().unsigned_abs(),
+        }
+    }
+
+    /// Returns the points of a column's sparkline for these topics together, if it has one.
+    fn column_curve(&self, column: &str, topics: &[Topic]) -> Vec<i64> {
+        let activities = topics.iter().filter_map(|topic| self.activity.topics.get(&topic.stats.topic));
+        let curves = activities.map(|activity| match column {
+            "delivered" => activity.delivered.clone(),
+            "failed" => activity.failed.clone(),
+            "wait" => activity.waited_ms.clone(),
+            _ => Vec::new(),
+        });
+        // Combine the curves point by point: waits by their maximum, and counts by their sum.
+        let combine = |a: i64, b: i64| if column == "wait" { a.max(b) } else { a.saturating_add(b) };
+        curves
+            .reduce(|total, curve| total.into_iter().zip(curve).map(|(a, b)| combine(a, b)).collect())
+            .unwrap_or_default()
     }
 
     fn plugin_rows(&self, PluginGroup { plugin, is_paused, topics }: PluginGroup<'_>) -> Markup {
-        let cells = self.cells(("plugin", &plugin.name), &topics);
+        let cells = self.cells("plugin", &plugin.name, &topics);
         let error = plugin.error.clone().or_else(|| topics.iter().find_map(last_error).cloned());
         let topics = self.visible_topics(topics);
-        let needs_attention =
-            topics.iter().any(|topic| topic.stats.blocked_keys > 0 || topic.stats.paused && !is_paused);
+        let has_blocked_keys = topics.iter().any(|topic| topic.stats.blocked_keys > 0);
+        // A paused plugin pauses all of its topics, and its own row already says so.
+        let has_paused_topic = !is_paused && topics.iter().any(|topic| topic.stats.paused);
         html! {
             tbody.plugin {
                 tr {
                     th scope="rowgroup" {
                         (plugins::title(plugin, is_paused, None))
                         @if !topics.is_empty() {
-                            " " details id={ "topics-of-" (plugin.name) } open[needs_attention] { summary { (counted(topics.len() as u64, "topic")) } }
+                            " " details id={ "topics-of-" (plugin.name) } open[has_blocked_keys || has_paused_topic] { summary { (counted(topics.len() as u64, "topic")) } }
                         }
                         @if plugin.state == "parked" { (parked_notice()) }
                         @if let Some(error) = error { p.hint.clip { (text(&error, 200)) } }
@@ -188,9 +204,11 @@ impl Table<'_> {
         let plugin = plugin.map(|(plugin, _)| plugin);
         let stats = &topic.stats;
         let page_link = |path: &str, state: &str| url(link(path, &[("topic", Some(&stats.topic)), ("state", Some(state))]));
-        let name = match CopyTopic::parse(&stats.topic)
-            .filter(|copies| plugin.is_some_and(|plugin| plugin.name == copies.plugin()))
-        {
+        let error = if is_standalone { last_error(topic) } else { None };
+        // The topic of a plugin's copies starts with the plugin's name, which needn't be repeated.
+        let own_copies = CopyTopic::parse(&stats.topic)
+            .filter(|copies| plugin.is_some_and(|plugin| plugin.name == copies.plugin()));
+        let name = match own_copies {
             Some(CopyTopic::Endpoints { .. }) => "Customer endpoints",
             Some(CopyTopic::Subscriber { original, .. }) => original,
             None => &stats.topic,
@@ -207,18 +225,19 @@ impl Table<'_> {
                         @if count > 0 { p { a href=(page_link("/keys", state)) { (counted(count, &format!("{state} key"))) } } }
                     }
                     @if stats.scheduled > 0 { p { a href=(page_link("/messages", "pending")) { (number(stats.scheduled)) " scheduled for later" } } }
-                    @if let Some(error) = last_error(topic).filter(|_| is_standalone) { p.hint.clip { "Last error: " (text(error, 200)) } }
+                    @if let Some(error) = error { p.hint.clip { "Last error: " (text(error, 200)) } }
                 }
-                (self.cells(("topic", &stats.topic), std::slice::from_ref(topic)))
+                (self.cells("topic", &stats.topic, std::slice::from_ref(topic)))
                 td { @if !is_plugin_paused { (pause_button("topic", &stats.topic, stats.paused, &self.sort_link(self.sort))) } }
             }
         }
     }
 
-    /// Shows the numeric cells of a row. Each links to a search in which `filter`, which is `topic`
-    /// or `plugin`, has this `value`.
-    fn cells(&self, (filter, value): (&str, &str), topics: &[Topic]) -> Markup {
-        let page_link = |path: &str, name: &str, more: &str| link(path, &[(filter, Some(value)), (name, Some(more))]);
+    /// Shows the numeric cells of a row. Each links to a page that is filtered by the row's topic or
+    /// plugin. `kind` is `topic` or `plugin`, and `row_name` is its name.
+    fn cells(&self, kind: &str, row_name: &str, topics: &[Topic]) -> Markup {
+        let page_link = |path: &str, parameter: &str, value: &str| link(path, &[(kind, Some(row_name)), (parameter, Some(value))]);
+        // The link and the sparkline's colour, for each of `COLUMNS` after the name.
         let links = [
             (page_link("/messages", "state", "pending,processing,held"), ""),
             (page_link("/messages", "state", "dead"), ""),
@@ -226,13 +245,15 @@ impl Table<'_> {
             (page_link("/failures", "period", self.period.as_str()), "bad"),
             (page_link("/messages", "state", "pending"), "warn"),
         ];
-        let is_unknown = topics.iter().any(|topic| !topic.is_counted);
+        let is_uncounted = topics.iter().any(|topic| !topic.is_counted);
         html! {
             @for ((column, name), (page, colour)) in COLUMNS[1..].iter().zip(links) {
-                @let (value, values) = self.column_value(column, topics);
+                @let value = self.column_value(column, topics);
                 td data-name=(name) {
-                    (sparkline(&values, colour))
-                    @if value == 0 { span.figure.hint { @if is_unknown && matches!(*column, "waiting" | "dead") { "?" } @else { "0" } } } @else {
+                    (sparkline(&self.column_curve(column, topics), colour))
+                    @if value == 0 {
+                        span.figure.hint { @if is_uncounted && matches!(*column, "waiting" | "dead") { "?" } @else { "0" } }
+                    } @else {
                         a.figure.bad[*column == "dead"] href=(url(page)) {
                             @if *column == "wait" { (span(value)) } @else { (number(value)) }
                         }
@@ -245,7 +266,8 @@ impl Table<'_> {
 
 /// Returns the topic's last error, if it still has unfinished messages or dead letters.
 fn last_error(topic: &Topic) -> Option<&String> {
-    topic.stats.last_error.as_ref().filter(|_| topic.stats.live() + topic.stats.dead_letters() > 0)
+    let has_undelivered = topic.stats.live() + topic.stats.dead_letters() > 0;
+    if has_undelivered { topic.stats.last_error.as_ref() } else { None }
 }
 
 fn parked_notice() -> Markup {

@@ -14,6 +14,7 @@ use crate::Admin;
 use crate::operations::pauses::paused_plugins;
 use crate::topics::READ_TIMEOUT;
 
+/// Returns what limits each plugin on this relay.
 pub fn statuses(admin: &Admin) -> Vec<PluginStatus> {
     adapt(admin.handlers.clone()).statuses()
 }
@@ -21,7 +22,8 @@ pub fn statuses(admin: &Admin) -> Vec<PluginStatus> {
 /// Returns the names of the paused plugins. The set is empty if the database doesn't respond, which
 /// the overview reports as a problem.
 pub async fn paused_names(admin: &Admin) -> BTreeSet<String> {
-    if !admin.snapshot.load().answers() {
+    let is_database_available = admin.snapshot.load().answers();
+    if !is_database_available {
         return BTreeSet::new();
     }
     timeout(READ_TIMEOUT, paused_plugins(&*admin.store)).await.ok().and_then(Result::ok).unwrap_or_default()
@@ -46,6 +48,7 @@ pub fn title(plugin: &PluginInfo, is_paused: bool, outbox: Option<&str>) -> Mark
 }
 
 pub fn tags(plugin: &PluginInfo, is_paused: bool) -> Markup {
+    // The API calls a rejected plugin "bad".
     let state = if plugin.state == "bad" { "rejected" } else { plugin.state };
     html! {
         @if state != "live" { " " span.tag.bad[matches!(state, "rejected" | "parked")] { (state) } }

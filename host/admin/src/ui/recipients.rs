@@ -22,13 +22,13 @@ const ATTEMPTS_MAX: usize = 3;
 
 pub async fn list(admin: &Admin, recipients: &Recipients) -> Result<Markup, RequestError> {
     let mut rows = Vec::new();
-    for copy in &recipients.copies {
+    for recipient in &recipients.copies {
         let attempts = if rows.len() < RECIPIENTS_WITH_ATTEMPTS_MAX {
-            attempts(admin, &copy.summary).await?
+            latest_attempts(admin, &recipient.summary).await?
         } else {
             html! {}
         };
-        rows.push(row(copy, attempts));
+        rows.push(row(recipient, attempts));
     }
     Ok(html! {
         @if !rows.is_empty() {
@@ -54,23 +54,25 @@ fn row(Recipient { summary: copy, info }: &Recipient, attempts: Markup) -> Marku
 }
 
 /// Shows a copy's latest attempts. They are collapsed if it was delivered.
-async fn attempts(admin: &Admin, copy: &MessageSummary) -> Result<Markup, RequestError> {
+async fn latest_attempts(admin: &Admin, copy: &MessageSummary) -> Result<Markup, RequestError> {
     let id = parse_id(&copy.id)?;
     let Some(message) = admin.store.show(id).await?.filter(|message| !message.history.is_empty()) else {
         return Ok(html! {});
     };
     let records = AttemptRecord::load(&*admin.store, id, &message).await?;
-    let mut shown = ShownOnce::default();
+    // Attempts often repeat a long text, which is then shown only once.
+    let mut shown_texts = ShownOnce::default();
     let list = html! {
-        ol.rows { @for (index, record) in records.iter().enumerate().rev().take(ATTEMPTS_MAX) { (attempt(&message, index, record, &mut shown)) } }
+        ol.rows { @for (index, record) in records.iter().enumerate().rev().take(ATTEMPTS_MAX) { (attempt(&message, index, record, &mut shown_texts)) } }
         @if records.len() > ATTEMPTS_MAX { p { a href=(url(format!("/messages/{id}"))) { "Earlier attempts" } } }
     };
+    let last_exchange = records.last().and_then(|record| record.exchanges.last());
     Ok(html! {
         @if copy.state == "delivered" {
             details {
                 summary {
                     (counted(records.len() as u64, "attempt"))
-                    @if let Some(last) = records.last().and_then(|record| record.exchanges.last()) { ": " (text(&last.target(), 200)) }
+                    @if let Some(exchange) = last_exchange { ": " (text(&exchange.target(), 200)) }
                 }
                 (list)
             }

@@ -13,12 +13,12 @@ use crate::operations::message_context::{Children, Story};
 /// Shows the event that this message is a copy of, and the message whose handler published it.
 pub fn parents(story: &Story) -> Markup {
     html! {
-        @for (title, parent, is_routed) in [("Event", &story.original, true), ("Caused by", &story.cause, false)] {
+        @for (title, parent, is_event) in [("Event", &story.original, true), ("Caused by", &story.cause, false)] {
             @if let Some(parent) = parent {
                 h2 { (title) }
                 ul.rows.panel aria-label=(title) {
                     @match &parent.message {
-                        Some(message) => (row(message, is_routed)),
+                        Some(message) => (row(message, is_event)),
                         None => li { a.title href=(url(format!("/messages/{}", parent.id))) { code { (parent.id) } } span.hint { "no longer in the outbox" } },
                     }
                 }
@@ -41,13 +41,15 @@ pub fn children(children: &Children) -> Markup {
     }
 }
 
-/// Shows one message. `is_routed` is for an event, whose state `delivered` only means that its
-/// copies were made.
-fn row(message: &MessageSummary, is_routed: bool) -> Markup {
+/// Shows one message. An event's state `delivered` only means that its copies were made, so it is
+/// shown as `routed`.
+fn row(message: &MessageSummary, is_event: bool) -> Markup {
     html! {
         li { div {
             a.title href=(url(format!("/messages/{}", message.id))) { (name(&message.topic, None, &message.id)) }
-            " " @if is_routed && message.state == "delivered" { (state_tag("routed")) } @else { (state_tag(&message.state)) " " span.hint { (fate(message)) } }
+            " "
+            @if is_event && message.state == "delivered" { (state_tag("routed")) }
+            @else { (state_tag(&message.state)) " " span.hint { (fate(message)) } }
             @if let Some(error) = &message.last_error { p.error.clip { (text(error, 300)) } }
         } }
     }
@@ -61,5 +63,7 @@ pub fn name(topic: &str, copy: Option<&CopyInfo>, id: &str) -> Markup {
 /// Shows how many of an event's recipients have received it.
 pub fn progress(recipients: &Recipients) -> Markup {
     let is_done = recipients.delivered > 0 && recipients.delivered == recipients.total();
-    html! { span.tag.good[is_done].bad[recipients.dead > 0].warn[recipients.dead == 0 && recipients.failing > 0] { (recipients) } }
+    let has_dead = recipients.dead > 0;
+    let is_retrying = !has_dead && recipients.failing > 0;
+    html! { span.tag.good[is_done].bad[has_dead].warn[is_retrying] { (recipients) } }
 }

@@ -47,6 +47,7 @@ pub async fn run(
 /// Shows the form. After an invalid submission, `rejected` has the payload that the operator typed,
 /// and the error.
 async fn render_form(admin: &Admin, id: MessageId, rejected: Option<(&str, &str)>) -> PageResult {
+    // A copy may be named by the ID that its handler saw, which is not the ID of its row.
     let id = row_id(&*admin.store, id).await?;
     let message = repair::dead_letter(&*admin.store, id).await.map_err(RequestError::from)?;
     let warnings = repair::warnings(&*admin.store, id).await?;

@@ -30,15 +30,11 @@ const OPTIONS: [&str; 5] = ["subscriber", "endpoint", "missed", "include_recipie
 
 fn parse_request(fields: &Fields) -> ReplayRequest {
     let field = |name: &str| fields.get(name).map(str::to_owned);
+    // Here `endpoint` names the recipient, so remove it from the filters.
+    let filters = fields.terms().with("endpoint", &[]);
     ReplayRequest {
         all: true,
-        // Here `endpoint` names the recipient, so it is not a filter.
-        filters: fields
-            .terms()
-            .with("endpoint", &[])
-            .pairs()
-            .map(|(name, value)| (name.to_owned(), FilterValue::One(value.into())))
-            .collect(),
+        filters: filters.pairs().map(|(name, value)| (name.to_owned(), FilterValue::One(value.into()))).collect(),
         subscriber: field("subscriber"),
         endpoint: field("endpoint"),
         missed: fields.get("missed") == Some("true"),
@@ -50,20 +46,21 @@ fn parse_request(fields: &Fields) -> ReplayRequest {
     }
 }
 
+/// Shows what the replay would send, and asks for confirmation.
 pub async fn show(State(admin): State<Admin>, fields: Result<Query<Fields>, QueryRejection>) -> PageResult {
     let Query(fields) = fields?;
     fields.reject_unknown(&[&Terms::ALL_NAMES, &OPTIONS])?;
     let (terms, prepared) = (fields.terms(), parse_request(&fields).prepare(&admin).await?);
-    let (count, counts) = (prepared.selection.count(), prepared.selection.counts());
+    let (count, breakdown) = (prepared.selection.count(), prepared.selection.counts());
     let retention_note = describe_reach(oldest_delivery(&*admin.store).await?);
     let question = format!("Replay {}", prepared.replay.describe(count));
     let back = match fields.get("endpoint") {
         Some(id) => super::endpoint::path(id),
-        None => link_with(
-            "/messages",
-            &["state", "since", "until"].iter().fold(terms.clone(), |terms, name| terms.with(name, &[])),
-            &[],
-        ),
+        None => {
+            // Return to the list of messages, without the replay's state and time range.
+            let list_filters = terms.with("state", &[]).with("since", &[]).with("until", &[]);
+            link_with("/messages", &list_filters, &[])
+        }
     };
     let can_replay = count > 0 && !prepared.is_too_large;
     let body = html! {
@@ -79,28 +76,30 @@ pub async fn show(State(admin): State<Admin>, fields: Result<Query<Fields>, Quer
                 @if let Some(name) = &admin.relay.environment { dt { "environment" } dd { (text(name, 100)) } }
                 @if terms.values("topic").is_empty() && terms.values("id").is_empty() { dt { "topic" } dd { "every topic" } }
                 @for (name, value) in terms.pairs() { dt { (name) } dd { (text(value, 300)) } }
-                @if let Some(kinds) = counts.describe_kinds() { dt { "messages" } dd { (kinds) } }
+                @if let Some(kinds) = breakdown.describe_kinds() { dt { "messages" } dd { (kinds) } }
             }
             @if prepared.is_too_large { p.caveat { (sentence(&too_large_error())) "." } }
-            @if let Some(note) = counts.describe_fanned_out() {
-                p.caveat { (sentence(&note)) (text(&prepared.selection.left_out().named(), 2000)) ". Choose a subscriber, an endpoint or every recipient above." }
+            @if let Some(note) = breakdown.describe_fanned_out() {
+                @let for_skipped_plugins = prepared.selection.left_out().named();
+                p.caveat { (sentence(&note)) (text(&for_skipped_plugins, 2000)) ". Choose a subscriber, an endpoint or every recipient above." }
             }
-            @for note in [counts.describe_expired(), counts.describe_expired_skipped()].into_iter().flatten() { p.caveat { (sentence(&note)) "." } }
+            @for note in [breakdown.describe_expired(), breakdown.describe_expired_skipped()].into_iter().flatten() { p.caveat { (sentence(&note)) "." } }
             (in_doubt_caveat(prepared.selection.in_doubt_skipped(), "/confirm/replay", &terms, &[("subscriber", fields.get("subscriber"))]))
-            @if counts.delivered > 0 { p.hint { "Handlers run again, and publish their follow-ups and write-backs again." } }
+            @if breakdown.delivered > 0 { p.hint { "Handlers run again, and publish their follow-ups and write-backs again." } }
             p.hint { (sentence(&retention_note)) "." }
             @if can_replay {
                 p {
                     "Each keeps its ID, so a receiver that has seen it may ignore it."
                     @if prepared.selection.more { " More messages match; repeat the replay for them." }
                 }
+                // Submit the same request again, without the parameter `_` that bypasses caches.
                 @for (name, value) in fields.pairs().filter(|(name, _)| *name != "_") { (hidden(name, value)) }
                 (hidden("selection", &prepared.token()))
                 (hidden("back", &back))
                 label { "Rate " select name="rate" {
                     @for rate in RATES {
-                        @let duration_ms = spacing(rate).unwrap_or_default().as_millis() as u64 * count;
-                        option value=(rate) selected[rate == RATE_DEFAULT] { (rate) ", takes " (span(duration_ms)) }
+                        @let ms_per_message = spacing(rate).unwrap_or_default().as_millis() as u64;
+                        option value=(rate) selected[rate == RATE_DEFAULT] { (rate) ", takes " (span(ms_per_message * count)) }
                     }
                 } }
             }
@@ -119,7 +118,8 @@ fn options_form(admin: &Admin, fields: &Fields) -> Markup {
     let (plugins, terms) = (admin.handlers.routing(), fields.terms());
     let subscribers: Vec<&str> =
         plugins.iter().filter(|plugin| !plugin.subscriptions.is_empty()).map(|plugin| plugin.plugin.as_str()).collect();
-    let has_endpoints = plugins.iter().any(|plugin| plugin.tenant.is_some()) || fields.get("endpoint").is_some();
+    let any_plugin_has_endpoints = plugins.iter().any(|plugin| plugin.tenant.is_some());
+    let has_endpoints = any_plugin_has_endpoints || fields.get("endpoint").is_some();
     let input = |label: &str, name: &str, example: &str| {
         html! { label { (label) input name=(name) value=(fields.get(name).unwrap_or_default()) placeholder=(example); } }
     };
@@ -134,6 +134,7 @@ fn options_form(admin: &Admin, fields: &Fields) -> Markup {
     html! {
         form.filter.panel action=(relative("/confirm/replay")) aria-label="What to replay" {
             (outbox_field())
+            // Keep the filters that have no input below.
             @for (name, value) in terms.pairs().filter(|(name, _)| !["since", "until", "endpoint"].contains(name)) { (hidden(name, value)) }
             @if !subscribers.is_empty() {
                 label { "Subscriber" select name="subscriber" {
@@ -159,6 +160,7 @@ pub fn link_for_message(id: &str) -> String {
     link("/confirm/replay", &[("id", Some(id))])
 }
 
+/// Replays the messages that the confirmed form has selected.
 pub async fn run(
     State(admin): State<Admin>,
     Extension(operator): Extension<Person>,
@@ -173,6 +175,10 @@ pub async fn run(
     }
     let prepared = parse_request(&form.fields).prepare(&admin).await?;
     let done = prepared.carry_out(&admin, &operator).await?;
-    let skipped = Some(prepared.previewed_count.saturating_sub(done.changed)).filter(|skipped| *skipped > 0);
-    Ok(Redirect::to(&(form.redirect_url(done) + &skipped.map(|count| format!("&skipped={count}")).unwrap_or_default())))
+    let skipped = prepared.previewed_count.saturating_sub(done.changed);
+    let mut location = form.redirect_url(done);
+    if skipped > 0 {
+        location.push_str(&format!("&skipped={skipped}"));
+    }
+    Ok(Redirect::to(&location))
 }

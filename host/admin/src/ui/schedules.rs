@@ -9,9 +9,10 @@ use crate::schedules::ScheduleStatus;
 
 /// Shows nothing if no plugin has a schedule.
 pub fn section(schedules: &Result<Vec<ScheduleStatus>, StoreError>) -> Markup {
+    let has_no_schedules = schedules.as_ref().is_ok_and(Vec::is_empty);
     html! {
         div #live-schedules data-live {
-            @if !schedules.as_ref().is_ok_and(Vec::is_empty) {
+            @if !has_no_schedules {
                 section aria-labelledby="schedules" {
                     h2 #schedules { "Schedules" }
                     @match schedules {

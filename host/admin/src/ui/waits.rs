@@ -35,10 +35,13 @@ pub async fn section(admin: &Admin, id: MessageId, message: &MessageDetail) -> R
     if admin.store.statuses(&[id]).await?.iter().any(|status| !status.is_due) {
         reasons.push(delay_reason(message));
     }
-    let status = plugins::statuses(admin)
+    // The plugin's limits matter only if nothing above keeps the message waiting.
+    let plugin_status = plugins::statuses(admin)
         .into_iter()
         .find(|status| route.as_ref().is_some_and(|route| route.plugin == status.plugin));
-    if let Some(limit) = status.as_ref().and_then(plugins::shared_limit).filter(|_| reasons.is_empty()) {
+    if reasons.is_empty()
+        && let Some(limit) = plugin_status.as_ref().and_then(plugins::shared_limit)
+    {
         reasons.push(html! { "Its plugin's " (limit) });
     }
     if reasons.is_empty() {
@@ -58,10 +61,12 @@ pub async fn section(admin: &Admin, id: MessageId, message: &MessageDetail) -> R
 fn delay_reason(message: &MessageDetail) -> Markup {
     let (summary, next_attempt) = (&message.summary, message.history.len());
     let due = timestamp(summary.available_at_ms);
+    let is_redriven_or_replayed = is_redriven_before(message, next_attempt) || is_replayed_before(message, next_attempt);
+    let is_held_back = summary.last_error.as_ref().is_some_and(|error| error.starts_with(outboxd_core::failure::HELD_BACK));
     html! {
-        @if is_redriven_before(message, next_attempt) || is_replayed_before(message, next_attempt) {
+        @if is_redriven_or_replayed {
             "Its place in a redrive or replay. It is due " (due) "."
-        } @else if summary.last_error.as_ref().is_some_and(|error| error.starts_with(outboxd_core::failure::HELD_BACK)) {
+        } @else if is_held_back {
             "Its turn at a destination that is slow, or is refusing requests. That uses no attempt. It is due " (due) " at the latest."
         } @else if let Some(reason) = &summary.reason {
             "Its retry after a failure with reason " code { (text(reason, 100)) } ". It is due " (due) " at the latest."
@@ -82,18 +87,21 @@ async fn key_reasons(
 ) -> Result<Vec<Markup>, StoreError> {
     let (topic, is_held) = (&message.summary.topic, message.summary.state == "held");
     let wait = admin.store.key_wait(topic, key).await?;
-    let mut reasons = Vec::from_iter(wait.pause.map(|(cause, remaining)| pause_reason(topic, &cause, remaining)));
+    let mut reasons = Vec::new();
+    if let Some((cause, remaining)) = wait.pause {
+        reasons.push(pause_reason(topic, &cause, remaining));
+    }
     match (route.map(|route| route.order), wait.head) {
         (Some(Order::ByKey { .. }), Some(head)) if head != id => {
-            let state = admin.store.statuses(&[head]).await?.pop().map(|status| status.state);
-            let keys = link("/keys", &[("topic", Some(topic)), ("state", Some("blocked"))]);
+            let head_state = admin.store.statuses(&[head]).await?.pop().map(|status| status.state);
+            let blocked_keys = link("/keys", &[("topic", Some(topic)), ("state", Some("blocked"))]);
             reasons.push(html! {
                 "The " a href=(url(format!("/messages/{head}"))) { "head of its key's queue" }
-                @match state {
+                @match head_state {
                     Some(State::Processing) => ", which is in flight.",
                     Some(State::Pending | State::Held) => ", which is waiting too.",
                     Some(State::Delivered) => ", which has just been delivered.",
-                    Some(State::Dead) | None => { ", which is dead or deleted, and " a href=(url(&keys)) { "blocks the key" } "." },
+                    Some(State::Dead) | None => { ", which is dead or deleted, and " a href=(url(&blocked_keys)) { "blocks the key" } "." },
                 }
             });
         }
@@ -104,13 +112,13 @@ async fn key_reasons(
 }
 
 fn pause_reason(topic: &str, cause: &str, remaining: Duration) -> Markup {
-    let why = [
+    let explanations = [
         (KeyPauseCause::Failures, "its circuit breaker is open"),
         (KeyPauseCause::RetryAfter, "its target sent Retry-After"),
         (KeyPauseCause::Plugin, "its plugin asked for it"),
         (KeyPauseCause::Rate, "of its rate limit"),
     ];
-    let why = why.iter().find(|(known, _)| known.as_str() == cause).map(|(_, why)| *why);
+    let why = explanations.iter().find(|(known, _)| known.as_str() == cause).map(|(_, why)| *why);
     html! {
         "Its key, which is " a href=(url(link("/keys", &[("topic", Some(topic)), ("state", Some("paused"))]))) { "paused" }
         " for up to " (span(remaining.as_millis() as u64))

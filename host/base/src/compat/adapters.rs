@@ -70,7 +70,8 @@ impl<P: Plugins + 'static> Handlers for P {
 #[async_trait]
 impl<H: plugins::Handler + ?Sized> Handler for Arc<H> {
     async fn handle(&self, claim: &Arc<Claim>, call: CallControl) -> Handled {
-        self.attempt(claim, &Past::default(), call).await.0
+        let (handled, _details) = self.attempt(claim, &Past::default(), call).await;
+        handled
     }
 
     async fn attempt(&self, claim: &Arc<Claim>, past: &Past, call: CallControl) -> (Handled, CallDetails) {
@@ -94,7 +95,10 @@ impl Plugins for ForeignHandlers {
         let Route { plugin, handler, policy, concurrency, batch, order, spacing, rate, admission } =
             self.0.route(topic)?;
         // The relay chooses the concurrency only if the route has the default value and no batches.
-        let scaling = self.0.scaling(&plugin).filter(|_| concurrency == CONCURRENCY_START && batch.is_none());
+        let may_scale = concurrency == CONCURRENCY_START && batch.is_none();
+        let offered_scaling = self.0.scaling(&plugin);
+        let scaling = if may_scale { offered_scaling } else { None };
+        // The released `CallControl` has no field for pacing, so these handlers can't be paced.
         let limits = PluginLimits { concurrency, scaling, batch, rate, pacing: Some(false), ..PluginLimits::default() };
         Some(plugins::Route {
             plugin,

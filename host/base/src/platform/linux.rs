@@ -61,16 +61,16 @@ pub fn host_name() -> Option<String> {
 
 /// The memory that this process may use: the machine's, or its container's if that is less. Bytes.
 pub fn memory_bytes() -> Option<u64> {
-    let number = |file: String| fs::read_to_string(file).ok()?.trim().parse::<u64>().ok();
+    let read_number = |file: String| fs::read_to_string(file).ok()?.trim().parse::<u64>().ok();
     // With cgroups v2, the limits of this process's group and of all its ancestors apply.
     let groups = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
     let own_group = groups.lines().find_map(|line| line.strip_prefix("0::")).unwrap_or("/");
-    let limits =
+    let v2_files =
         std::path::Path::new(own_group).ancestors().map(|group| format!("/sys/fs/cgroup{}/memory.max", group.display()));
-    // With cgroups v1, the limit is in this file.
-    let limits = limits.chain(["/sys/fs/cgroup/memory/memory.limit_in_bytes".into()]).filter_map(number);
-    let machine = fs::read_to_string("/proc/meminfo").unwrap_or_default();
-    let machine =
-        machine.strip_prefix("MemTotal:").and_then(|rest| rest.split_whitespace().next()?.parse::<u64>().ok());
-    limits.chain(machine.map(|kibibytes| kibibytes << 10)).min()
+    let v1_file = String::from("/sys/fs/cgroup/memory/memory.limit_in_bytes");
+    let container_limits = v2_files.chain([v1_file]).filter_map(read_number);
+    let meminfo = fs::read_to_string("/proc/meminfo").unwrap_or_default();
+    let machine_kib =
+        meminfo.strip_prefix("MemTotal:").and_then(|rest| rest.split_whitespace().next()?.parse::<u64>().ok());
+    container_limits.chain(machine_kib.map(|kib| kib << 10)).min()
 }

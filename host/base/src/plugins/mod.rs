@@ -21,7 +21,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::task_tracker::TaskTrackerToken;
 
 use self::pacing::{CallPacing, Paced};
-// cargo-semver-checks considers a trait sealed if a hidden module exports it too.
+// Not exported here: cargo-semver-checks considers a trait sealed if a hidden module exports it too.
 use self::types::Checkpoints;
 pub use self::types::{CheckpointError, Handled, PluginConcurrency, Scaling};
 use crate::endpoints::{Endpoints, Recipient};
@@ -91,6 +91,7 @@ pub struct CallResult {
     pub had_effects: bool,
     /// Set if `retry.at_most_once` forbids repeating the call. It says which write may have arrived.
     pub doubt: Option<String>,
+    /// Whether the call was held back, or a destination refused its requests.
     pub paced: Paced,
     /// Set if this message must be retried in a smaller batch, of at most this size.
     pub batch_max: Option<usize>,
@@ -151,10 +152,13 @@ pub trait Plugins: Send + Sync {
 /// Middleware around other plugins, such as for metrics or traces. It can change their routes and
 /// statuses, and implements [`Plugins`] by forwarding everything else.
 pub trait Layer: Send + Sync {
+    /// Returns the plugins that this layer wraps.
     fn inner(&self) -> &dyn Plugins;
 
+    /// Changes a route of the inner plugins, usually by wrapping its handler.
     fn wrap_route(&self, route: Route) -> Route;
 
+    /// Returns the statuses to report: those of the inner plugins, or the layer's own.
     fn wrap_statuses(&self) -> Vec<PluginStatus>;
 }
 

@@ -71,7 +71,8 @@ pub enum PacingDecision {
     },
     /// The destination is at its limit of calls in flight, and one of them should end soon.
     AskAgain,
-    /// End the call. Its message waits in the table, in this queue.
+    /// End the call. Its message waits in the table, in this line: the destination's queue of first
+    /// attempts, or of retries.
     HoldBack(Line),
 }
 
@@ -81,7 +82,7 @@ pub enum Paced {
     /// The call wasn't held back, and its last request wasn't refused.
     #[default]
     No,
-    /// The call sent nothing, and its message has to wait in this queue. Ignore the call's outcome.
+    /// The call sent nothing, and its message has to wait in this line. Ignore the call's outcome.
     HeldBack(Line),
     /// The call's last request was refused, and neither of the next two cases applies.
     Refused,
@@ -113,8 +114,8 @@ struct State {
     last_replied: Option<usize>,
     /// See [`CallPacing::rule_out_holding`].
     must_finish: bool,
-    /// Set once the call is held back.
-    held_by: Option<Line>,
+    /// The line in which the message has to wait, once the call is held back.
+    held_back_in: Option<Line>,
 }
 
 struct Request {
@@ -161,24 +162,29 @@ impl CallPacing {
     }
 
     /// Asks the pacer once, and records its decision. The state stays locked meanwhile, so that a
-    /// call is never held back while another of its requests is allowed.
+    /// call is never held back while another of its requests is allowed. The returned ID is valid
+    /// only with `SendAfter`.
     fn decide(&self, to: Destination, is_write: bool, wait_max: Duration, waited: Duration) -> (PacingDecision, RequestId) {
         let mut state = self.state.lock();
         self.report_replies(&mut state);
         let id = RequestId(state.requests.len());
         let can_hold = state.requests.is_empty() && !state.must_finish;
-        // A first request must leave the call most of its deadline.
+        // A first request waits for at most a quarter of its time, to leave the call most of its
+        // deadline.
         let total_wait_max = if can_hold { LONG_WAIT.min(wait_max / 4) } else { wait_max };
-        let wait_max = total_wait_max.saturating_sub(waited);
-        let ask = || self.pacer.clone().pace_request(&self.caller, PacingRequest { to, wait_max, can_hold });
-        let decision = state.held_by.map_or_else(ask, PacingDecision::HoldBack);
+        let request = PacingRequest { to, wait_max: total_wait_max.saturating_sub(waited), can_hold };
+        let decision = match state.held_back_in {
+            // A concurrent request of this call has already been held back.
+            Some(line) => PacingDecision::HoldBack(line),
+            None => self.pacer.clone().pace_request(&self.caller, request),
+        };
         match decision {
             PacingDecision::SendAfter { ticket, .. } => {
                 state.requests.push(Request { to, ticket, is_write, reply: None, is_reported: false });
             }
             PacingDecision::AskAgain => {}
             PacingDecision::HoldBack(line) => {
-                state.held_by = Some(line);
+                state.held_back_in = Some(line);
                 self.held_back.notify_one();
             }
         }
@@ -204,8 +210,9 @@ impl CallPacing {
         let mut state = self.state.lock();
         let Some(last) = state.last_replied else { return };
         let request = &mut state.requests[last];
-        // If the pacer already has the reply and took it for no refusal, correct that now.
-        if request.reply.replace(Reply::Throttled).is_some_and(|reply| !reply.is_refusal()) && request.is_reported {
+        let old_reply = request.reply.replace(Reply::Throttled);
+        // If the pacer already has the old reply and took it for no refusal, correct that now.
+        if request.is_reported && old_reply.is_some_and(|reply| !reply.is_refusal()) {
             self.pacer.with_paces(&self.caller.plugin, &mut |paces, now| paces.slow_down(request.ticket, now));
         }
     }
@@ -219,21 +226,29 @@ impl CallPacing {
     /// covers whatever the call did without pacing, such as raw TCP.
     pub fn finish(&self, had_other_effects: bool) -> Paced {
         let mut state = self.state.lock();
-        state.requests.iter_mut().for_each(|request| _ = request.reply.get_or_insert(Reply::Other));
+        // The pacer counts a request as in flight until it has a reply, so give each one a reply.
+        for request in &mut state.requests {
+            request.reply.get_or_insert(Reply::Other);
+        }
         self.report_replies(&mut state);
-        if let Some(line) = state.held_by {
+        if let Some(line) = state.held_back_in {
             return Paced::HeldBack(line);
         }
-        let last = state.last_replied.map(|last| &state.requests[last]);
-        let Some(last) = last.filter(|last| last.reply.is_some_and(Reply::is_refusal)) else { return Paced::No };
-        let mut writes =
-            state.requests.iter().filter(|request| request.is_write).chain([last]).map(|request| request.reply);
+        let Some(last) = state.last_replied.map(|index| &state.requests[index]) else { return Paced::No };
+        let was_refused = last.reply.is_some_and(Reply::is_refusal);
+        if !was_refused {
+            return Paced::No;
+        }
+        // A refusal counts as throttling only if the destination accepts other requests.
+        // Otherwise it may be down, or refuse everything.
         let mut accepts_others = false;
         let mut ask = |paces: &mut Paces, now| accepts_others = paces.accepts_others(last.ticket, last.to, now);
         self.pacer.with_paces(&self.caller.plugin, &mut ask);
+        let is_throttled = |request: &Request| request.reply == Some(Reply::Throttled);
+        let mut writes = state.requests.iter().filter(|request| request.is_write);
         if had_other_effects || !accepts_others {
             Paced::Refused
-        } else if writes.all(|reply| reply == Some(Reply::Throttled)) {
+        } else if is_throttled(last) && writes.all(is_throttled) {
             Paced::Throttled
         } else if state.requests.len() == 1 && last.reply == Some(Reply::PartlyThrottled) {
             Paced::PartlyThrottled
@@ -255,6 +270,7 @@ impl CallPacing {
 
 impl Drop for CallPacing {
     fn drop(&mut self) {
+        // This only reports the replies of a call that ended early. The result is not needed.
         self.finish(true);
     }
 }

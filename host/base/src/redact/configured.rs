@@ -40,9 +40,10 @@ pub(super) fn secret_parts(secret: &str) -> Vec<&str> {
     let secret = secret.trim();
     let is_url = |(scheme, _): &(&str, &str)| scheme.bytes().all(|byte| byte.is_ascii_alphanumeric());
     let Some((_, rest)) = secret.split_once("://").filter(is_url) else { return vec![secret] };
-    let path = rest.find(['/', '?']).map_or("", |at| &rest[at..]);
+    let path_and_query = rest.find(['/', '?']).map_or("", |at| &rest[at..]);
     let mut parts = url_credentials(secret);
-    parts.extend([path, path.split('?').next().unwrap_or_default()]);
+    let path = path_and_query.split('?').next().unwrap_or_default();
+    parts.extend([path_and_query, path]);
     parts
 }
 
@@ -51,6 +52,7 @@ pub(super) fn secret_parts(secret: &str) -> Vec<&str> {
 /// three alignments.
 fn base64_forms(value: &str) -> impl Iterator<Item = String> {
     let bytes = if value.len() <= BASE64_BYTES_MAX { value.as_bytes() } else { &[] };
+    // Keep only whole groups, since the encoding of a partial one depends on the bytes around it.
     let aligned = (0..3).filter_map(|skip| bytes.get(skip..)).map(|rest| &rest[..rest.len() / 3 * 3]);
     aligned.flat_map(|bytes| [STANDARD_NO_PAD.encode(bytes), URL_SAFE_NO_PAD.encode(bytes)])
 }

@@ -1,4 +1,5 @@
-//! Searches a text for credentials and replaces them.
+//! Searches a text for credentials and replaces them. A *suspect* is a value that only looks like a
+//! credential, and may be an ordinary ID.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -32,16 +33,22 @@ pub fn stored_by_plugin(text: &str) -> Cow<'_, str> {
 /// Redacts a request body that equals the message's payload, for the record of that message.
 /// Suspects stay readable, since they are all in the message.
 pub fn sent_payload(text: &str) -> Cow<'_, str> {
-    let mut used = Vec::new();
-    uses::find_in_body(text, |kind, value| used.extend((kind == Kind::Field).then(|| value.to_owned())));
-    let search = Search { credentials: &[&Values::of(used)], suspects: &[], parameters: &BTreeSet::new() };
-    apply_masks(text, &search.find(text, &|_| true))
+    let mut field_values = Vec::new();
+    uses::find_in_body(text, |kind, value| {
+        if kind == Kind::Field {
+            field_values.push(value.to_owned());
+        }
+    });
+    let search = Search { credentials: &[&Values::of(field_values)], suspects: &[], parameters: &BTreeSet::new() };
+    let always_readable = |_: &str| true;
+    apply_masks(text, &search.find(text, &always_readable))
 }
 
 /// Like [`text`], and also masks `values`.
 fn redact_values<'a>(text: &'a str, values: &Values) -> Cow<'a, str> {
     let search = Search { credentials: &[values], suspects: &[], parameters: &BTreeSet::new() };
-    apply_masks(text, &search.find(text, &|_| false))
+    let never_readable = |_: &str| false;
+    apply_masks(text, &search.find(text, &never_readable))
 }
 
 /// What to look for, besides the configured secrets and the positions of credentials.
@@ -60,12 +67,14 @@ impl Search<'_> {
     pub(super) fn find(&self, text: &str, is_readable: &dyn Fn(&str) -> bool) -> Vec<Range<usize>> {
         let configured = CONFIGURED.load();
         let mut found = Vec::new();
+        // Search the text itself, and again after decoding each level of its escapes.
         for layer in escapes::layers(text) {
-            let credentials = self.credentials.iter().copied().chain([&**configured]);
             let mut suspects = patterns::credential_ranges(&layer.text, self.parameters);
             suspects.extend(self.suspects.iter().flat_map(|values| values.find(&layer.text)));
+            // A long value is found in pieces. Merge them, so that `is_readable` sees all of it.
             let mut ranges = merge_ranges(&layer.text, suspects);
             ranges.retain(|range| !is_readable(&layer.text[range.clone()]));
+            let credentials = self.credentials.iter().copied().chain([&**configured]);
             ranges.extend(credentials.flat_map(|values| values.find(&layer.text)));
             found.extend(ranges.into_iter().map(|range| layer.original_range(range)));
         }

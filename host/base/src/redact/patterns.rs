@@ -18,19 +18,26 @@ const NAME_BYTES_MAX: usize = 64;
 /// Returns the ranges of the passwords in URLs, and of the value in each `name=value` whose name is
 /// that of a credential. In a URL's query, the names in `parameters` count too.
 pub(super) fn credential_ranges(text: &str, parameters: &BTreeSet<String>) -> Vec<Range<usize>> {
-    // A user without a password is usually just a name here, as in `postgres://shop@db`.
+    // `url_password` returns the user if there is no password. Here that is usually just a name, as
+    // in `postgres://shop@db`, so keep only what follows a colon.
     let passwords = urls(text).filter_map(url_password).map(|password| range_in(text, password));
     let mut found: Vec<_> = passwords.filter(|password| text[..password.start].ends_with(':')).collect();
-    let mut previous_end = 0;
+    let mut previous_value_end = 0;
     for (at, _) in text.match_indices('=') {
+        let is_inside_previous_value = at < previous_value_end;
+        if is_inside_previous_value {
+            continue;
+        }
         let name = name_at_end(&text[..at]);
         let is_in_query = text[..at - name.len()].ends_with(['?', '&']);
-        let is_credential = is_credential_name(name) || is_in_query && is_credential_parameter(name);
-        if at < previous_end || !(is_credential || is_in_query && parameters.contains(name)) {
+        let is_credential = if is_in_query { is_credential_parameter(name) } else { is_credential_name(name) };
+        let is_listed_parameter = is_in_query && parameters.contains(name);
+        if !is_credential && !is_listed_parameter {
             continue;
         }
         let value = value_at_start(&text[at + 1..]);
-        previous_end = range_in(text, value).end;
+        previous_value_end = range_in(text, value).end;
+        // A short value of a listed parameter, as in `page=2`, is no credential.
         if is_credential || value.len() >= BYTES_MIN {
             found.push(range_in(text, value));
         }
@@ -63,11 +70,14 @@ fn is_harmless(value: &str) -> bool {
 
 /// Returns the URLs in a text.
 pub(super) fn urls(text: &str) -> impl Iterator<Item = &str> {
-    let words = text.contains("://").then(|| text.split(ends_word)).into_iter().flatten();
-    words.flat_map(|word| {
-        // A word may contain several URLs, as in a list of servers or a redirect parameter.
+    // Most texts have no URL, and needn't be split.
+    let text = if text.contains("://") { text } else { "" };
+    text.split(ends_word).flat_map(|word| {
+        // A word may contain several URLs, as in a list of servers or a redirect parameter. Each
+        // starts at its scheme, and ends where the next one starts.
         let starts = move || word.match_indices("://").map(move |(at, _)| at - name_at_end(&word[..at]).len());
-        starts().zip(starts().skip(1).chain([word.len()])).map(move |(start, end)| &word[start..end])
+        let ends = starts().skip(1).chain([word.len()]);
+        starts().zip(ends).map(move |(start, end)| &word[start..end])
     })
 }
 
@@ -92,17 +102,17 @@ pub(super) fn may_name_credential(name: &str) -> bool {
 /// Whether a value looks like a generated token, rather than a word or an email address.
 pub(super) fn looks_generated(value: &str) -> bool {
     let has_inner_capital = value.chars().skip(1).any(char::is_uppercase) && value.contains(char::is_lowercase);
-    let is_unbroken = value.len() > WINDOW && value.bytes().all(|byte| byte.is_ascii_alphabetic());
-    value.len() >= BYTES_MIN
-        && !value.contains('@')
-        && (value.contains(|char: char| char.is_ascii_digit()) || has_inner_capital || is_unbroken)
+    let is_long_run_of_letters = value.len() > WINDOW && value.bytes().all(|byte| byte.is_ascii_alphabetic());
+    let has_digit = value.contains(|char: char| char.is_ascii_digit());
+    let is_unlike_a_word = has_digit || has_inner_capital || is_long_run_of_letters;
+    value.len() >= BYTES_MIN && !value.contains('@') && is_unlike_a_word
 }
 
 /// Returns the values of JSON fields and XML elements that hold credentials, such as an OAuth response's `access_token`. The text
 /// may be truncated.
 pub(super) fn all_credential_fields(text: &str) -> impl Iterator<Item = &str> {
     let is_credential =
-        |(name, value): &(&str, &str)| is_credential_name(name) || may_name_credential(name) && looks_generated(value);
+        |(name, value): &(&str, &str)| is_credential_name(name) || (may_name_credential(name) && looks_generated(value));
     fields(text).filter(is_credential).map(|(_, value)| without_scheme(value)).filter(|value| *value != "undefined")
 }
 
@@ -121,9 +131,11 @@ pub(super) fn fields(text: &str) -> impl Iterator<Item = (&str, &str)> {
 /// where its quotes are escaped.
 fn json_fields(json: &str) -> impl Iterator<Item = (&str, &str)> {
     json.match_indices(':').filter_map(|(at, _)| {
+        // A string field has a quote on each side of its colon, perhaps after backslashes.
         let before = json[..at].trim_end().strip_suffix('"')?.trim_end_matches('\\');
         let after = json[at + 1..].trim_start().trim_start_matches('\\').strip_prefix('"')?;
-        Some((name_at_end(before), after.split('"').next()?.trim_end_matches('\\')))
+        let value = after.split('"').next()?.trim_end_matches('\\');
+        Some((name_at_end(before), value))
     })
 }
 
@@ -133,22 +145,24 @@ fn xml_fields(xml: &str) -> impl Iterator<Item = (&str, &str)> {
     xml.split('<').skip(1).filter_map(|element| {
         let (tag, value) = element.split_once('>')?;
         let is_opening = !tag.starts_with('/') && !tag.ends_with('/');
-        (is_opening && !value.contains('"')).then_some((tag.split_whitespace().next()?, value.trim()))
+        let name = tag.split_whitespace().next()?;
+        (is_opening && !value.contains('"')).then_some((name, value.trim()))
     })
 }
 
 /// Returns the names and values of a form, URL-encoded or multipart. The name of `user[password]` is `password`.
 pub(super) fn form_fields(text: &str) -> impl Iterator<Item = (&str, &str)> {
-    let is_form = !text.trim_start().starts_with(['{', '[', '<', '"', '-']);
-    let encoded = is_form.then(|| text.split('&').filter_map(|pair| pair.split_once('=')));
-    let multipart = text.starts_with("--").then(|| {
-        let parts = text.split("; name=\"").skip(1);
-        parts.filter_map(|part| {
-            part.split_once("\"\r\n\r\n").and_then(|(name, rest)| Some((name, rest.lines().next()?)))
-        })
+    let may_be_url_encoded = !text.trim_start().starts_with(['{', '[', '<', '"', '-']);
+    let url_encoded = if may_be_url_encoded { text } else { "" };
+    let url_encoded_fields = url_encoded.split('&').filter_map(|pair| pair.split_once('='));
+    let multipart = if text.starts_with("--") { text } else { "" };
+    let multipart_fields = multipart.split("; name=\"").skip(1).filter_map(|part| {
+        let (name, content) = part.split_once("\"\r\n\r\n")?;
+        Some((name, content.lines().next()?))
     });
-    let all = encoded.into_iter().flatten().chain(multipart.into_iter().flatten());
-    all.map(|(name, value)| (name_at_end(name.trim_end_matches(']').trim_end_matches("%5D")), value))
+    let fields = url_encoded_fields.chain(multipart_fields);
+    // `%5D` is an encoded `]`.
+    fields.map(|(name, value)| (name_at_end(name.trim_end_matches(']').trim_end_matches("%5D")), value))
 }
 
 /// Removes the scheme from the value of an `Authorization` header.
@@ -176,8 +190,11 @@ fn range_in(text: &str, part: &str) -> Range<usize> {
 /// Returns the signatures of the JSON Web Tokens in a text. The host signs them for plugins, and whoever has one can use it.
 pub(super) fn jwt_signatures(text: &str) -> impl Iterator<Item = &str> {
     let is_separator = |char: char| !char.is_ascii_alphanumeric() && !"-_.".contains(char);
-    let words = text.contains("eyJ").then(|| text.split(is_separator)).into_iter().flatten();
-    words.filter(|word| word.starts_with("eyJ")).filter_map(|token| token.split('.').nth(2))
+    // A token is `HEADER.PAYLOAD.SIGNATURE`, and starts with `eyJ`, which is `{"` in base64. Most
+    // texts have none, and needn't be split.
+    let text = if text.contains("eyJ") { text } else { "" };
+    let tokens = text.split(is_separator).filter(|word| word.starts_with("eyJ"));
+    tokens.filter_map(|token| token.split('.').nth(2))
 }
 
 #[cfg(test)]

@@ -1,6 +1,6 @@
 //! Redacts the record of an attempt, which has its requests and responses. Anyone who can read the
 //! record can also read the message. So values that occur in the message stay readable, unless they
-//! are known to be credentials.
+//! are known to be credentials. A *suspect* is a value that only looks like a credential.
 
 use std::cell::{OnceCell, RefCell};
 
@@ -40,7 +40,8 @@ impl<'a> RecordRedactor<'a> {
 
     /// Masks the credentials that the call has used, and the suspects that are not in the message.
     pub fn text(&self, text: &str) -> String {
-        apply_masks(text, &self.redactor.find(text, &Values::default(), &|value| self.is_in_message(value))).into_owned()
+        let ranges = self.redactor.find(text, &Values::default(), &|value| self.is_in_message(value));
+        apply_masks(text, &ranges).into_owned()
     }
 
     /// Like [`Self::text`], and also masks what the body itself shows to be a credential: fields
@@ -61,12 +62,21 @@ impl<'a> RecordRedactor<'a> {
     /// repeat the request. A secret's placeholder stays readable.
     pub fn header(&self, name: &str, value: &str) -> String {
         let name = name.to_ascii_lowercase();
-        let is_sensitive = uses::is_signature(&name)
-            || uses::kind_of_header(&name).is_some_and(|kind| kind != Kind::Suspect || !self.is_in_message(value));
-        let placeholder = patterns::without_scheme(value).strip_prefix("{{secret:");
+        let is_sensitive = match uses::kind_of_header(&name) {
+            _ if uses::is_signature(&name) => true,
+            Some(Kind::Suspect) => !self.is_in_message(value),
+            Some(Kind::Secret | Kind::Credential | Kind::Field) => true,
+            None => false,
+        };
+        // Whether the whole value is `{{secret:NAME}}`, apart from a scheme such as `Bearer`.
+        let after_prefix = patterns::without_scheme(value).strip_prefix("{{secret:");
         let is_placeholder =
-            placeholder.and_then(|rest| rest.split_once("}}")).is_some_and(|(_, rest)| rest.is_empty());
-        if is_sensitive && !is_placeholder && !uses::is_missing_credential(value) { MASK.into() } else { self.body(value).0 }
+            after_prefix.and_then(|rest| rest.split_once("}}")).is_some_and(|(_, rest)| rest.is_empty());
+        if is_sensitive && !is_placeholder && !uses::is_missing_credential(value) {
+            return MASK.into();
+        }
+        let (redacted, _mask_numbers) = self.body(value);
+        redacted
     }
 
     /// Formats a request's method and URL, and hides the query values and tokens that aren't in the
@@ -81,7 +91,9 @@ impl<'a> RecordRedactor<'a> {
         let mut masked_values = self.masked_values.borrow_mut();
         let known = masked_values.iter().position(|known| *known == value);
         let number = u8::try_from(known.unwrap_or(masked_values.len())).ok()?;
-        masked_values.extend(known.is_none().then(|| value.into_owned()));
+        if known.is_none() {
+            masked_values.push(value.into_owned());
+        }
         Some(number)
     }
 
@@ -91,14 +103,16 @@ impl<'a> RecordRedactor<'a> {
         let Some(message) = self.message else { return false };
         let values = self.message_values.get_or_init(|| values_of(message));
         let value = normalize(value);
-        let is_made_of_values = || {
+        let only_adds_a_label = || {
             let (in_message, not_in_message): (Vec<_>, Vec<_>) =
                 value.split(['-', '_', '.', '/', ' ']).partition(|word| contains_value(values, word));
-            in_message.iter().any(|word| word.len() >= BYTES_MIN)
+            let has_value_of_message = in_message.iter().any(|word| word.len() >= BYTES_MIN);
+            // A label consists of words and of short parts such as `v2`, and is too short for a token.
+            has_value_of_message
                 && not_in_message.iter().all(|word| word.chars().all(char::is_alphabetic) || word.len() <= 2)
                 && not_in_message.concat().len() < WINDOW
         };
-        contains_value(values, &value) || is_made_of_values()
+        contains_value(values, &value) || only_adds_a_label()
     }
 }
 
@@ -123,7 +137,8 @@ fn contains_value(text: &str, value: &str) -> bool {
         !text[..at].ends_with(char::is_alphanumeric) && !text[at + value.len()..].starts_with(char::is_alphanumeric)
     };
     let mut matches = memmem::find_iter(text.as_bytes(), value).take(MATCHES_MAX);
-    !value.is_empty() && matches.any(|at| value.len() >= WINDOW || is_whole_word(at))
+    let is_long = value.len() >= WINDOW;
+    !value.is_empty() && matches.any(|at| is_long || is_whole_word(at))
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 //!
 //! The host passes each request and response to a `watch_*` method. To *watch* a value is to
 //! remember it, so that it is masked in whatever is redacted later, such as an error that echoes
-//! the request.
+//! the request. A *suspect* is a value that only looks like a credential.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Range;
@@ -49,11 +49,12 @@ struct State {
 #[derive(Default)]
 struct WatchList {
     /// The values, with the most recently seen at the back.
-    texts: VecDeque<String>,
+    values: VecDeque<String>,
+    /// The total size of `values`.
     bytes: usize,
-    /// The search index of `texts`. It is built on first use, since many calls have no text to
+    /// The search index of `values`. It is built on first use, since many calls have no text to
     /// redact.
-    values: Option<Values>,
+    index: Option<Values>,
 }
 
 impl Redactor {
@@ -63,7 +64,7 @@ impl Redactor {
         state.settings = settings.clone();
         state.message_id = message_id;
         for watched in &mut state.watched {
-            while watched.texts.len() > RETAINED_MAX {
+            while watched.values.len() > RETAINED_MAX {
                 watched.forget_oldest();
             }
         }
@@ -124,13 +125,15 @@ impl Redactor {
     /// Masks all watched values, the configured secrets, and whatever has the position of a
     /// credential.
     pub fn redact(&self, text: &str) -> String {
-        apply_masks(text, &self.find(text, &Values::default(), &|_| false)).into_owned()
+        let never_readable = |_: &str| false;
+        apply_masks(text, &self.find(text, &Values::default(), &never_readable)).into_owned()
     }
 
     /// Returns the ranges to mask. A suspect is left out if `is_readable` returns true for it.
     pub(super) fn find(&self, text: &str, extra_suspects: &Values, is_readable: &dyn Fn(&str) -> bool) -> Vec<Range<usize>> {
         let State { settings, watched, parameters, .. } = &mut *self.0.lock();
-        let [secrets, credentials, fields, suspects] = watched.each_mut().map(WatchList::values);
+        // The lists are in the order of `Kind`'s variants.
+        let [secrets, credentials, fields, suspects] = watched.each_mut().map(WatchList::index);
         Search { credentials: &[&**settings, secrets, credentials, fields], suspects: &[suspects, extra_suspects], parameters }
             .find(text, is_readable)
     }
@@ -139,18 +142,27 @@ impl Redactor {
 /// Returns the credentials that are written into a plugin's settings: in URLs, and under names such as
 /// `header.authorization`. Such a setting usually names a secret instead, and names must stay readable.
 pub fn settings_credentials(settings: &BTreeMap<String, String>) -> Values {
-    let is_secret_name = |value: &str| {
+    // Names look like `STRIPE_KEY_2` or `stripe`. A token mixes cases, or has digits and no `_`.
+    let looks_like_secret_name = |value: &str| {
         let has_both_cases = value.contains(char::is_lowercase) && value.contains(char::is_uppercase);
         !has_both_cases && (value.contains('_') || !value.contains(char::is_numeric))
     };
-    Values::of(settings.iter().flat_map(|(name, value)| match patterns::without_scheme(value) {
-        url if url.contains("://") => url_credentials(url),
-        value if is_credential_name(name) && !is_secret_name(value) && !value.contains("{{") => vec![value],
-        _ => Vec::new(),
-    }))
+    let mut credentials = Vec::new();
+    for (name, value) in settings {
+        let value = patterns::without_scheme(value);
+        let is_placeholder = value.contains("{{");
+        if value.contains("://") {
+            credentials.extend(url_credentials(value));
+        } else if is_credential_name(name) && !looks_like_secret_name(value) && !is_placeholder {
+            credentials.push(value);
+        }
+    }
+    Values::of(credentials)
 }
 
 impl State {
+    /// Remembers a value, unless it is too short to search for. Except for a secret, it also skips a
+    /// word such as `undefined`, and a value that starts with the message's ID.
     fn watch(&mut self, kind: Kind, value: &str) {
         let is_harmless =
             || uses::is_missing_credential(value) || self.message_id.is_some_and(|id| value.starts_with(&id.to_string()));
@@ -161,24 +173,28 @@ impl State {
 }
 
 impl WatchList {
+    /// Adds a value, or moves a known one to the back so that it is forgotten last.
     fn add(&mut self, value: &str) {
-        if let Some(known) = self.texts.iter().position(|known| known == value).and_then(|at| self.texts.remove(at)) {
-            return self.texts.push_back(known);
+        if let Some(at) = self.values.iter().position(|known| known == value)
+            && let Some(known) = self.values.remove(at)
+        {
+            self.values.push_back(known);
+            return;
         }
-        while self.bytes + value.len() > WATCHED_BYTES_MAX && !self.texts.is_empty() {
+        while self.bytes + value.len() > WATCHED_BYTES_MAX && !self.values.is_empty() {
             self.forget_oldest();
         }
         self.bytes += value.len();
-        self.texts.push_back(value.into());
-        self.values = None;
+        self.values.push_back(value.into());
+        self.index = None;
     }
 
     fn forget_oldest(&mut self) {
-        self.bytes -= self.texts.pop_front().map_or(0, |oldest| oldest.len());
+        self.bytes -= self.values.pop_front().map_or(0, |oldest| oldest.len());
     }
 
-    fn values(&mut self) -> &Values {
-        self.values.get_or_insert_with(|| Values::of(&self.texts))
+    fn index(&mut self) -> &Values {
+        self.index.get_or_insert_with(|| Values::of(&self.values))
     }
 }
 
@@ -235,7 +251,7 @@ mod tests {
         (0..1000).for_each(|n| redactor.watch_url(&format!("https://a.example/?token={n:x>100}")));
 
         assert!(
-            redactor.0.lock().watched.iter().flat_map(|watched| &watched.texts).map(String::len).sum::<usize>()
+            redactor.0.lock().watched.iter().flat_map(|watched| &watched.values).map(String::len).sum::<usize>()
                 <= WATCHED_BYTES_MAX
         );
         assert_eq!(redactor.redact("token xxxxxxxxx999"), "token [secret]");

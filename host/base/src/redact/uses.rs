@@ -36,8 +36,10 @@ pub(super) fn kind_of_header(name: &str) -> Option<Kind> {
     let is_key = name.ends_with("-key") && !name.contains("idempotency") && !name.starts_with("outboxd-");
     if is_credential_name(name) || has_word(["auth", "session"]) || patterns::may_name_credential(name) {
         Some(Kind::Credential)
+    } else if is_key || (is_credential_parameter(name) && !is_signature(name)) {
+        Some(Kind::Suspect)
     } else {
-        (is_key || is_credential_parameter(name) && !is_signature(name)).then_some(Kind::Suspect)
+        None
     }
 }
 
@@ -61,8 +63,10 @@ pub(super) fn find_in_header(name: &str, value: &[u8], mut on_found: impl FnMut(
     let Some(kind) = kind_of_header(name) else { return };
     let value = String::from_utf8_lossy(value);
     let credential = without_scheme(&value);
-    // A value with `{{` is a placeholder, such as `{{secret:NAME}}`.
-    if value.contains("{{") || !(is_credential_name(name) || patterns::looks_generated(credential)) {
+    let is_placeholder = value.contains("{{");
+    // If the name leaves a doubt, as `x-session` does, the value must also look like a token.
+    let is_credential = is_credential_name(name) || patterns::looks_generated(credential);
+    if is_placeholder || !is_credential {
         return;
     }
     on_found(kind, credential);
@@ -70,7 +74,7 @@ pub(super) fn find_in_header(name: &str, value: &[u8], mut on_found: impl FnMut(
     let parts = credential.split([';', ',', '=', '"', ' ']).filter(|part| part.len() < credential.len());
     parts.filter(|part| patterns::looks_generated(part)).for_each(|part| on_found(Kind::Suspect, part));
     match decode_basic_auth(&value).as_deref().and_then(|login| login.split_once(':')) {
-        // Many APIs take their key as the user.
+        // Many APIs take their key as the user, with an empty or dummy password.
         Some((user, password)) if password.len() < BYTES_MIN => on_found(kind, user),
         Some((user, password)) => {
             on_found(kind, password);
@@ -92,9 +96,11 @@ pub(super) fn find_in_url(url: &str, mut on_found: impl FnMut(Kind, &str)) {
     let values_named = |is_named: fn(&str) -> bool| {
         query_parameters(url).filter(move |(name, _)| is_named(name)).map(|(_, value)| value)
     };
+    // These values only look like credentials. One is certain if it is the URL's password, or if its
+    // parameter has a name such as `token`.
     for value in url_credentials(url) {
-        let is_used = url_password(url) == Some(value) || values_named(is_credential_name).any(|named| named == value);
-        on_found(if is_used { Kind::Credential } else { Kind::Suspect }, value);
+        let is_certain = url_password(url) == Some(value) || values_named(is_credential_name).any(|named| named == value);
+        on_found(if is_certain { Kind::Credential } else { Kind::Suspect }, value);
     }
     let suspects = values_named(patterns::may_name_credential).filter(|value| patterns::looks_generated(value));
     suspects.for_each(|value| on_found(Kind::Suspect, value));
@@ -102,13 +108,19 @@ pub(super) fn find_in_url(url: &str, mut on_found: impl FnMut(Kind, &str)) {
 
 /// Finds the credentials in a JSON, XML or form body, which may be truncated.
 pub(super) fn find_in_body(text: &str, mut on_found: impl FnMut(Kind, &str)) {
-    let kind = |name: &str, value: &str| {
+    let kind_of_field = |name: &str, value: &str| {
         // A `key` that is short, or has a slash or a dot, usually names an object or a file.
         let is_key = name == "key" && value.len() >= 16 && !value.contains(['/', '.']);
         let is_suspect = (is_key || patterns::may_name_credential(name)) && patterns::looks_generated(value);
-        if is_credential_name(name) { Some(Kind::Field) } else { is_suspect.then_some(Kind::Suspect) }
+        if is_credential_name(name) {
+            Some(Kind::Field)
+        } else if is_suspect {
+            Some(Kind::Suspect)
+        } else {
+            None
+        }
     };
     let fields = patterns::fields(text).chain(patterns::form_fields(text));
-    let credentials = fields.filter_map(|(name, value)| Some((kind(name, value)?, without_scheme(value))));
+    let credentials = fields.filter_map(|(name, value)| Some((kind_of_field(name, value)?, without_scheme(value))));
     credentials.take(FIELDS_MAX).for_each(|(kind, value)| on_found(kind, value));
 }

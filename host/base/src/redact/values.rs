@@ -49,9 +49,9 @@ impl Values {
 
     pub(super) fn union(&self, other: &Values) -> Values {
         // A filter is either empty or has its full size, so start from one that isn't empty.
-        let (short, long) = if self.filter.is_empty() { (self, other) } else { (other, self) };
-        let mut filter = long.filter.clone();
-        filter.iter_mut().zip(&short.filter).for_each(|(bits, more)| *bits |= more);
+        let (added, base) = if self.filter.is_empty() { (self, other) } else { (other, self) };
+        let mut filter = base.filter.clone();
+        filter.iter_mut().zip(&added.filter).for_each(|(bits, more)| *bits |= more);
         Values { pieces: [&self.pieces[..], &other.pieces].concat(), filter }.into_sorted()
     }
 
@@ -66,12 +66,14 @@ impl Values {
         if value.len() < BYTES_MIN {
             return;
         }
-        // Indentation and rows of dashes or zeros are not secret, and occur elsewhere.
+        // Indentation and rows of dashes or zeros are not secret, and occur elsewhere. So skip a piece
+        // that repeats one byte, unless it is the whole value.
         let is_uniform = |piece: &&[u8]| piece.len() < value.len() && piece.iter().all(|byte| *byte == piece[0]);
-        value.windows(WINDOW.min(value.len())).filter(|piece| !is_uniform(piece)).for_each(|piece| {
+        let piece_length = WINDOW.min(value.len());
+        for piece in value.windows(piece_length).filter(|piece| !is_uniform(piece)) {
             self.insert(Position::Anywhere, piece);
-        });
-        for length in BYTES_MIN..WINDOW.min(value.len()) {
+        }
+        for length in BYTES_MIN..piece_length {
             self.insert(Position::BeforeTruncation, &value[..length]);
             self.insert(Position::AtTextStart, &value[value.len() - length..]);
         }
@@ -98,11 +100,14 @@ impl Values {
             let is_match = |end: &usize| {
                 let has_piece = |position| self.pieces.binary_search(&hash(position, &bytes[start..*end])).is_ok();
                 has_piece(Position::Anywhere)
-                    || is_truncation(&bytes[*end..]) && has_piece(Position::BeforeTruncation)
-                    || start == 0 && has_piece(Position::AtTextStart)
+                    || (is_truncation(&bytes[*end..]) && has_piece(Position::BeforeTruncation))
+                    || (start == 0 && has_piece(Position::AtTextStart))
             };
             // Take the longest piece that starts here.
-            found.extend((start + BYTES_MIN..=bytes.len().min(start + WINDOW)).rfind(is_match).map(|end| start..end));
+            let mut ends = start + BYTES_MIN..=bytes.len().min(start + WINDOW);
+            if let Some(end) = ends.rfind(is_match) {
+                found.push(start..end);
+            }
         }
         found
     }
@@ -112,8 +117,9 @@ impl Values {
 /// or a replacement character. An escape that was cut short may come first, as in `%2…`.
 fn is_truncation(rest: &[u8]) -> bool {
     let is_escape_byte = |byte: &&u8| byte.is_ascii_alphanumeric() || b"%\\&#{".contains(byte);
-    let is_escape = matches!(rest, [b'%' | b'\\' | b'&', ..]);
-    let rest = &rest[rest.iter().take(if is_escape { WINDOW } else { 0 }).take_while(is_escape_byte).count()..];
+    let starts_with_escape = matches!(rest, [b'%' | b'\\' | b'&', ..]);
+    let escape_length = if starts_with_escape { rest.iter().take(WINDOW).take_while(is_escape_byte).count() } else { 0 };
+    let rest = &rest[escape_length..];
     rest.is_empty() || ["…", "...", "\u{fffd}"].iter().any(|mark| rest.starts_with(mark.as_bytes()))
 }
 
@@ -130,6 +136,7 @@ const FILTER_WORDS: usize = 256;
 /// and its mask.
 fn filter_bit(piece: &[u8]) -> (usize, u64) {
     let first = piece[..BYTES_MIN].iter().fold(0, |first, byte| first << 8 | u64::from(*byte));
+    // Fibonacci hashing. The product's top 14 bits select one of the filter's 16,384 bits.
     let index = (first.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 50) as usize;
     (index / 64 % FILTER_WORDS, 1 << (index % 64))
 }

@@ -9,6 +9,7 @@ mod units;
 mod values;
 
 use std::cell::RefCell;
+use std::collections::BTreeSet;
 use std::fmt;
 use std::rc::Rc;
 
@@ -72,6 +73,7 @@ impl Reader {
                 key: String::new(),
                 message: error.message().lines().collect::<Vec<_>>().join("; "),
             };
+            // Take one more than the limit, so that `truncate_errors` sees that there are more.
             return Err(truncate_errors(file, errors.into_iter().take(ERRORS_MAX + 1).map(to_error).collect()));
         }
         let node = Rc::new(Node::of(table.get_ref(), 1, &lines));
@@ -112,6 +114,7 @@ impl Reader {
         self.table(key).unwrap_or_else(|| self.open(key, Rc::default()))
     }
 
+    /// Returns the reader of a nested table, and remembers the table so that `finish` checks its keys.
     fn open(&self, key: &str, node: Rc<Node>) -> Reader {
         self.node.opened.borrow_mut().insert(key.into(), node.clone());
         Reader { source: self.source.clone(), node, path: self.path_of(key).into() }
@@ -154,11 +157,13 @@ impl Reader {
         self.report_unknown(&self.node, &self.path);
         let mut errors = self.source.errors.take();
         errors.sort_by(|a, b| (a.line, &a.key).cmp(&(b.line, &b.key)));
-        // A key may be read twice.
+        // A key that is read twice reports its error twice.
         errors.dedup();
         if errors.is_empty() { Ok(()) } else { Err(truncate_errors(self.file(), errors)) }
     }
 
+    /// Records an error for each key that no getter has asked for, in the table `node` and in the
+    /// opened tables below it. `path` is the full name of `node`.
     fn report_unknown(&self, node: &Node, path: &str) {
         let known_keys = node.known.borrow();
         for (key, entry) in node.entries.iter().filter(|(key, _)| !known_keys.contains(*key)) {
@@ -167,20 +172,23 @@ impl Reader {
                 return;
             }
             let place = if path.is_empty() { String::new() } else { format!(" in [{path}]") };
-            let hint = match nearest(key, known_keys.iter().map(String::as_str)) {
-                Some(similar) => format!("did you mean {similar:?}?"),
-                None => match self.node.find_table_for(key, &self.path) {
-                    Some(table) if table.is_empty() => {
-                        format!("{key:?} belongs at the top, before the first [section]")
-                    }
-                    Some(table) => format!("{key:?} belongs in [{table}]"),
-                    None => format!("known here: {}", known_keys.iter().cloned().collect::<Vec<_>>().join(", ")),
-                },
-            };
+            let hint = self.hint_for_unknown(key, &known_keys);
             self.record_error(entry.line, join(path, key), format!("unknown key {key:?}{place}; {hint}"));
         }
         for (name, child) in node.opened.borrow().iter() {
             self.report_unknown(child, &join(path, name));
+        }
+    }
+
+    /// Suggests a similar key of the same table, or else another table that knows `key`.
+    fn hint_for_unknown(&self, key: &str, known_keys: &BTreeSet<String>) -> String {
+        if let Some(similar) = nearest(key, known_keys.iter().map(String::as_str)) {
+            return format!("did you mean {similar:?}?");
+        }
+        match self.node.find_table_for(key, &self.path) {
+            Some(table) if table.is_empty() => format!("{key:?} belongs at the top, before the first [section]"),
+            Some(table) => format!("{key:?} belongs in [{table}]"),
+            None => format!("known here: {}", known_keys.iter().cloned().collect::<Vec<_>>().join(", ")),
         }
     }
 
@@ -222,11 +230,13 @@ pub fn plain_table(text: &str) -> Option<toml::Table> {
 /// Finds the candidate that looks most like `word`, if one is similar enough.
 pub fn nearest<'a>(word: &str, candidates: impl Iterator<Item = &'a str>) -> Option<&'a str> {
     let length = word.chars().count();
+    // Allow one typo for every three characters, and at least two.
     let distance_max = (length / 3).max(2);
     candidates
         // Skip hopeless candidates, since the comparison's memory grows with the product of the lengths.
         .filter(|candidate| length <= candidate.len() + distance_max)
         .map(|candidate| (strsim::damerau_levenshtein(&word.to_lowercase(), candidate), candidate))
+        // A short candidate is not similar if every one of its characters had to change.
         .filter(|(distance, candidate)| *distance <= distance_max && *distance < candidate.chars().count())
         .min()
         .map(|(_, candidate)| candidate)

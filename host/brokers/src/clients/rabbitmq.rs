@@ -50,6 +50,7 @@ pub(super) struct RabbitMq {
     /// exceeds `opened_max`, which leaves numbers for the sends in flight.
     opened: AtomicUsize,
     opened_max: usize,
+    /// Whether the server returns a message that no queue accepts, instead of dropping it.
     mandatory: bool,
     /// The server's reason, while a memory or disk alarm blocks this connection. The server reports
     /// an alarm only after a publish.
@@ -60,15 +61,17 @@ pub(super) struct RabbitMq {
 pub(super) async fn connect(route: &Route) -> Result<RabbitMq, SendError> {
     let connection = route.first(|server, address| open(route, server, address)).await?;
     let channel_numbers = connection.configuration().channel_max();
-    let in_flight = (channel_numbers / 2).clamp(1, CHANNELS_MAX);
+    // Use at most half of the channel numbers at a time, so that closed channels can use up the rest.
+    let in_flight_max = (channel_numbers / 2).clamp(1, CHANNELS_MAX);
+    let spare_numbers = channel_numbers.saturating_sub(in_flight_max);
     let (alarm_sender, alarm) = watch::channel(None);
     let watcher = tokio::spawn(watch_alarms(connection.events_listener(), alarm_sender));
     Ok(RabbitMq {
         connection,
         idle: Mutex::default(),
-        channel_permits: Semaphore::new(in_flight.into()),
+        channel_permits: Semaphore::new(in_flight_max.into()),
         opened: AtomicUsize::new(0),
-        opened_max: channel_numbers.saturating_sub(in_flight).max(in_flight).into(),
+        opened_max: spare_numbers.max(in_flight_max).into(),
         mandatory: route.options.mandatory,
         alarm,
         _alarm_watcher: AbortOnDropHandle::new(watcher),
@@ -89,6 +92,8 @@ async fn watch_alarms(events: impl Stream<Item = Event>, alarm: watch::Sender<Op
 async fn open(route: &Route, server: Server, address: SocketAddr) -> Result<lapin::Connection, SendError> {
     let login = route.options.current_login();
     let mut uri = AMQPUri { vhost: route.options.vhost.clone(), ..AMQPUri::default() };
+    // Two intervals exceed a send's timeout, so missed heartbeats don't close the connection of a
+    // send that could still succeed.
     uri.query.heartbeat = Some(HEARTBEAT_S_MIN.max((route.options.timeout * 5 / 8).as_secs() as u16));
     uri.query.connection_timeout = Some(route.response_limit().as_millis() as u64);
     if let (Some(user), Some(password)) = (&login.user, &login.password) {
@@ -137,7 +142,8 @@ impl RabbitMq {
         let (exchange, routing_key, properties) = (short_string(exchange)?, short_string(routing_key)?, properties(message)?);
         let options = BasicPublishOptions { mandatory: self.mandatory, immediate: false };
         let published = channel.basic_publish(exchange, routing_key, options, message.body(), properties).await;
-        published.map_err(classify_error)?.await.map_err(classify_error)
+        let pending_confirm = published.map_err(classify_error)?;
+        pending_confirm.await.map_err(classify_error)
     }
 
     /// Publishes messages with one destination on one channel, and returns their confirmations.
@@ -152,6 +158,7 @@ impl RabbitMq {
             publishes.push(self.publish(&channel, message));
         }
         let confirmations = join_all(publishes).await;
+        // After an error, the server may have closed the channel, so don't reuse it.
         if confirmations.iter().all(Result::is_ok) {
             self.idle.lock().push(channel);
         }
@@ -169,7 +176,8 @@ impl RabbitMq {
         // error. To find the real cause, each failed message is then sent again on its own.
         let has_refusal = group.len() > 1 && results.iter().any(|result| matches!(result, Err(SendError::Refused(_))));
         for (pending, result) in group.iter_mut().zip(results) {
-            pending.result = Some(result).filter(|result| result.is_ok() || !has_refusal);
+            let must_resend = has_refusal && result.is_err();
+            pending.result = if must_resend { None } else { Some(result) };
         }
         group.retain(|pending| pending.result.is_none());
         send_each(self, group).await;
@@ -188,7 +196,7 @@ impl Connection for RabbitMq {
         self.idle.lock().push(channel);
         match confirmation {
             Confirmation::Ack(None) => Ok(()),
-            Confirmation::Ack(Some(_)) => Err(unroutable(message)),
+            Confirmation::Ack(Some(_returned)) => Err(unroutable(message)),
             Confirmation::Nack(_) | Confirmation::NotRequested => Err(rejected(message)),
         }
     }
@@ -215,6 +223,7 @@ impl Connection for RabbitMq {
         !self.connection.status().connected()
     }
 
+    /// Returns the error for a memory or disk alarm, during which the server accepts no messages.
     fn obstacle(&self) -> Option<SendError> {
         let reason = self.alarm.borrow().clone()?;
         Some(unavailable(format!(
@@ -223,7 +232,8 @@ impl Connection for RabbitMq {
         )))
     }
 
-    /// Publishes one byte to the default exchange with an empty routing key, which no queue can have as its name. A
+    /// Tests for an alarm, which the server reports only after a publish. So this publishes one byte
+    /// to the default exchange with an empty routing key, which no queue can have as its name. A
     /// user who may not write there is blocked all the same, since the server checks the alarm first.
     async fn probe(&self) -> Result<(), SendError> {
         let (channel, mut alarm) = (self.channel().await.map_err(unavailable)?, self.alarm.clone());
@@ -249,13 +259,15 @@ impl Connection for RabbitMq {
 /// are missing, further returns may be missing too, and the other acknowledged messages count as
 /// unknown.
 fn classify_confirmations(messages: &[&Outgoing], confirmations: Vec<Result<Confirmation, SendError>>) -> Vec<Result<(), SendError>> {
+    // The IDs of the returned messages. `None` stands for a return without an ID.
     let mut returned = HashSet::new();
     for confirmation in confirmations.iter().flatten() {
         if let Confirmation::Ack(Some(message)) | Confirmation::Nack(Some(message)) = confirmation {
             returned.insert(message.delivery.properties.message_id().as_ref().map(|id| id.as_str().to_owned()));
         }
     }
-    let is_unclear = returned.contains(&None) || (!returned.is_empty() && confirmations.iter().any(Result::is_err));
+    let has_return_without_id = returned.contains(&None);
+    let may_miss_returns = !returned.is_empty() && confirmations.iter().any(Result::is_err);
     // A publish on a channel that the server has just closed fails without the reason, so take the
     // reason from another message.
     let denial = confirmations
@@ -263,16 +275,16 @@ fn classify_confirmations(messages: &[&Outgoing], confirmations: Vec<Result<Conf
         .filter_map(|confirmation| confirmation.as_ref().err())
         .find(|error| matches!(error, SendError::Denied(_)))
         .cloned();
-    let result = |(message, confirmation): (&&Outgoing, Result<Confirmation, SendError>)| match confirmation {
+    let classify = |(message, confirmation): (&&Outgoing, Result<Confirmation, SendError>)| match confirmation {
         Ok(Confirmation::Ack(_)) if returned.is_empty() => Ok(()),
         Ok(Confirmation::Ack(_)) if returned.contains(&Some(message.id.clone())) => Err(unroutable(message)),
-        Ok(Confirmation::Ack(_)) if is_unclear => Err(SendError::Unknown(unroutable(message).to_string())),
+        Ok(Confirmation::Ack(_)) if has_return_without_id || may_miss_returns => Err(SendError::Unknown(unroutable(message).to_string())),
         Ok(Confirmation::Ack(_)) => Ok(()),
         Ok(Confirmation::Nack(_) | Confirmation::NotRequested) => Err(rejected(message)),
         Err(error @ SendError::Unknown(_)) => Err(denial.clone().unwrap_or(error)),
         Err(error) => Err(error),
     };
-    messages.iter().zip(confirmations).map(result).collect()
+    messages.iter().zip(confirmations).map(classify).collect()
 }
 
 fn unroutable(message: &Outgoing) -> SendError {
@@ -288,13 +300,17 @@ fn rejected(message: &Outgoing) -> SendError {
 fn properties(message: &Outgoing) -> Result<BasicProperties, SendError> {
     let mut properties = BasicProperties::default().with_delivery_mode(PERSISTENT).with_message_id(short_string(&message.id)?);
     let (mut headers, mut seen_properties) = (FieldTable::default(), vec![]);
-    // A table has one value for each name. The last header keeps its name, and earlier ones get a prefix.
+    // A table has one value for each name. Go backwards, so that the last header of a name keeps it or
+    // sets its property, and earlier ones become other headers.
     for (mut name, value) in Vec::from_iter(message.wire_headers(Protocol::Amqp)).into_iter().rev() {
         if name.eq_ignore_ascii_case("content-type") && properties.content_type().is_none() {
             properties = properties.with_content_type(short_string(value)?);
             continue;
         }
-        if let Some(property) = AmqpProperty::of_header(&name).filter(|_| !seen_properties.contains(&name)) {
+        // A header such as `amqp:priority` stands for a property of the message.
+        if let Some(property) = AmqpProperty::of_header(&name)
+            && !seen_properties.contains(&name)
+        {
             properties = with_property(properties, property, value)?;
             seen_properties.push(name);
             continue;
@@ -308,8 +324,10 @@ fn properties(message: &Outgoing) -> Result<BasicProperties, SendError> {
 }
 
 fn with_property(all: BasicProperties, property: AmqpProperty, value: &str) -> Result<BasicProperties, SendError> {
+    if value.is_empty() {
+        return Ok(all);
+    }
     Ok(match property {
-        _ if value.is_empty() => all,
         AmqpProperty::Type => all.with_type(short_string(value)?),
         AmqpProperty::CorrelationId => all.with_correlation_id(short_string(value)?),
         AmqpProperty::Priority => all.with_priority(value.parse().unwrap_or_default()),
@@ -326,6 +344,7 @@ fn classify_error(error: lapin::Error) -> SendError {
         Some((AMQPErrorKind::Soft(AMQPSoftError::PRECONDITIONFAILED), why)) if why.contains("message size") => {
             SendError::Refused(why.into())
         }
+        // A soft error closes only the channel, as a missing exchange or permission does.
         Some((AMQPErrorKind::Soft(_), why)) => SendError::Denied(why.into()),
         _ => SendError::Unknown(error.to_string()),
     }

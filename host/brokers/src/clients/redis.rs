@@ -58,12 +58,14 @@ enum Nodes {
 }
 
 pub(super) async fn connect(route: &Route) -> Result<Redis, SendError> {
-    let connector = Connector { route: Arc::new(route.clone()), denial: Arc::default() };
+    let connector = Connector { route: Arc::new(route.clone()), ssrf_denial: Arc::default() };
     let nodes = match &route.options.redis.sentinel {
         Some(name) => {
             let primary = connector.ask_sentinels(name).await?;
+            // `limited` adds a timeout.
             route.limited(connector.open(primary.clone())).await.map_err(|error| error.at(primary))?
         }
+        // Use the first server that is a primary or a node of a cluster.
         None => route.first(|server, _| connector.open(server)).await?,
     };
     Ok(Redis { connector, nodes, is_lost: AtomicBool::new(false) })
@@ -99,6 +101,7 @@ impl Connection for Redis {
         if sent.is_empty() {
             return;
         }
+        // Skip no replies, and read one for each command.
         match connection.clone().send_packed_commands(&pipeline, 0, sent.len()).await {
             Ok(replies) => {
                 for (pending, reply) in sent.into_iter().zip(replies) {
@@ -106,8 +109,10 @@ impl Connection for Redis {
                 }
             }
             Err(error) => {
-                let error = self.classify_error(&error);
-                sent.into_iter().for_each(|pending| pending.result = Some(Err(error.clone())));
+                let error = self.classify_send_error(&error);
+                for pending in sent {
+                    pending.result = Some(Err(error.clone()));
+                }
             }
         }
     }
@@ -126,7 +131,7 @@ impl Connection for Redis {
             return Err(SendError::Unavailable(format!("{server} has become a replica")));
         }
         // After a failover, the old primary accepts entries until it learns that it was replaced,
-        // and then discards them.
+        // and then discards them. So ask the sentinels too, but don't fail if they are unavailable.
         if let Some(name) = &self.connector.route.options.redis.sentinel
             && let Ok(Ok(primary)) =
                 tokio::time::timeout(self.connector.route.response_limit() / 2, self.connector.ask_sentinels(name)).await
@@ -152,7 +157,7 @@ fn is_stored(reply: &Value) -> bool {
 
 impl Redis {
     fn classify_reply(&self, reply: Result<Value, RedisError>) -> Result<(), SendError> {
-        let reply = reply.map_err(|error| self.classify_error(&error))?;
+        let reply = reply.map_err(|error| self.classify_send_error(&error))?;
         if is_stored(&reply) {
             Ok(())
         } else {
@@ -165,8 +170,10 @@ impl Redis {
         let (RedisOptions { length, remember, .. }, stream) = (&self.connector.route.options.redis, &message.destination);
         let mut add = Cmd::new();
         match remember.as_millis() as u64 {
+            // Deduplication is turned off.
             0 => add.arg(("XADD", stream, "MAXLEN", "~", length, "*")),
-            ms => add.arg(("EVAL", ADD_ONCE, 2, stream, self.dedup_key(message)?, ms, length)),
+            // 2 is the number of the script's `KEYS`.
+            lifetime_ms => add.arg(("EVAL", ADD_ONCE, 2, stream, self.dedup_key(message)?, lifetime_ms, length)),
         };
         for (name, value) in message.wire_headers(Protocol::Redis) {
             add.arg(&*name).arg(value);
@@ -181,6 +188,7 @@ impl Redis {
         if matches!(self.nodes, Nodes::Primary(..)) || !stream.contains('}') {
             return Ok(format!("{{{stream}}}:outboxd:{id}"));
         }
+        // A name with a closing brace can't be a hash tag. If the stream has its own tag, use that.
         match stream.split_once('{').and_then(|(_, rest)| rest.split_once('}')) {
             Some((tag, _)) if !tag.is_empty() => Ok(format!("{{{tag}}}:{stream}:outboxd:{id}")),
             _ => Err(SendError::Refused(format!("stream {stream:?} has a brace that closes no hash tag; remove it"))),
@@ -189,15 +197,17 @@ impl Redis {
 
     /// Classifies the error of a send. If it shows that the connection is unusable, this marks it
     /// as lost.
-    fn classify_error(&self, error: &RedisError) -> SendError {
+    fn classify_send_error(&self, error: &RedisError) -> SendError {
+        // An error without a code comes from the client or the network, not from the server.
         if matches!(error.code(), None | Some("READONLY" | "NOAUTH")) {
             self.is_lost.store(true, Ordering::Relaxed);
         }
         let why = error.to_string();
-        match (error.code(), self.connector.denial.lock().clone()) {
+        match (error.code(), self.connector.ssrf_denial.lock().clone()) {
             // Inside a script, a missing privilege is reported as `ERR`.
             (Some("NOPERM" | "NOAUTH" | "WRONGTYPE" | "ERR"), _) => SendError::Denied(why),
-            (None | Some("MOVED" | "ASK"), Some(denial)) => denial,
+            // The node that has the stream is unreachable, probably because of SSRF protection.
+            (None | Some("MOVED" | "ASK"), Some(ssrf_denial)) => ssrf_denial,
             (Some(code), _) => SendError::Unavailable(why).throttled_if(matches!(code, "OOM" | "BUSY")),
             (None, None) => SendError::Unknown(why),
         }
@@ -211,7 +221,7 @@ struct Connector {
     route: Arc<Route>,
     /// The last address that SSRF protection denied, as an error. It is kept here because the
     /// cluster client does not pass it on.
-    denial: Arc<Mutex<Option<SendError>>>,
+    ssrf_denial: Arc<Mutex<Option<SendError>>>,
 }
 
 #[derive(PartialEq, Eq)]
@@ -223,10 +233,11 @@ enum Role {
 }
 
 impl Connector {
+    /// Connects to a primary, or to the whole cluster if `server` is one of its nodes.
     async fn open(&self, server: Server) -> Result<Nodes, SendError> {
         let (options, login) = (&self.route.options, self.route.options.current_login());
         let settings = credentials(login.user.as_ref(), login.password.as_ref()).set_db(options.redis.database.into());
-        let node = self.node(&server, settings)?;
+        let node = self.connection_info(&server, settings)?;
         let connection = self.connect_to(node.clone()).await?;
         match self.role(&connection).await? {
             Role::Primary => Ok(Nodes::Primary(server, connection)),
@@ -241,11 +252,12 @@ impl Connector {
         }
     }
 
+    /// Returns the primary of this name, according to the first sentinel that responds.
     async fn ask_sentinels(&self, name: &str) -> Result<Server, SendError> {
         let ask = |sentinel, _| async move {
             let login = self.route.options.current_login();
             let settings = credentials(login.sentinel_user.as_ref(), login.sentinel_password.as_ref());
-            let mut connection = self.connect_to(self.node(&sentinel, settings)?).await?;
+            let mut connection = self.connect_to(self.connection_info(&sentinel, settings)?).await?;
             let address = cmd("SENTINEL").arg(("GET-MASTER-ADDR-BY-NAME", name)).query_async(&mut connection).await;
             match address.map_err(|error| self.classify_error(error))? {
                 Some((host, port)) => Ok(Server { host, port }),
@@ -260,7 +272,7 @@ impl Connector {
         })
     }
 
-    fn node(&self, server: &Server, settings: RedisConnectionInfo) -> Result<ConnectionInfo, SendError> {
+    fn connection_info(&self, server: &Server, settings: RedisConnectionInfo) -> Result<ConnectionInfo, SendError> {
         let Server { host, port } = server.clone();
         let address = match self.route.options.tls {
             Some(_) => ConnectionAddr::TcpTls { host, port, insecure: false, tls_params: None },
@@ -302,9 +314,9 @@ impl Connector {
         node: &ConnectionInfo,
         mut connection: MultiplexedConnection,
     ) -> Result<(), SendError> {
-        let slots = cmd("CLUSTER").arg("SLOTS").query_async::<Vec<Vec<Value>>>(&mut connection).await;
-        let mut primaries: Vec<Server> =
-            slots.map_err(|error| self.classify_error(error))?.iter().filter_map(|range| primary(range, asked)).collect();
+        let reply = cmd("CLUSTER").arg("SLOTS").query_async::<Vec<Vec<Value>>>(&mut connection).await;
+        let slot_ranges = reply.map_err(|error| self.classify_error(error))?;
+        let mut primaries: Vec<Server> = slot_ranges.iter().filter_map(|range| primary(range, asked)).collect();
         primaries.sort_by_key(Server::to_string);
         primaries.dedup();
         if primaries.is_empty() {
@@ -312,7 +324,7 @@ impl Connector {
         }
         let attempts = primaries.iter().map(|primary| {
             Box::pin(async move {
-                let connected = self.connect_to(self.node(primary, node.redis_settings().clone())?).await;
+                let connected = self.connect_to(self.connection_info(primary, node.redis_settings().clone())?).await;
                 connected.map_err(|error| error.at(format_args!("the cluster announces its node as {primary}")))
             })
         });
@@ -332,7 +344,11 @@ impl Connector {
         }
         let joined = builder.build().map_err(|error| self.classify_error(error))?.get_async_connection().await;
         let connection = joined.map_err(|error| self.classify_error(error))?;
-        self.denial.lock().clone().map_or(Ok(Nodes::Cluster(connection)), Err)
+        // The client joins even if it can't reach some nodes, so check whether one of them was denied.
+        match self.ssrf_denial.lock().clone() {
+            Some(ssrf_denial) => Err(ssrf_denial),
+            None => Ok(Nodes::Cluster(connection)),
+        }
     }
 
     fn certificates(&self) -> Result<Option<TlsCertificates>, SendError> {
@@ -350,7 +366,7 @@ impl Connector {
             (ErrorKind::AuthenticationFailed, _) | (_, Some("NOAUTH" | "WRONGPASS" | "NOPERM")) => {
                 SendError::Denied(format!("{LOGIN_REFUSED}: {error}"))
             }
-            _ => self.denial.lock().clone().unwrap_or_else(|| SendError::Unavailable(error.to_string())),
+            _ => self.ssrf_denial.lock().clone().unwrap_or_else(|| SendError::Unavailable(error.to_string())),
         }
     }
 }
@@ -363,8 +379,8 @@ impl AsyncDNSResolver for Connector {
     ) -> RedisFuture<'a, Box<dyn Iterator<Item = SocketAddr> + Send + 'a>> {
         Box::pin(async move {
             let found = self.route.addresses(&Server { host: host.into(), port }).await;
-            if let Err(denial @ SendError::Denied(_)) = &found {
-                *self.denial.lock() = Some(denial.clone());
+            if let Err(ssrf_denial @ SendError::Denied(_)) = &found {
+                *self.ssrf_denial.lock() = Some(ssrf_denial.clone());
             }
             Ok(Box::new(found.map_err(std::io::Error::other)?.into_iter()) as Box<dyn Iterator<Item = _> + Send>)
         })
@@ -374,6 +390,7 @@ impl AsyncDNSResolver for Connector {
 /// Returns the primary of one range of `CLUSTER SLOTS`. If that has no host, it is on the host of
 /// the node that was asked.
 fn primary(range: &[Value], asked: &Server) -> Option<Server> {
+    // A range has its first slot, its last slot, its primary, and then its replicas.
     let [host, port, ..] = range.get(2)?.as_sequence()? else { return None };
     let host = redis::from_redis_value_ref::<String>(host).ok();
     let host = host.filter(|host| !matches!(host.as_str(), "" | "0.0.0.0" | "::"));

@@ -20,12 +20,17 @@ pub(super) fn encode(text: Option<&str>, schema: Option<&str>) -> String {
 fn without_spaces(json: &str) -> String {
     let mut is_in_string = false;
     let mut is_escaped = false;
-    let compact = json.chars().filter(|&character| {
-        is_in_string ^= character == '"' && !is_escaped;
+    let mut compact = String::new();
+    for character in json.chars() {
+        if character == '"' && !is_escaped {
+            is_in_string = !is_in_string;
+        }
+        if is_in_string || !character.is_ascii_whitespace() {
+            compact.push(character);
+        }
         is_escaped = character == '\\' && !is_escaped;
-        is_in_string || !character.is_ascii_whitespace()
-    });
-    compact.collect()
+    }
+    compact
 }
 
 /// Quotes a string as Jackson, the converter's JSON library, does. Unlike serde_json, it uses

@@ -34,11 +34,13 @@ struct Converter<'a> {
 impl Record<'_> {
     pub(crate) fn of(message: &Outgoing) -> Result<Record<'_>, SendError> {
         let mut record = Record { message, key: None, value: None, partition: None, timestamp_ms: None };
-        let mut key = Converter::default();
-        let mut value = Converter::default();
+        let mut key_converter = Converter::default();
+        let mut value_converter = Converter::default();
         for (name, text) in &message.headers {
-            let Some(option) = name.strip_prefix(OPTION_PREFIX).filter(|_| !text.is_empty()) else { continue };
+            let Some(option) = name.strip_prefix(OPTION_PREFIX) else { continue };
             match option {
+                // An empty value leaves the option unset.
+                _ if text.is_empty() => {}
                 "partition" => {
                     let number = text.parse().ok().filter(|number| *number >= 0);
                     record.partition = Some(number.ok_or_else(|| invalid(option, text, "a whole number from 0"))?);
@@ -49,24 +51,27 @@ impl Record<'_> {
                     let error = || invalid("timestamp", text, "a whole number of milliseconds after 1970");
                     record.timestamp_ms = Some(number.ok_or_else(error)?);
                 }
-                "key-converter" => key.name = Some(text),
-                "key-schema" => key.schema = Some(text),
-                "value-converter" => value.name = Some(text),
-                "value-schema" => value.schema = Some(text),
+                "key-converter" => key_converter.name = Some(text),
+                "key-schema" => key_converter.schema = Some(text),
+                "value-converter" => value_converter.name = Some(text),
+                "value-schema" => value_converter.schema = Some(text),
                 _ => return Err(invalid("header", name, "a known option of a Kafka record")),
             }
         }
-        record.key = key.convert("key", message.key.as_deref().map(str::as_bytes))?;
+        record.key = key_converter.convert("key", message.key.as_deref().map(str::as_bytes))?;
         record.value = match message.body.as_deref() {
+            // A message without a body is a tombstone, which no converter changes.
             None => None,
-            Some(b"null") if value.name == Some("json") => value.convert("value", None)?,
-            body => value.convert("value", body)?,
+            // The JSON converter writes this body as a null, not as the string "null".
+            Some(b"null") if value_converter.name == Some("json") => value_converter.convert("value", None)?,
+            body => value_converter.convert("value", body)?,
         };
         Ok(record)
     }
 }
 
 impl Converter<'_> {
+    /// Encodes a key or a value. `part` says which of the two it is, for errors.
     fn convert<'a>(&self, part: &str, bytes: Option<&'a [u8]>) -> Result<Option<Cow<'a, [u8]>>, SendError> {
         match (self.name.unwrap_or("string"), self.schema) {
             ("json", Some(schema)) if !json_converter::is_string_schema(schema) => {

@@ -16,6 +16,7 @@ const LIST_MAX: usize = 1000;
 /// Reads one mailbox or a list of them. Empty addresses are left out.
 pub(super) fn mailboxes(value: Option<Value>) -> Result<Vec<Mailbox>, String> {
     let is_given = |value: &&Value| {
+        // A mailbox is an object with an address, or the address itself.
         let address = value.get("address").unwrap_or(value);
         !address.is_null() && address != ""
     };
@@ -44,10 +45,14 @@ fn mailbox(value: &Value) -> Result<Mailbox, String> {
 fn split_name(text: &str) -> Option<(String, &str)> {
     let (name, address) = text.strip_suffix('>')?.rsplit_once('<')?;
     let name = name.trim();
-    match name.strip_prefix('"').and_then(|name| name.strip_suffix('"')) {
-        Some(quoted) if !quoted.replace("\\\"", "").contains('"') => Some((quoted.replace("\\\"", "\""), address)),
-        _ => (!name.contains(['@', '<', '>'])).then(|| (name.into(), address)),
+    if let Some(quoted) = name.strip_prefix('"').and_then(|name| name.strip_suffix('"')) {
+        let has_unescaped_quote = quoted.replace("\\\"", "").contains('"');
+        if !has_unescaped_quote {
+            return Some((quoted.replace("\\\"", "\""), address));
+        }
     }
+    let may_hold_addresses = name.contains(['@', '<', '>']);
+    if may_hold_addresses { None } else { Some((name.into(), address)) }
 }
 
 pub(super) fn display_name(name: &str) -> Option<String> {
@@ -59,9 +64,15 @@ pub(super) fn display_name(name: &str) -> Option<String> {
 pub(super) fn address(text: &str) -> Result<Address, String> {
     let is_special = |char: char| char.is_control() || char.is_whitespace() || "<>()[],;:\\\"@".contains(char);
     let parsed = || {
-        let (user, domain) = text.trim().split_once('@').filter(|_| text.len() <= ADDRESS_BYTES_MAX)?;
+        if text.len() > ADDRESS_BYTES_MAX {
+            return None;
+        }
+        let (user, domain) = text.trim().split_once('@')?;
         let domain = idna::domain_to_ascii(domain).ok()?;
-        Address::new(user, &domain).ok().filter(|_| !user.contains(is_special) && !domain.contains(is_special))
+        if user.contains(is_special) || domain.contains(is_special) {
+            return None;
+        }
+        Address::new(user, &domain).ok()
     };
     parsed().ok_or_else(|| format!("{:?} is not a single email address", safe_text(text, 100)))
 }

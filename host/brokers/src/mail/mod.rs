@@ -48,8 +48,8 @@ impl Mail {
         let mut fields = Fields::parse(message.body())?;
         let mut list = |name: &str| mailboxes(fields.take(name)?).map_err(|why| format!("field {name:?}: {why}"));
         let (to, cc, bcc, reply_to) = (list("to")?, list("cc")?, list("bcc")?, list("reply_to")?);
-        let recipients = recipients(to.iter().chain(&cc).chain(&bcc))?;
-        let name = fields.take::<String>("from_name")?.and_then(|name| address::display_name(&name));
+        let recipients = distinct_recipients(to.iter().chain(&cc).chain(&bcc))?;
+        let from_name = fields.take::<String>("from_name")?.and_then(|name| address::display_name(&name));
         let message_id = format!("<{}@{}>", utf8_percent_encode(&message.id, ESCAPED_IN_ID), sender.domain());
 
         let mut headers = Headers::new();
@@ -58,7 +58,7 @@ impl Mail {
         headers.set(header::Date::now());
         headers.set(header::MIME_VERSION_1_0);
         let mut header_lines = [
-            address_header::<header::From>(vec![Mailbox::new(name, sender.clone())]),
+            address_header::<header::From>(vec![Mailbox::new(from_name, sender.clone())]),
             address_header::<header::To>(to),
             address_header::<header::Cc>(cc),
             address_header::<header::ReplyTo>(reply_to),
@@ -71,11 +71,15 @@ impl Mail {
         if let Some(line) = header_lines.lines().find(|line| line.len() > LINE_BYTES_MAX) {
             return Err(format!("header {:?} has a word that is too long for an email", safe_text(line, 40)));
         }
+
         // An email may consist of its subject alone, if `text` or `html` is given as an empty
-        // string.
-        let is_blank = ["text", "html"].iter().any(|name| fields.0.get(*name).is_some_and(|value| value == ""));
+        // string. Check that first, because `take` treats an empty string as absent.
+        let has_empty_field = ["text", "html"].iter().any(|name| fields.0.get(*name).is_some_and(|value| value == ""));
         let html: Option<String> = fields.take("html")?;
-        let text = fields.take("text")?.or((is_blank && html.is_none()).then(String::new));
+        let mut text: Option<String> = fields.take("text")?;
+        if has_empty_field && text.is_none() && html.is_none() {
+            text = Some(String::new());
+        }
         let content = Content::new(text, html, fields.take("attachments")?)?;
         Ok(Mail { sender, recipients, message_id, header_lines, content })
     }
@@ -113,7 +117,7 @@ impl Fields {
     }
 }
 
-fn recipients<'a>(mailboxes: impl Iterator<Item = &'a Mailbox>) -> Result<Vec<Address>, String> {
+fn distinct_recipients<'a>(mailboxes: impl Iterator<Item = &'a Mailbox>) -> Result<Vec<Address>, String> {
     let mut recipients = vec![];
     for mailbox in mailboxes {
         if !recipients.contains(&mailbox.email) {
@@ -130,7 +134,11 @@ fn recipients<'a>(mailboxes: impl Iterator<Item = &'a Mailbox>) -> Result<Vec<Ad
 /// Writes one mailbox per line. lettre would put all of them on one, which can exceed the limit.
 fn address_header<H: Header + From<Mailboxes>>(mailboxes: Vec<Mailbox>) -> String {
     let start = format!("{}: ", H::name());
-    let encoded = |mailbox| format_header(H::from(Mailboxes::from(mailbox)).display())[start.len()..].trim_end().to_owned();
+    // lettre encodes only whole headers, so format one for each mailbox and cut off its name.
+    let encoded = |mailbox: Mailbox| {
+        let header = format_header(H::from(Mailboxes::from(mailbox)).display());
+        header[start.len()..].trim_end().to_owned()
+    };
     let lines: Vec<String> = mailboxes.into_iter().map(encoded).collect();
     if lines.is_empty() { String::new() } else { format!("{start}{}\r\n", lines.join(",\r\n ")) }
 }
@@ -159,11 +167,12 @@ fn custom_header(name: &str, value: &str) -> Result<String, String> {
     }
     let is_reserved =
         RESERVED.contains(&lower.as_str()) || lower.starts_with("content-") || lower.starts_with("resent-");
-    let sent = HeaderName::new_from_ascii(if is_reserved { format!("header-{name}") } else { name.into() });
-    let sent = sent.ok().filter(|_| name.bytes().all(|byte| byte.is_ascii_graphic())).ok_or_else(|| {
-        format!("header name {:?} must have at most 76 ASCII characters, and no space or colon", safe_text(name, 100))
-    })?;
-    Ok(format_header(HeaderValue::new(sent, single_line(value))))
+    let sent_name = if is_reserved { format!("header-{name}") } else { name.to_owned() };
+    let is_printable = name.bytes().all(|byte| byte.is_ascii_graphic());
+    match HeaderName::new_from_ascii(sent_name) {
+        Ok(sent_name) if is_printable => Ok(format_header(HeaderValue::new(sent_name, single_line(value)))),
+        _ => Err(format!("header name {:?} must have at most 76 ASCII characters, and no space or colon", safe_text(name, 100))),
+    }
 }
 
 fn format_header(header: HeaderValue) -> String {

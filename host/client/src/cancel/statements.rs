@@ -36,7 +36,7 @@ impl Cancels for Postgres {
     ) -> Result<Counts, PublishError> {
         mark_transaction(transaction).await?;
         let select = |routine: &str, arguments: &str| {
-            let function = outbox.in_postgres(routine);
+            let function = outbox.postgres_name(routine);
             AssertSqlSafe(format!(
                 "select cancelled::bigint, attempted::bigint, in_flight::bigint from {function}({arguments}) {IN_TRANSACTION}"
             ))
@@ -46,6 +46,7 @@ impl Cancels for Postgres {
             Target::Id(id) => sqlx::query_as(select("cancel_id", "$1")).bind(id),
         };
         let counts = query.persistent(outbox.prepared).fetch_optional(&mut **transaction).await?;
+        // `IN_TRANSACTION` leaves no row if the transaction has ended.
         counts.ok_or_else(PublishError::outside_transaction)
     }
 }
@@ -58,12 +59,13 @@ impl Cancels for MySql {
     ) -> Result<Counts, PublishError> {
         mysql::require_transaction(transaction).await?;
         let call =
-            |routine: &str, arguments: &str| AssertSqlSafe(format!("call {}({arguments})", outbox.in_mysql(routine)));
+            |routine: &str, arguments: &str| AssertSqlSafe(format!("call {}({arguments})", outbox.mysql_name(routine)));
         let query = match target {
             Target::Key { topic, key } => sqlx::query(call("cancel", "?, ?")).bind(topic).bind(key),
             Target::Id(id) => sqlx::query(call("cancel_id", "?")).bind(id.to_string()),
         };
         query.execute(&mut **transaction).await?;
+        // The procedure leaves its counts in session variables.
         let counts = "select cast(@outbox_cancelled as signed), cast(@outbox_attempted as signed), cast(@outbox_in_flight as signed)";
         Ok(sqlx::query_as(counts).fetch_one(&mut **transaction).await?)
     }
@@ -80,11 +82,12 @@ impl Cancels for Sqlite {
             Target::Key { topic, key } => (Some(topic.to_owned()), Some(key.to_owned()), None),
             Target::Id(id) => (None, None, Some(id.to_string())),
         };
-        let insert = format!("insert into {} (topic, key, id) values (?, ?, ?)", outbox.in_sqlite("cancel"));
+        // The insert fires a trigger, which cancels the messages and lists them in `cancelled`.
+        let insert = format!("insert into {} (topic, key, id) values (?, ?, ?)", outbox.sqlite_name("cancel"));
         sqlx::query(AssertSqlSafe(insert)).bind(topic).bind(key).bind(id).execute(&mut **transaction).await?;
         let counts =
             ["cancelled", "attempted", "in_flight"].map(|name| format!("count(*) filter (where outcome = '{name}')"));
-        let select = format!("select {} from {}", counts.join(", "), outbox.in_sqlite("cancelled"));
+        let select = format!("select {} from {}", counts.join(", "), outbox.sqlite_name("cancelled"));
         Ok(sqlx::query_as(AssertSqlSafe(select)).fetch_one(&mut **transaction).await?)
     }
 }

@@ -130,10 +130,15 @@ impl Settings {
     /// Validates the settings and converts them to a routine's arguments. The routine validates
     /// them too, but its error would abort a PostgreSQL transaction.
     fn into_arguments(self) -> Result<Vec<Argument>, EndpointError> {
-        let url = self.url.as_deref().map_or(Ok(()), rules::check_url);
-        url.and(self.topics.as_deref().map_or(Ok(()), rules::check_topics))
-            .and(self.headers.as_ref().map_or(Ok(()), rules::check_headers))
-            .map_err(EndpointError::Invalid)?;
+        if let Some(url) = &self.url {
+            rules::check_url(url).map_err(EndpointError::Invalid)?;
+        }
+        if let Some(topics) = self.topics.as_deref() {
+            rules::check_topics(topics).map_err(EndpointError::Invalid)?;
+        }
+        if let Some(headers) = &self.headers {
+            rules::check_headers(headers).map_err(EndpointError::Invalid)?;
+        }
         let topics = self.topics.map(|topics| Value::from(topics).to_string());
         let headers = self.headers.map(|headers| Value::from_iter(headers).to_string());
         Ok(vec![("url", self.url), ("topics", topics), ("headers", headers)])
@@ -149,6 +154,7 @@ impl Endpoints<'_> {
         secret: Option<&str>,
     ) -> Result<AddedEndpoint, EndpointError> {
         rules::check_tenant(self.tenant).map_err(EndpointError::Invalid)?;
+        // A missing URL becomes an empty one, so that the check rejects it.
         let mut arguments = Settings { url: Some(settings.url.unwrap_or_default()), ..settings }.into_arguments()?;
         let secret = choose_secret(secret)?;
         arguments.push(("secret", Some(secret.clone())));
@@ -222,12 +228,14 @@ impl Endpoints<'_> {
         self,
         transaction: &mut Transaction<'_, DB>,
     ) -> Result<Vec<Endpoint>, EndpointError> {
+        // No stored tenant contains a NUL, and PostgreSQL would fail on it.
         if self.tenant.contains('\0') {
             return Ok(Vec::new());
         }
         let rows = DB::select_endpoints(transaction, self.outbox, self.tenant).await;
         let rows = rows.map_err(|error| with_advice(error.into(), self.outbox, "endpoints"))?;
         let mut endpoints = rows.iter().map(|row| parse_endpoint(row)).collect::<Result<Vec<_>, _>>().map_err(decode_error)?;
+        // An ID starts with the time of its creation.
         endpoints.sort_by(|a, b| a.id.cmp(&b.id));
         Ok(endpoints)
     }
@@ -240,6 +248,8 @@ impl Endpoints<'_> {
         Ok(self.list(transaction).await?.into_iter().find(|endpoint| endpoint.id == id))
     }
 
+    /// Calls the routine for `action` with the tenant, the endpoint's `id` if there is one, and the
+    /// `more` arguments. Returns the endpoint's ID for `add`, and the message ID for `test`.
     async fn call<DB: OutboxDatabase>(
         self,
         transaction: &mut Transaction<'_, DB>,
@@ -247,19 +257,22 @@ impl Endpoints<'_> {
         id: Option<&str>,
         more: Vec<Argument>,
     ) -> Result<String, EndpointError> {
+        // No stored tenant or ID contains a NUL, and PostgreSQL would fail on it.
         if self.tenant.contains('\0') || id.is_some_and(|id| id.contains('\0')) {
             return Err(EndpointError::NotFound);
         }
         let mut arguments = vec![("tenant", Some(self.tenant.to_owned()))];
-        arguments.extend(id.map(|id| ("id", Some(id.to_owned()))));
+        if let Some(id) = id {
+            arguments.push(("id", Some(id.to_owned())));
+        }
         arguments.extend(more);
         let called = DB::call_endpoint_routine(transaction, self.outbox, Call { action, arguments }).await;
         called.map_err(|error| classify_error(with_advice(error, self.outbox, "endpoint")))
     }
 }
 
-/// Validates an imported secret, or generates one. The client generates it because MariaDB before
-/// 10.10 cannot.
+/// Validates an imported secret, or generates one from the random bytes of two UUIDs. The client
+/// generates it because MariaDB before 10.10 cannot.
 fn choose_secret(imported: Option<&str>) -> Result<String, EndpointError> {
     let secret = imported.map_or_else(|| rules::secret_from([Uuid::new_v4(), Uuid::new_v4()]), str::to_owned);
     rules::check_secret(&secret).map_err(EndpointError::Invalid)?;

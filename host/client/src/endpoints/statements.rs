@@ -46,6 +46,7 @@ impl CallsEndpoints for Postgres {
         call: Call,
     ) -> Result<String, PublishError> {
         mark_transaction(transaction).await?;
+        // Every value is bound as text, and converted to the parameter's type in SQL.
         let argument_list = call.argument_list(|name, n| match name {
             "topics" => {
                 format!("case when ${n}::text is not null then array(select json_array_elements_text(${n}::json)) end")
@@ -54,7 +55,8 @@ impl CallsEndpoints for Postgres {
             "grace_ms" => format!("${n}::text::bigint * interval '1 millisecond'"),
             _ => format!("${n}::text"),
         });
-        let function = outbox.in_postgres(&format!("endpoint_{}", call.action));
+        let function = outbox.postgres_name(&format!("endpoint_{}", call.action));
+        // `add` returns a record, of which only the ID is needed.
         let field = if call.action == "add" { ".id" } else { "" };
         let mut query =
             sqlx::query_scalar(AssertSqlSafe(format!("select ({function}({argument_list})){field}::text {IN_TRANSACTION}")));
@@ -62,6 +64,7 @@ impl CallsEndpoints for Postgres {
             query = query.bind(value);
         }
         let result: Option<String> = query.persistent(outbox.prepared).fetch_optional(&mut **transaction).await?;
+        // `IN_TRANSACTION` leaves no row if the transaction has ended.
         result.ok_or_else(PublishError::outside_transaction)
     }
 
@@ -71,7 +74,7 @@ impl CallsEndpoints for Postgres {
         tenant: &str,
     ) -> sqlx::Result<Vec<String>> {
         let (fields, table) =
-            (json_fields(|time| format!("floor(extract(epoch from {time}) * 1000)")), outbox.in_postgres("endpoints"));
+            (json_fields(|time| format!("floor(extract(epoch from {time}) * 1000)")), outbox.postgres_name("endpoints"));
         let select = AssertSqlSafe(format!("select json_build_object({fields})::text from {table} where tenant = $1"));
         sqlx::query_scalar(select).bind(tenant).persistent(outbox.prepared).fetch_all(&mut **transaction).await
     }
@@ -84,12 +87,13 @@ impl CallsEndpoints for MySql {
         call: Call,
     ) -> Result<String, PublishError> {
         mysql::require_transaction(transaction).await?;
-        let (procedure, argument_list) = (outbox.in_mysql(&format!("endpoint_{}", call.action)), call.argument_list(|_, _| "?".into()));
+        let (procedure, argument_list) = (outbox.mysql_name(&format!("endpoint_{}", call.action)), call.argument_list(|_, _| "?".into()));
         let mut query = sqlx::query(AssertSqlSafe(format!("call {procedure}({argument_list})")));
         for (_, value) in call.arguments {
             query = query.bind(value);
         }
         query.execute(&mut **transaction).await?;
+        // The procedure leaves its result in a session variable.
         let select = match call.action {
             "add" => "select cast(@outbox_endpoint_id as char(64))",
             "test" => "select cast(@outbox_id as char(36))",
@@ -104,7 +108,7 @@ impl CallsEndpoints for MySql {
         tenant: &str,
     ) -> sqlx::Result<Vec<String>> {
         let fields = json_fields(|time| format!("timestampdiff(microsecond, '1970-01-01', {time}) div 1000"));
-        let table = outbox.in_mysql("endpoints");
+        let table = outbox.mysql_name("endpoints");
         let select =
             format!("select cast(json_object({fields}) as char) from {table} where tenant = cast(? as binary)");
         sqlx::query_scalar(AssertSqlSafe(select)).bind(tenant).fetch_all(&mut **transaction).await
@@ -118,12 +122,16 @@ impl CallsEndpoints for Sqlite {
         call: Call,
     ) -> Result<String, PublishError> {
         sqlite::require_transaction(transaction).await?;
-        let (table, action) = (outbox.in_sqlite("endpoint_call"), call.action);
+        // On SQLite, a routine is called by inserting its arguments, which fires a trigger.
+        let (table, action) = (outbox.sqlite_name("endpoint_call"), call.action);
         let columns = call.argument_list(|name, _| name.into());
-        let values = call.argument_list(|name, _| if name == "grace_ms" { "cast(? as integer)" } else { "?" }.into());
-        let result = if action == "test" { "message_id" } else { "id" };
+        let values = call.argument_list(|name, _| match name {
+            "grace_ms" => "cast(? as integer)".into(),
+            _ => "?".into(),
+        });
+        let result_column = if action == "test" { "message_id" } else { "id" };
         let insert =
-            format!("insert into {table} (action, {columns}) values ('{action}', {values}) returning {result}");
+            format!("insert into {table} (action, {columns}) values ('{action}', {values}) returning {result_column}");
         let mut query = sqlx::query_scalar(AssertSqlSafe(insert));
         for (_, value) in call.arguments {
             query = query.bind(value);
@@ -137,7 +145,8 @@ impl CallsEndpoints for Sqlite {
         outbox: &Outbox,
         tenant: &str,
     ) -> sqlx::Result<Vec<String>> {
-        let (fields, table) = (json_fields(str::to_owned), outbox.in_sqlite("endpoints"));
+        // SQLite already stores times as milliseconds.
+        let (fields, table) = (json_fields(str::to_owned), outbox.sqlite_name("endpoints"));
         let select = AssertSqlSafe(format!("select json_object({fields}) from {table} where tenant = ?"));
         sqlx::query_scalar(select).bind(tenant.to_owned()).fetch_all(&mut **transaction).await
     }

@@ -12,7 +12,7 @@ use crate::{NewMessage, Outbox, PublishError, mysql, sqlite};
 
 /// Returns the payload's size in bytes if it is above the routines' default limit. This client has
 /// already allowed it, so the limit must be raised for the call.
-fn large_payload(message: &NewMessage) -> Option<u64> {
+fn needed_payload_max(message: &NewMessage) -> Option<u64> {
     Some(message.payload.len() as u64).filter(|bytes| *bytes > PAYLOAD_BYTES_MAX_DEFAULT)
 }
 
@@ -53,13 +53,15 @@ impl Replaces for Postgres {
         message: &NewMessage,
     ) -> Result<String, PublishError> {
         mark_transaction(transaction).await?;
-        if let Some(bytes) = large_payload(message) {
+        if let Some(bytes) = needed_payload_max(message) {
+            // Raise the limit until the transaction ends, unless the caller's own is higher.
             let limit = format!("greatest(nullif(current_setting('outboxd.payload_max', true), '')::bigint, {bytes})");
             let allow = AssertSqlSafe(format!("select set_config('outboxd.payload_max', {limit}::text, true)"));
             sqlx::raw_sql(allow).execute(&mut **transaction).await?;
         }
+        // These parameters are the delay, the maximum wait and the expiry.
         let times = [6, 7, 8].map(|number| format!("${number} * interval '1 millisecond'")).join(", ");
-        let function = outbox.in_postgres("replace");
+        let function = outbox.postgres_name("replace");
         let select = format!("select {function}($1, $2, $3::json, $4, $5::jsonb, {times})::text {IN_TRANSACTION}");
         let query = bind_arguments!(sqlx::query_scalar(AssertSqlSafe(select)), replace_key, max_wait, message)
             .persistent(outbox.prepared);
@@ -76,15 +78,17 @@ impl Replaces for MySql {
         message: &NewMessage,
     ) -> Result<String, PublishError> {
         mysql::require_transaction(transaction).await?;
-        let large = large_payload(message);
-        if let Some(bytes) = large {
+        // The limit is a session variable, so save the caller's value and restore it after the
+        // call, even if that fails.
+        let raised_limit = needed_payload_max(message);
+        if let Some(bytes) = raised_limit {
             let allow = format!("set @outboxd_callers_max = @outboxd_payload_max, @outboxd_payload_max = {bytes}");
             sqlx::raw_sql(AssertSqlSafe(allow)).execute(&mut **transaction).await?;
         }
-        let call = format!("call {}(?, ?, ?, ?, ?, ?, ?, ?)", outbox.in_mysql("replace"));
+        let call = format!("call {}(?, ?, ?, ?, ?, ?, ?, ?)", outbox.mysql_name("replace"));
         let called =
             bind_arguments!(sqlx::query(AssertSqlSafe(call)), replace_key, max_wait, message).execute(&mut **transaction).await;
-        if large.is_some() {
+        if raised_limit.is_some() {
             sqlx::raw_sql("set @outboxd_payload_max = @outboxd_callers_max").execute(&mut **transaction).await?;
         }
         called?;
@@ -103,10 +107,11 @@ impl Replaces for Sqlite {
     ) -> Result<String, PublishError> {
         sqlite::require_transaction(transaction).await?;
         let columns = "topic, replace_key, payload, key, headers, delay_ms, max_wait_ms, expires_ms";
-        let insert = format!("insert into {} ({columns}) values (?, ?, ?, ?, ?, ?, ?, ?)", outbox.in_sqlite("replace"));
+        // The insert fires a trigger, which publishes the message and notes its ID in `replacements`.
+        let insert = format!("insert into {} ({columns}) values (?, ?, ?, ?, ?, ?, ?, ?)", outbox.sqlite_name("replace"));
         bind_arguments!(sqlx::query(AssertSqlSafe(insert)), replace_key, max_wait, message).execute(&mut **transaction).await?;
         let select =
-            format!("select message_id from {} where topic = ? and replace_key = ?", outbox.in_sqlite("replacements"));
+            format!("select message_id from {} where topic = ? and replace_key = ?", outbox.sqlite_name("replacements"));
         let query = sqlx::query_scalar(AssertSqlSafe(select)).bind(message.topic.clone()).bind(replace_key.to_owned());
         Ok(query.fetch_one(&mut **transaction).await?)
     }

@@ -1,5 +1,6 @@
 //! Compares messages with what a test expects, and describes the difference.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -119,8 +120,11 @@ impl Expected {
         let with = if fields.is_empty() { "" } else { " with " };
         let outbox = if messages.is_empty() { "is empty" } else { "contains:" };
         let mut lines = vec![format!("expected {wanted}{with}{fields}, found {}; the outbox {outbox}", found.len())];
-        // The most similar messages come first, in case the list is cut.
-        messages.sort_by_cached_key(|message| (!self.matches(message), self.fields["topic"] != message.topic));
+        // The list may be cut, so show the matches first, and then other messages of the topic.
+        messages.sort_by_cached_key(|message| {
+            let has_topic = self.fields["topic"] == message.topic;
+            Reverse((self.matches(message), has_topic))
+        });
         lines.extend(messages.iter().take(LISTED_MAX).map(|message| format!("  {}", describe(&message.fields()))));
         if messages.len() > LISTED_MAX {
             lines.push(format!("  and {} more", messages.len() - LISTED_MAX));

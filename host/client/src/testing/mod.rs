@@ -25,7 +25,9 @@ pub async fn create_outbox<C: TestConnection>(connection: &mut C, outbox: &Outbo
         query(connection, "do get_lock('outboxd create_outbox', 60)").await?;
         let created = create(connection, &outbox.table).await;
         let released = query(connection, "do release_lock('outboxd create_outbox')").await;
-        return created.and(released.map(drop).map_err(Into::into));
+        created?;
+        released?;
+        return Ok(());
     }
     let mut transaction = connection.begin().await?;
     if C::KIND == DatabaseKind::Postgres {
@@ -80,26 +82,28 @@ async fn assert_count<C: TestConnection>(connection: &mut C, outbox: &Outbox, ex
 }
 
 async fn create<C: TestConnection>(connection: &mut C, table: &TableName) -> Result<(), PublishError> {
-    if let (DatabaseKind::Sqlite, Some(schema)) = (C::KIND, table.schema().filter(|schema| *schema != "main")) {
+    if C::KIND == DatabaseKind::Sqlite
+        && let Some(schema) = table.schema()
+        && schema != "main"
+    {
         let error = format!("table {table}: SQLite has no schema {schema:?}; write the table's name alone");
         return Err(PublishError::Invalid(error));
     }
     let (messages, versions) = (table.table(), table.derived("versions"));
-    let (present, absent) =
-        match (exists(connection, table, messages).await?, exists(connection, table, &versions).await?) {
-            (true, true) => return Ok(()),
-            (true, false) => (messages, versions.as_str()),
-            (false, true) => (versions.as_str(), messages),
-            (false, false) => {
-                for statement in schema::statements(C::KIND, table) {
-                    query(connection, &statement).await?;
-                }
-                return Ok(());
-            }
-        };
-    Err(PublishError::Invalid(format!(
-        "table {present:?} exists without {absent:?}; drop it, pass another table, or run \"outboxd migrate\""
-    )))
+    let has_messages_table = exists(connection, table, messages).await?;
+    let has_versions_table = exists(connection, table, &versions).await?;
+    if has_messages_table != has_versions_table {
+        let (present, absent) = if has_messages_table { (messages, versions.as_str()) } else { (versions.as_str(), messages) };
+        return Err(PublishError::Invalid(format!(
+            "table {present:?} exists without {absent:?}; drop it, pass another table, or run \"outboxd migrate\""
+        )));
+    }
+    if !has_messages_table {
+        for statement in schema::statements(C::KIND, table) {
+            query(connection, &statement).await?;
+        }
+    }
+    Ok(())
 }
 
 /// Whether a table called `name` exists in the schema of `table`.
@@ -131,16 +135,20 @@ async fn query_table<C: TestConnection>(connection: &mut C, outbox: &Outbox, sql
     query(connection, &sql).await.map_err(|error| with_advice(error.into(), &outbox.table))
 }
 
-/// Decodes a row of `messages.sql`.
+/// Decodes a row of `messages.sql`. Its columns are the ID, topic, payload, key, headers, dedup
+/// key, and delay in microseconds.
 fn decode_message(row: Row) -> sqlx::Result<Message> {
     let text = |column: usize| row[column].as_deref().unwrap_or_default();
     let mut headers: BTreeMap<String, String> = serde_json::from_str(text(4)).map_err(sqlx::Error::decode)?;
     let content_type = headers.remove(binary::CONTENT_TYPE_HEADER);
-    let bytes = content_type.is_some().then(|| binary::decode(text(2).into()));
+    let is_binary = content_type.is_some();
+    let stored_payload = text(2);
+    let bytes = is_binary.then(|| binary::decode(stored_payload.into()));
+    let json = if is_binary { "null" } else { stored_payload };
     Ok(Message {
         id: parse_id(text(0))?,
         topic: text(1).into(),
-        payload: serde_json::from_str(if bytes.is_some() { "null" } else { text(2) }).map_err(sqlx::Error::decode)?,
+        payload: serde_json::from_str(json).map_err(sqlx::Error::decode)?,
         bytes,
         content_type,
         key: row[3].clone(),

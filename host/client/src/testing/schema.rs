@@ -30,7 +30,9 @@ pub(super) fn literal(text: &str) -> String {
     format!("'{}'", text.replace('\'', "''"))
 }
 
-/// Replaces the placeholders in a statement, which have the form `{{kind:suffix}}`.
+/// Replaces the placeholders in a statement, which are written `{{form:suffix}}`. The suffix
+/// selects an object of the outbox, or the table itself if it is empty. The form says how its name
+/// is written.
 fn fill(template: &str, kind: DatabaseKind, table: &TableName) -> String {
     let mut parts = template.split("{{");
     let mut sql = parts.next().unwrap_or_default().to_owned();

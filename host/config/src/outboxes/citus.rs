@@ -29,6 +29,7 @@ pub struct Cluster {
 }
 
 impl Cluster {
+    /// Reads `citus`, and reports the entry's other settings that can't be combined with it.
     pub(super) fn read(entry: &Reader, coordinator: OutboxConfig, only: Option<&str>) -> Option<Cluster> {
         if !entry.is_table("citus") {
             entry.error("citus", r#"must be a table; write { colocate_with = "orders" }"#);
@@ -72,21 +73,27 @@ impl Cluster {
             }
         }
         rejected.retain(|(id, _)| is_selected(*id));
-        if let Some(only) = self.only.as_ref().filter(|_| outboxes.is_empty() && rejected.is_empty()) {
+        let has_found_nothing = outboxes.is_empty() && rejected.is_empty();
+        if has_found_nothing && let Some(only) = &self.only {
             return Err(format!("there is no shard {only:?}; \"outboxd stats\" lists them"));
         }
         // One cause usually affects many shards, so shards with the same reason share a warning.
-        rejected.sort_by(|a, b| (&a.1, a.0).cmp(&(&b.1, b.0)));
-        let warning = |group: &[(i64, String)]| match group {
-            [(id, why)] => format!("shard {id} is not delivered: {why}"),
-            _ => format!("shard {} is not delivered, like {} more: {}", group[0].0, group.len() - 1, group[0].1),
-        };
-        Ok(Listing { outboxes, rejected: rejected.chunk_by(|a, b| a.1 == b.1).map(warning).collect() })
+        rejected.sort_by(|(a_id, a_why), (b_id, b_why)| a_why.cmp(b_why).then(a_id.cmp(b_id)));
+        let mut warnings = Vec::new();
+        for group in rejected.chunk_by(|(_, a_why), (_, b_why)| a_why == b_why) {
+            let (id, why) = &group[0];
+            warnings.push(match group.len() - 1 {
+                0 => format!("shard {id} is not delivered: {why}"),
+                others => format!("shard {id} is not delivered, like {others} more: {why}"),
+            });
+        }
+        Ok(Listing { outboxes, rejected: warnings })
     }
 
     fn outbox(&self, placement: Placement) -> Result<OutboxConfig, String> {
         let coordinator = &self.coordinator;
-        // Citus knows the workers' own addresses, not those of poolers.
+        // Citus knows the workers' own addresses, so those connections never pass a pooler. A shard
+        // without a node is on the coordinator itself.
         let (database, pooler) = match &placement.node {
             Some(node) => (node.url(&coordinator.database)?, Pooler::None),
             None => (coordinator.database.clone(), coordinator.pooler),

@@ -58,31 +58,39 @@ impl Discovery {
         }
         let (mut names, mut rejected) = (BTreeSet::new(), BTreeSet::new());
         for row in rows.iter().filter(|row| self.only.is_none() || **row == self.only) {
-            let why = match row.as_deref() {
-                None => "a name is NULL; exclude it in the query".to_owned(),
-                Some(name) if !names.insert(name) => {
-                    format!("{:?} is returned twice and used once; add \"distinct\" to the query", one_line(name, 80))
-                }
-                Some(_) => continue,
+            let Some(name) = row.as_deref() else {
+                rejected.insert("a name is NULL; exclude it in the query".to_owned());
+                continue;
             };
-            rejected.insert(why);
+            let is_duplicate = !names.insert(name);
+            if is_duplicate {
+                let name = one_line(name, 80);
+                rejected.insert(format!("{name:?} is returned twice and used once; add \"distinct\" to the query"));
+            }
         }
         let mut outboxes = Vec::new();
         for name in names {
             match self.outbox(name) {
                 Ok(outbox) => outboxes.push(outbox),
-                Err(why) => drop(rejected.insert(why)),
+                Err(why) => {
+                    rejected.insert(why);
+                }
             }
         }
-        if let Some(name) = self.only.as_ref().filter(|_| outboxes.is_empty()) {
+        if let Some(name) = &self.only
+            && outboxes.is_empty()
+        {
             return Err(rejected.pop_first().unwrap_or_else(|| format!("the query does not return {name:?}")));
         }
         if rows.is_empty() {
             rejected.insert("the query returned no rows".into());
         }
-        let more =
-            (rejected.len() > REJECTED_MAX).then(|| format!("{} more rows are skipped", rejected.len() - REJECTED_MAX));
-        Ok(Listing { outboxes, rejected: rejected.into_iter().take(REJECTED_MAX).chain(more).collect() })
+        let mut warnings = Vec::from_iter(rejected);
+        if warnings.len() > REJECTED_MAX {
+            let omitted = warnings.split_off(REJECTED_MAX);
+            warnings.push(format!("{} more rows are skipped", omitted.len()));
+        }
+        Ok(Listing { outboxes, rejected: warnings })
     }
 
     /// Returns the template with `{name}` replaced by `name`.
@@ -100,7 +108,8 @@ impl Discovery {
         let template = &self.template;
         let table = template.table.replace(PLACEHOLDER, name);
         let has_schema = |table: &str| TableName::parse(table).map(|table| table.schema().is_some());
-        // Outside double quotes, a dot in the name would separate a schema from the table.
+        // Outside double quotes, a dot in the name would separate a schema from the table. To
+        // detect that, compare with how the table is parsed if the name has no dots.
         let table_without_dots = template.table.replace(PLACEHOLDER, &name.replace('.', "_"));
         if name.contains('.') && has_schema(&table) != has_schema(&table_without_dots) {
             return Err(format!(

@@ -57,11 +57,11 @@ impl OutboxSource {
     /// Every URL of the entry, with its password.
     pub fn urls(&self) -> Vec<&str> {
         let settings = self.settings();
-        let control = match self {
+        let discovery_database = match self {
             OutboxSource::Fixed(_) | OutboxSource::Citus(_) => None,
             OutboxSource::Discovered(discovery) => Some(&discovery.control.database),
         };
-        [Some(&settings.database), settings.listen_database.as_ref(), control]
+        [Some(&settings.database), settings.listen_database.as_ref(), discovery_database]
             .into_iter()
             .flatten()
             .map(String::as_str)
@@ -99,12 +99,13 @@ impl OutboxConfig {
     /// Identifies the database server by the scheme, hosts and ports in the URL, so that outboxes
     /// on the same server can be grouped. Empty for SQLite.
     pub fn server(&self) -> String {
-        let Some((scheme, _)) = self.database.split_once("://").filter(|_| !self.database.starts_with("sqlite:"))
-        else {
+        if self.database.starts_with("sqlite:") {
             return String::new();
-        };
+        }
+        let Some((scheme, _)) = self.database.split_once("://") else { return String::new() };
         let Some(path) = path_of(&self.database) else { return scheme.into() };
-        let hosts = self.database[scheme.len() + 3..path.start].rsplit('@').next().unwrap_or_default();
+        let authority = &self.database[scheme.len() + "://".len()..path.start];
+        let hosts = authority.rsplit_once('@').map_or(authority, |(_credentials, hosts)| hosts);
         let parameters = self.database[path.end..].split(['?', '&']);
         let is_address = |pair: &&str| ["host=", "port=", "socket="].iter().any(|name| pair.starts_with(name));
         Vec::from_iter([scheme, hosts].into_iter().chain(parameters.filter(is_address))).join(" ")
@@ -116,9 +117,12 @@ impl OutboxConfig {
     pub fn filled(&self, url: &str) -> String {
         if let Some(node) = self.placement.as_ref().and_then(|placement| placement.node.as_ref()) {
             // The file is empty while it is being replaced, and then the result is empty too.
-            return Some(url).filter(|url| !url.is_empty()).and_then(|url| node.url(url).ok()).unwrap_or_default();
+            return if url.is_empty() { String::new() } else { node.url(url).unwrap_or_default() };
         }
-        self.discovered_as.as_ref().map_or_else(|| url.into(), |name| url.replace(PLACEHOLDER, name))
+        match &self.discovered_as {
+            Some(name) => url.replace(PLACEHOLDER, name),
+            None => url.into(),
+        }
     }
 }
 

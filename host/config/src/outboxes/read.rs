@@ -19,7 +19,8 @@ const INTERVAL_DEFAULT: Duration = Duration::from_secs(30);
 pub(crate) struct Context<'a> {
     pub(crate) environment: &'a Environment,
     pub(crate) credentials: &'a DefinedCredentials<'a>,
-    /// The top-level settings, whose `table`, `migrate` and `pooler` are the entries' defaults.
+    /// The top-level settings. Their `table` and `pooler` are the defaults of all entries, and their
+    /// `migrate` is that of fixed ones.
     pub(crate) top_level: &'a OutboxConfig,
     /// Whether `--database` replaces all entries.
     pub(crate) has_database_override: bool,
@@ -32,7 +33,10 @@ pub(crate) struct Context<'a> {
 pub(crate) fn outboxes(root: &Reader, context: &Context<'_>) -> Vec<OutboxSource> {
     let reader = root.section("outboxes");
     let mut names = reader.keys();
-    names.iter().for_each(|name| reader.skip(name));
+    // Mark every entry as known, so that those that are not read aren't reported as unknown keys.
+    for name in &names {
+        reader.skip(name);
+    }
     if context.has_database_override {
         names.clear();
     }
@@ -43,21 +47,29 @@ pub(crate) fn outboxes(root: &Reader, context: &Context<'_>) -> Vec<OutboxSource
     }
     // `--outbox ENTRY` selects one entry, and `--outbox ENTRY/NAME` only one of its outboxes.
     let mut only = None;
-    if let Some(selected) = context.selected.filter(|selected| *selected != "*") {
-        let (entry, discovered) =
-            selected.split_once('/').map_or((selected, None), |(entry, name)| (entry, Some(name)));
+    if let Some(selected) = context.selected
+        && selected != "*"
+    {
+        let entry = match selected.split_once('/') {
+            Some((entry, outbox)) => {
+                only = Some(outbox);
+                entry
+            }
+            None => selected,
+        };
+        let is_entry_known = names.iter().any(|name| name == entry);
         let has_many_outboxes = |table: Reader| table.has("discover") || table.has("citus");
-        let has_discovery = || reader.is_table(entry) && reader.table(entry).is_some_and(has_many_outboxes);
         let exists = if names.is_empty() {
             selected == OUTBOX_DEFAULT
+        } else if only.is_some() {
+            is_entry_known && reader.is_table(entry) && reader.table(entry).is_some_and(has_many_outboxes)
         } else {
-            names.iter().any(|name| name == entry) && (discovered.is_none() || has_discovery())
+            is_entry_known
         };
         if !exists {
             root.error("outboxes", format!("--outbox {selected:?} is not configured; {}", hint(entry, &names)));
         }
         names.retain(|name| name == entry);
-        only = discovered;
     }
     names.iter().filter_map(|name| source(&reader, name, only, context)).collect()
 }
@@ -68,7 +80,8 @@ fn hint(entry: &str, names: &[String]) -> String {
         Some(near) => format!("did you mean {near:?}?"),
         None if names.is_empty() => "there is a single database, so leave the option out".into(),
         None => {
-            format!("use one of {}, or ENTRY/NAME for a discovered outbox", names[..names.len().min(20)].join(", "))
+            let first_names = names[..names.len().min(20)].join(", ");
+            format!("use one of {first_names}, or ENTRY/NAME for a discovered outbox")
         }
     }
 }
@@ -92,8 +105,9 @@ pub(crate) fn source(section: &Reader, name: &str, only: Option<&str>, context: 
         table_from: if reader.has("table") { Source::key(&reader, "table") } else { top_level.table_from.clone() },
         migrate: match reader.word("migrate", &["auto", "off"]) {
             Some("auto") => MigrateMode::Auto,
-            None if !is_discovered && !is_citus => top_level.migrate,
-            _ => MigrateMode::Off,
+            Some(_) => MigrateMode::Off,
+            None if is_discovered || is_citus => MigrateMode::Off,
+            None => top_level.migrate,
         },
         pooler: match reader.word("pooler", &["none", "transaction"]) {
             Some("transaction") => Pooler::Transaction,
@@ -107,7 +121,8 @@ pub(crate) fn source(section: &Reader, name: &str, only: Option<&str>, context: 
     if !reader.has("database") {
         reader.error("database", r#"is required; write a URL, { env = "NAME" } or { file = "PATH" }"#);
     }
-    check_templates(&reader, &outbox, is_discovered);
+    check_placeholders(&reader, &outbox, is_discovered);
+    // `has` doesn't mark a key as known, and at most one of these two is read below.
     reader.skip("discover");
     reader.skip("citus");
     if is_citus {
@@ -121,7 +136,7 @@ pub(crate) fn source(section: &Reader, name: &str, only: Option<&str>, context: 
 }
 
 /// Reads the keys that say how to connect to a database. The URL is empty if it is missing or
-/// unreadable.
+/// unreadable. The fields that are not about connecting get defaults.
 fn read_connection(reader: &Reader, name: &str, context: &Context<'_>) -> OutboxConfig {
     let database = secret_or_string(reader, "database", context.environment);
     if let Some(Err(why)) = database.as_deref().map(DatabaseKind::of) {
@@ -143,35 +158,34 @@ fn read_connection(reader: &Reader, name: &str, context: &Context<'_>) -> Outbox
 
 /// Checks where `{name}` appears. A discovered entry needs it in the URL's path or in the table's
 /// name, and other entries must not have it.
-fn check_templates(reader: &Reader, outbox: &OutboxConfig, is_discovered: bool) {
-    let is_template = |text: &str| text.contains(PLACEHOLDER);
+fn check_placeholders(reader: &Reader, outbox: &OutboxConfig, is_discovered: bool) {
+    let has_placeholder = |text: &str| text.contains(PLACEHOLDER);
     let urls = [("database", Some(&outbox.database)), ("listen_database", outbox.listen_database.as_ref())];
-    for (key, url) in urls.into_iter().filter_map(|(key, url)| Some((key, url?))).filter(|(_, url)| is_template(url)) {
-        let in_path = path_of(url).map_or(0, |path| url[path].matches(PLACEHOLDER).count());
+    for (key, url) in urls {
+        let Some(url) = url.filter(|url| has_placeholder(url)) else { continue };
+        let count_in_path = path_of(url).map_or(0, |path| url[path].matches(PLACEHOLDER).count());
         if !is_discovered {
             reader.error(key, "contains {name}, which requires discover");
-        } else if in_path < url.matches(PLACEHOLDER).count() {
+        } else if count_in_path < url.matches(PLACEHOLDER).count() {
             reader.error(key, "may contain {name} only in the URL's path; add an entry for each server or user, and put a schema in table");
         }
     }
-    if outbox.listen_database.as_ref().is_some_and(|url| is_template(url) != is_template(&outbox.database)) {
+    if outbox.listen_database.as_ref().is_some_and(|url| has_placeholder(url) != has_placeholder(&outbox.database)) {
         reader.error("listen_database", "must contain {name} if and only if database does");
     }
-    if !is_discovered && is_template(&outbox.table) {
+    // A missing URL has been reported already, so don't also report that it lacks `{name}`.
+    let has_url = !outbox.database.is_empty();
+    if !is_discovered && has_placeholder(&outbox.table) {
         reader.error("table", "contains {name}, which requires discover");
     } else if let Err(why) = TableName::parse(&outbox.table.replace(PLACEHOLDER, "name")) {
         reader.error("table", why);
-    } else if is_discovered
-        && !outbox.database.is_empty()
-        && !is_template(&outbox.database)
-        && !is_template(&outbox.table)
-    {
+    } else if is_discovered && has_url && !has_placeholder(&outbox.database) && !has_placeholder(&outbox.table) {
         reader.error("discover", r#"requires {name} in database or table, as in table = "{name}.outbox""#);
     }
 }
 
-/// Reads the table `discover`. Without a `database` of its own, the query runs in the entry's
-/// database.
+/// Reads the table `discover`. Its query runs in the *control* database, which is the entry's own
+/// unless `discover` has a `database`.
 fn read_discovery(entry: &Reader, template: OutboxConfig, only: Option<&str>, context: &Context<'_>) -> Option<Discovery> {
     if !entry.is_table("discover") {
         entry.error(

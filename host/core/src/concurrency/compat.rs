@@ -13,6 +13,10 @@ use super::{CONCURRENCY_MAX, CONCURRENCY_START, CallEnd, Headroom, Restraint};
 /// duration of a call.
 const WINDOW_CALLS_MIN: u32 = 64;
 const WINDOW_DURATION_MIN: Duration = Duration::from_millis(250);
+/// The level halves if less than this share of its slots was in use.
+const UTILIZATION_LOW: f64 = 0.25;
+/// The level may double if at least this share of its slots was in use.
+const UTILIZATION_HIGH: f64 = 0.6;
 /// If calls take this many times as long as at the lowest level, they are being queued somewhere.
 const QUEUED_LATENCY_FACTOR: f64 = 1.5;
 /// This many successes restore one slot that a refusal or timeout has taken.
@@ -102,7 +106,8 @@ impl Concurrency {
 
     /// Returns how many calls may run. A plugin that has been idle starts again at the lowest level.
     pub fn limit(&mut self, now: Instant) -> usize {
-        if self.running == 0 && now >= self.counted_at + STALE_AFTER {
+        let has_been_idle = self.running == 0 && now >= self.counted_at + STALE_AFTER;
+        if has_been_idle {
             self.set_level(CONCURRENCY_START, now);
             self.limit = CONCURRENCY_START as f64;
             (self.restraint, self.window, self.counted_at) = (Restraint::Demand, Window::new(now), now);
@@ -116,7 +121,8 @@ impl Concurrency {
 
     /// Returns the reason why the limit is not higher.
     pub fn restraint(&self) -> Restraint {
-        if self.limit + 1.0 <= self.level as f64 { self.lowered_by } else { self.restraint }
+        let has_lost_a_slot = self.limit + 1.0 <= self.level as f64;
+        if has_lost_a_slot { self.lowered_by } else { self.restraint }
     }
 
     /// Counts a call that starts. `has_lost_lease` marks a message that may have crashed a relay.
@@ -135,10 +141,12 @@ impl Concurrency {
         self.add_busy_time(now);
         self.running -= 1;
         self.update_limit(now, call, end);
+        // A call that started at another level says nothing about this one.
         if call.at >= self.level_changed_at {
             self.window.ended += 1;
             if end == CallEnd::Success {
                 self.window.successes += 1;
+                // The minimum keeps the logarithm finite.
                 self.window.log_seconds_sum += (now - call.at).as_secs_f64().max(1e-6).ln();
             }
         }
@@ -150,7 +158,8 @@ impl Concurrency {
 
     /// Chooses the level for the next calls.
     pub fn adjust(&mut self, now: Instant, headroom: Headroom) {
-        // Two calls may have ended at once, on different threads.
+        // Two calls that end at once on different threads may both ask for this. The second then
+        // finds a new window, which has nothing to measure yet.
         if self.window.ended < WINDOW_CALLS_MIN {
             return;
         }
@@ -173,55 +182,73 @@ impl Concurrency {
             return (CONCURRENCY_START, Restraint::Failures);
         }
         self.typical_seconds = (window.log_seconds_sum / f64::from(window.successes)).exp();
-        if level == CONCURRENCY_START
+        self.update_baseline(now);
+        let average_running = window.busy_seconds / (now - window.opened_at).as_secs_f64();
+        let utilization = average_running / level as f64;
+        if self.typical_seconds > QUEUED_LATENCY_FACTOR * self.baseline_seconds {
+            // Lower the level by the factor by which calls have slowed down.
+            ((level as f64 * self.baseline_seconds / self.typical_seconds) as usize, Restraint::Latency)
+        } else if utilization < UTILIZATION_LOW {
+            (level / 2, Restraint::Demand)
+        } else if utilization < UTILIZATION_HIGH {
+            (level, Restraint::Demand)
+        } else if window.has_crash_suspect {
+            (level, Restraint::Failures)
+        } else if self.typical_seconds >= deadline.as_secs_f64() / 4.0 {
+            // Calls already take a quarter of their deadline, so more of them might time out.
+            (level, Restraint::Latency)
+        } else {
+            (2 * level, Restraint::Demand)
+        }
+    }
+
+    fn update_baseline(&mut self, now: Instant) {
+        // At the lowest level, a faster window replaces the baseline. Once the level has stayed
+        // there for a while, a slower one does too.
+        if self.level == CONCURRENCY_START
             && (self.typical_seconds < self.baseline_seconds || now >= self.level_changed_at + STALE_AFTER)
         {
             self.baseline_seconds = self.typical_seconds;
         }
-        // The target may have been slow at the start, so the baseline can fall. It falls by at most
-        // a fifth per window, because one window of fast calls proves little.
-        self.baseline_seconds = self.baseline_seconds.min(self.typical_seconds.max(0.8 * self.baseline_seconds));
-        let utilization = window.busy_seconds / (now - window.opened_at).as_secs_f64() / level as f64;
-        match utilization {
-            _ if self.typical_seconds > QUEUED_LATENCY_FACTOR * self.baseline_seconds => {
-                ((level as f64 * self.baseline_seconds / self.typical_seconds) as usize, Restraint::Latency)
-            }
-            ..0.25 => (level / 2, Restraint::Demand),
-            ..0.6 => (level, Restraint::Demand),
-            _ if window.has_crash_suspect => (level, Restraint::Failures),
-            _ if self.typical_seconds >= deadline.as_secs_f64() / 4.0 => (level, Restraint::Latency),
-            _ => (2 * level, Restraint::Demand),
-        }
+        // The target may have been slow at the start, so the baseline can fall at any level. It
+        // falls by at most a fifth per window, because one window of fast calls proves little.
+        let lowered_baseline = self.typical_seconds.max(0.8 * self.baseline_seconds);
+        self.baseline_seconds = self.baseline_seconds.min(lowered_baseline);
     }
 
     /// Raises the limit after a success, and lowers it after a refusal or a timeout.
     fn update_limit(&mut self, now: Instant, call: Started, end: CallEnd) {
-        let is_evidence = !call.is_retry || self.retries_in_a_row >= RETRIES_IN_A_ROW_MIN;
+        let reflects_load = !call.is_retry || self.retries_in_a_row >= RETRIES_IN_A_ROW_MIN;
         match end {
             CallEnd::Success => self.limit = (self.limit + 1.0 / SUCCESSES_PER_SLOT).min(self.level as f64),
-            CallEnd::TimedOut if is_evidence && self.limit > CONCURRENCY_START as f64 => {
+            CallEnd::TimedOut if reflects_load && self.limit > CONCURRENCY_START as f64 => {
                 (self.limit, self.lowered_by) = ((self.limit - 1.0).max(CONCURRENCY_START as f64), Restraint::Failures);
             }
-            CallEnd::Refused if is_evidence && now >= self.ignores_refusals_until => {
+            CallEnd::Refused if reflects_load && now >= self.ignores_refusals_until => {
                 (self.limit, self.lowered_by) = ((self.limit - 1.0).max(1.0), Restraint::Refusals);
-                self.lone_refusals += u32::from(call.is_alone);
+                if call.is_alone {
+                    self.lone_refusals += 1;
+                }
             }
             _ => {}
         }
-        // Also restore the limit if a call hung in the only slot. Otherwise such calls would block
-        // every other message, again and again.
+        // Restore the limit if even lone calls are refused, or if a call hung in the only slot.
+        // Hanging calls would otherwise block every other message, again and again.
         let has_hung = end == CallEnd::TimedOut || (end == CallEnd::Other && now >= call.at + SLOW_FAILURE);
         if self.lone_refusals >= LONE_REFUSALS_MAX || (call.is_alone && has_hung) {
             (self.limit, self.ignores_refusals_until) = (self.level as f64, now + REFUSALS_IGNORED_FOR);
         }
-        if self.limit >= 2.0 {
+        let calls_run_alone = self.limit < 2.0;
+        if !calls_run_alone {
             self.lone_refusals = 0;
         }
     }
 
+    /// Sets the level. The limit gains the slots that are added, and never exceeds the level.
     fn set_level(&mut self, level: usize, now: Instant) {
         if level != self.level {
-            self.limit = (self.limit + level.saturating_sub(self.level) as f64).min(level as f64);
+            let added = level.saturating_sub(self.level);
+            self.limit = (self.limit + added as f64).min(level as f64);
             (self.level, self.level_changed_at) = (level, now);
         }
     }

@@ -4,11 +4,15 @@
 //!
 //! - **Latency.** A *round* ends after about one successful call per slot. The level then doubles
 //!   if the slots were in use and calls were as fast as before. It halves if calls got slower.
-//! - **A timeout** suggests that requests are queued at the target. The limit drops to two until
-//!   that queue has drained. The level is then set from how many calls the target finished in time.
+//! - **A timeout** suggests an *overload*: requests are queued at the target. The limit drops to two
+//!   until that queue has *drained*. It then returns to the level, which the timeout has lowered to
+//!   what the target finished in time.
 //! - **A refusal**, such as a 429, puts a temporary *cap* on the limit, which rises again over a
 //!   few seconds. If the target also refuses calls at its usual load, a cap doesn't help, and is
 //!   removed.
+//!
+//! Each level comes with a [`Restraint`], which only tells operators why it is not higher. The
+//! caller's [`Headroom`] has the call's deadline, and how far slots and memory let the level grow.
 
 use std::time::{Duration, Instant};
 
@@ -18,24 +22,28 @@ use super::{CONCURRENCY_MAX, CONCURRENCY_START, CallEnd, Headroom, Restraint};
 const CALLS_MIN: usize = 2;
 /// The shortest round. A shorter one would only measure noise.
 const ROUND_MIN: Duration = Duration::from_millis(150);
+/// A round with too few successes ends after this many failures per slot.
+const ROUND_FAILURES_PER_SLOT: usize = 4;
 /// If calls take this many times as long as the baseline, they are being queued somewhere.
 ///
 /// The value is about the square root of 2. If a target queues the calls that a doubling has added,
 /// half of all calls take twice as long, so their geometric mean rises by that factor.
 const QUEUED_LATENCY_FACTOR: f64 = 1.4;
 /// The level is kept so low that calls would end within this share of their timeout, even if the
-/// target queued all of them.
+/// target queued all of them. The remaining third is a safety margin.
 const TIMEOUT_SHARE: f64 = 0.68;
-/// After a timeout, the target has room for more calls if they take at most this many times as long
+/// After an overload, the target has room for more calls if they take at most this many times as long
 /// as in the first round after its queue drained.
 const UNQUEUED_LATENCY_FACTOR: f64 = 1.1;
-/// A timeout is forgotten after this multiple of its duration. A level that it has lowered then
+/// An overload is forgotten after this multiple of its timeout. A level that it has lowered then
 /// grows again, however long calls take.
-const TIMEOUT_STALE_FACTOR: u32 = 20;
+const OVERLOAD_STALE_FACTOR: u32 = 20;
 /// What was learned from latency or refusals may no longer be true after this long.
 const STALE_AFTER: Duration = Duration::from_secs(10);
 /// A cap rises by one call at this interval.
 const CAP_RISES_EVERY: Duration = Duration::from_millis(250);
+/// The usual load is averaged over about this many calls.
+const USUAL_LOAD_CALLS: f64 = 8.0;
 /// The cap is removed after this many refusals at the usual load. One is not enough evidence,
 /// because calls that start together arrive in any order.
 const USUAL_LOAD_REFUSALS_MAX: u8 = 3;
@@ -51,15 +59,20 @@ pub struct Limit {
     /// The number of successful calls so far.
     successes: usize,
     last_end: Instant,
+
+    // What latency has shown.
     round_start: Instant,
     round: Round,
     /// The typical duration of a call that isn't queued.
     baseline_seconds: f64,
-    timeout: Option<Timeout>,
+
+    // What timeouts have shown.
+    overload: Option<Overload>,
     /// The latest start of a call that succeeded within a third of its deadline.
     latest_fast_call_start: Instant,
-    /// The cap that the last refusal has set, and the time of that refusal.
-    cap: Option<(usize, Instant)>,
+
+    // What refusals have shown.
+    cap: Option<Cap>,
     /// A moving average of how many calls the target works on at a time.
     usual_load: f64,
     /// Rises with each refusal at or below the usual load, and falls with each one above it.
@@ -73,7 +86,7 @@ pub struct Limit {
 pub struct Call {
     pub started: Instant,
     /// The calls in flight at its start, including itself.
-    load: usize,
+    running_at_start: usize,
     /// [`Limit::successes`] at the call's start.
     successes_before: usize,
 }
@@ -84,7 +97,7 @@ struct Round {
     successes: usize,
     failures: usize,
     /// The most calls in flight.
-    peak: usize,
+    running_max: usize,
     /// The duration of the slowest successful call.
     slowest_seconds: f64,
     /// The sum of the logarithms of the successful calls' durations.
@@ -92,23 +105,34 @@ struct Round {
     has_crash_suspect: bool,
 }
 
-/// The last timeout that showed an overload.
+/// The last overload of the target, which a timeout has revealed.
 #[derive(Clone, Copy, Debug)]
-struct Timeout {
-    /// When the timeout happened, or later when the draining ended. If a call that started before
-    /// this times out too, it is due to the same overload.
-    at: Instant,
-    took: Duration,
-    /// No later call has succeeded, so the target may still be working on the requests that timed out.
-    is_draining: bool,
+struct Overload {
+    began_at: Instant,
+    /// How long the call ran before it timed out.
+    timeout: Duration,
+    /// When a call that started after `began_at` first succeeded. Until then, the target may still
+    /// be working on the requests that timed out.
+    drained_at: Option<Instant>,
     /// The typical duration of a call in the first round after the draining.
-    first_typical_seconds: Option<f64>,
+    drained_typical_seconds: Option<f64>,
+}
+
+/// The cap that the last refusal has set.
+#[derive(Clone, Copy, Debug)]
+struct Cap {
+    calls: usize,
+    set_at: Instant,
 }
 
 impl Round {
     /// Returns the geometric mean of the durations, which ignores the few calls that take very long.
     fn typical_seconds(&self) -> f64 {
         (self.log_seconds_sum / self.successes as f64).exp()
+    }
+
+    fn has_mostly_failed(&self) -> bool {
+        self.failures > self.successes
     }
 }
 
@@ -123,7 +147,7 @@ impl Limit {
             round_start: now,
             round: Round::default(),
             baseline_seconds: f64::INFINITY,
-            timeout: None,
+            overload: None,
             latest_fast_call_start: now,
             cap: None,
             usual_load: 0.0,
@@ -134,14 +158,20 @@ impl Limit {
 
     /// Returns the current limit, and the reason why it is not higher.
     pub fn get(&self, now: Instant) -> (usize, Restraint) {
-        if self.timeout.is_some_and(|timeout| timeout.is_draining) {
+        let is_draining = self.overload.is_some_and(|overload| overload.drained_at.is_none());
+        if is_draining {
             return (CALLS_MIN, Restraint::Failures);
         }
         let is_stale = self.level > CONCURRENCY_START && self.idle_for(now) >= STALE_AFTER;
-        let level = if is_stale { (CONCURRENCY_START, Restraint::Demand) } else { (self.level, self.restraint) };
-        let current_cap =
-            |(cap, since): (usize, Instant)| cap + (now - since).div_duration_f64(CAP_RISES_EVERY) as usize;
-        self.cap.map(current_cap).filter(|cap| *cap < level.0).map_or(level, |cap| (cap, Restraint::Refusals))
+        let (level, restraint) =
+            if is_stale { (CONCURRENCY_START, Restraint::Demand) } else { (self.level, self.restraint) };
+        if let Some(cap) = self.cap {
+            let rise = (now - cap.set_at).div_duration_f64(CAP_RISES_EVERY) as usize;
+            if cap.calls + rise < level {
+                return (cap.calls + rise, Restraint::Refusals);
+            }
+        }
+        (level, restraint)
     }
 
     pub fn running(&self) -> usize {
@@ -159,9 +189,9 @@ impl Limit {
             self.set_level(self.level.min(CONCURRENCY_START), Restraint::Demand, now);
         }
         self.running += 1;
-        self.round.peak = self.round.peak.max(self.running);
+        self.round.running_max = self.round.running_max.max(self.running);
         self.round.has_crash_suspect |= is_crash_suspect;
-        Call { started: now, load: self.running, successes_before: self.successes }
+        Call { started: now, running_at_start: self.running, successes_before: self.successes }
     }
 
     /// Stops counting a call that says nothing about the load.
@@ -172,20 +202,23 @@ impl Limit {
 
     /// Records how a call ended, and adjusts the level if that completes the round.
     pub fn end(&mut self, call: Call, end: CallEnd, headroom: Headroom, now: Instant) {
-        let load = self.running;
+        let running_at_end = self.running;
         self.leave(now);
         match end {
             CallEnd::Success => self.record_success(call, headroom.deadline, now),
-            CallEnd::Refused => self.record_refusal(load.max(call.load), now),
+            CallEnd::Refused => self.record_refusal(running_at_end.max(call.running_at_start), now),
             CallEnd::TimedOut => self.record_timeout(call, now),
             CallEnd::Other => {}
         }
+
+        // Count the call in the round, unless it started in an earlier one.
         let round = &mut self.round;
-        round.peak = round.peak.max(load);
+        round.running_max = round.running_max.max(running_at_end);
         if call.started < self.round_start {
             return;
         }
         if end == CallEnd::Success {
+            // The minimum keeps the logarithm finite.
             let seconds = (now - call.started).as_secs_f64().max(1e-6);
             round.successes += 1;
             round.slowest_seconds = round.slowest_seconds.max(seconds);
@@ -193,7 +226,7 @@ impl Limit {
         } else {
             round.failures += 1;
         }
-        let is_complete = round.successes >= self.level || round.failures >= 4 * self.level;
+        let is_complete = round.successes >= self.level || round.failures >= ROUND_FAILURES_PER_SLOT * self.level;
         if is_complete && now >= self.round_start + ROUND_MIN {
             self.end_round(headroom, now);
         }
@@ -203,38 +236,45 @@ impl Limit {
         self.successes += 1;
         // The number of calls that succeed during one call estimates how many the target works on
         // at a time.
-        let load = (self.successes - call.successes_before) as f64;
-        self.usual_load += (load - self.usual_load) / 8.0;
+        let successes_during_call = (self.successes - call.successes_before) as f64;
+        self.usual_load += (successes_during_call - self.usual_load) / USUAL_LOAD_CALLS;
         if now - call.started < deadline / 3 {
             self.latest_fast_call_start = self.latest_fast_call_start.max(call.started);
         }
-        // A call that started after the timeout has succeeded, so the target's queue has drained.
-        // Setting the same level starts a new round.
-        if let Some(timeout) = self.timeout.as_mut().filter(|timeout| timeout.is_draining && call.started >= timeout.at)
+        // If a call that started during the overload has succeeded, the target's queue has drained.
+        if let Some(overload) = &mut self.overload
+            && overload.drained_at.is_none()
+            && call.started >= overload.began_at
         {
-            timeout.is_draining = false;
-            timeout.at = now;
-            self.set_level(self.level, self.restraint, now);
+            overload.drained_at = Some(now);
+            self.start_round(now);
         }
     }
 
+    /// `load` is the number of calls that were in flight with the refused one, including itself.
     fn record_refusal(&mut self, load: usize, now: Instant) {
         if now < self.no_cap_until {
             return;
         }
-        let usual = (self.usual_load.round() as usize).max(CALLS_MIN);
+        let usual_load = (self.usual_load.round() as usize).max(CALLS_MIN);
         self.usual_load_refusals =
-            if load <= usual { self.usual_load_refusals + 1 } else { self.usual_load_refusals.saturating_sub(1) };
-        self.cap = Some((self.running.max(usual), now));
+            if load <= usual_load { self.usual_load_refusals + 1 } else { self.usual_load_refusals.saturating_sub(1) };
         if self.usual_load_refusals >= USUAL_LOAD_REFUSALS_MAX {
             self.usual_load_refusals = 0;
             self.cap = None;
             self.no_cap_until = now + STALE_AFTER;
+        } else {
+            // Allow only the calls that are still in flight, so that the refused one isn't replaced.
+            // The target has shown that it can handle its usual load, so allow at least that.
+            self.cap = Some(Cap { calls: self.running.max(usual_load), set_at: now });
         }
     }
 
     fn record_timeout(&mut self, call: Call, now: Instant) {
-        let is_same_overload = self.timeout.is_some_and(|timeout| timeout.is_draining || call.started < timeout.at);
+        // A call that started before the last overload had drained is a part of that overload.
+        let is_same_overload = self
+            .overload
+            .is_some_and(|overload| overload.drained_at.is_none_or(|drained_at| call.started < drained_at));
         // A call that hung by itself says nothing about the load. It was not stuck in a queue if a
         // later call has succeeded quickly, or if hardly any others are running.
         let hung_alone = self.latest_fast_call_start > call.started || self.running < CALLS_MIN;
@@ -247,78 +287,101 @@ impl Limit {
             0 => self.level / 2,
             finished => self.level.min((TIMEOUT_SHARE * finished as f64) as usize),
         };
-        self.timeout =
-            Some(Timeout { at: now, took: now - call.started, is_draining: true, first_typical_seconds: None });
+        let timeout = now - call.started;
+        self.overload = Some(Overload { began_at: now, timeout, drained_at: None, drained_typical_seconds: None });
         self.set_level(level.max(CALLS_MIN), Restraint::Failures, now);
     }
 
-    /// Sets the level to the lowest of its bounds.
+    /// Learns from the round, and sets the next level to the lowest of four candidates.
     fn end_round(&mut self, headroom: Headroom, now: Instant) {
-        let bounds = [
+        if !self.round.has_mostly_failed() {
+            self.update_baseline();
+        }
+        let candidates = [
             (headroom.slots.clamp(CONCURRENCY_START, CONCURRENCY_MAX), Restraint::Maximum),
             (headroom.instances.max(CONCURRENCY_START), Restraint::Memory),
             self.wanted_level(),
-            (self.level_within_timeout(headroom.deadline, now), Restraint::Latency),
+            (self.level_that_avoids_timeouts(headroom.deadline, now), Restraint::Latency),
         ];
-        let (level, restraint) = bounds.into_iter().min_by_key(|(level, _)| *level).unwrap_or(bounds[0]);
-        if let Some(timeout) = self.timeout.as_mut().filter(|_| self.round.successes > 0) {
-            timeout.first_typical_seconds.get_or_insert(self.round.typical_seconds());
+        let (level, restraint) = candidates.into_iter().min_by_key(|(level, _)| *level).unwrap_or(candidates[0]);
+        if let Some(overload) = &mut self.overload
+            && self.round.successes > 0
+        {
+            overload.drained_typical_seconds.get_or_insert(self.round.typical_seconds());
         }
-        // A round never lowers the level below the initial one. Only a timeout does.
-        self.set_level(level.max(self.level.min(CONCURRENCY_START)), restraint, now);
+        // Only a timeout takes the level below the initial one. If it has, a round doesn't lower it
+        // any further.
+        let level_min = self.level.min(CONCURRENCY_START);
+        self.set_level(level.max(level_min), restraint, now);
     }
 
-    /// Returns the level that the round's failures, latency and demand suggest, and updates the
-    /// baseline.
-    fn wanted_level(&mut self) -> (usize, Restraint) {
-        let round = &self.round;
-        if round.failures > round.successes {
-            return (self.level / 2, Restraint::Failures);
-        }
-        let typical_seconds = round.typical_seconds();
-        // Above the initial level, the baseline can only fall, and by at most a tenth per round.
-        // One round of unusually fast calls proves little.
+    fn update_baseline(&mut self) {
+        let typical_seconds = self.round.typical_seconds();
+        // Above the initial level, slower calls may be queued, so the baseline can only fall. It
+        // falls by at most a tenth per round, because one round of fast calls proves little.
         self.baseline_seconds = if self.level <= CONCURRENCY_START {
             typical_seconds
         } else {
             typical_seconds.clamp(0.9 * self.baseline_seconds, self.baseline_seconds)
         };
-        if typical_seconds > QUEUED_LATENCY_FACTOR * self.baseline_seconds {
+    }
+
+    /// Returns the level that the round's failures, latency and demand suggest.
+    fn wanted_level(&self) -> (usize, Restraint) {
+        if self.round.has_mostly_failed() {
+            (self.level / 2, Restraint::Failures)
+        } else if self.round.typical_seconds() > QUEUED_LATENCY_FACTOR * self.baseline_seconds {
             (self.level / 2, Restraint::Latency)
-        } else if round.has_crash_suspect {
+        } else if self.round.has_crash_suspect {
             (self.level, Restraint::Failures)
         } else {
-            (CONCURRENCY_START.max(2 * round.peak.min(self.level)), Restraint::Demand)
+            (CONCURRENCY_START.max(2 * self.slots_used()), Restraint::Demand)
         }
     }
 
     /// Returns how many concurrent calls would still end in time if the target queued them. The
-    /// time allowed is the duration of a recent timeout, or else the deadline.
-    fn level_within_timeout(&self, deadline: Duration, now: Instant) -> usize {
-        let round = &self.round;
+    /// time allowed is the timeout of a recent overload, or else the deadline.
+    fn level_that_avoids_timeouts(&self, deadline: Duration, now: Instant) -> usize {
+        let recent_overload = self.overload.filter(|overload| {
+            let last_seen_at = overload.drained_at.unwrap_or(overload.began_at);
+            now < last_seen_at + OVERLOAD_STALE_FACTOR * overload.timeout
+        });
+        let allowed_seconds = recent_overload.map_or(deadline, |overload| overload.timeout).as_secs_f64();
+
         // Use the slowest call, because the first calls of a round find a shorter queue than the
-        // last. Cap it, because a single slow call says little.
-        let seconds = round.slowest_seconds.min(1.5 * round.typical_seconds());
-        let calls_within = |timeout: Duration| {
-            (round.peak.min(self.level) as f64 * TIMEOUT_SHARE * timeout.as_secs_f64() / seconds) as usize
+        // last. Limit it to 1.5 times the typical one, because a single slow call says little.
+        let typical_seconds = self.round.typical_seconds();
+        let call_seconds = self.round.slowest_seconds.min(1.5 * typical_seconds);
+        // In a queue, twice as many calls take twice as long. So scale the slots that were used by
+        // how much longer a call may take.
+        let calls_in_time = (self.slots_used() as f64 * TIMEOUT_SHARE * allowed_seconds / call_seconds) as usize;
+
+        // If calls take most of their timeout even without a queue, that estimate would keep a
+        // lowered level low forever. So while nothing suggests a queue, the level may grow by about
+        // a quarter per round regardless, until it is back at the initial one.
+        let may_grow = match recent_overload {
+            Some(overload) => overload
+                .drained_typical_seconds
+                .is_some_and(|drained_seconds| typical_seconds <= UNQUEUED_LATENCY_FACTOR * drained_seconds),
+            None => true,
         };
-        let recent_timeout = self.timeout.filter(|timeout| now < timeout.at + TIMEOUT_STALE_FACTOR * timeout.took);
-        let is_unqueued = |timeout: Timeout| {
-            timeout
-                .first_typical_seconds
-                .is_some_and(|first| round.typical_seconds() <= UNQUEUED_LATENCY_FACTOR * first)
-        };
-        // Let a lowered level grow back to the initial one in steps. Otherwise it would stay low
-        // forever if calls take most of their timeout even without a queue.
-        let growth = if recent_timeout.is_none_or(is_unqueued) { 1 + self.level / 4 } else { 0 };
-        calls_within(recent_timeout.map_or(deadline, |timeout| timeout.took))
-            .max(CONCURRENCY_START.min(self.level + growth))
+        let growth = if may_grow { 1 + self.level / 4 } else { 0 };
+        let regrown_level = (self.level + growth).min(CONCURRENCY_START);
+        calls_in_time.max(regrown_level)
     }
 
-    /// Sets the level, and starts a new round.
+    /// Returns the most slots of the level that were in use at once in this round.
+    fn slots_used(&self) -> usize {
+        self.round.running_max.min(self.level)
+    }
+
     fn set_level(&mut self, level: usize, restraint: Restraint, now: Instant) {
         self.level = level;
         self.restraint = restraint;
+        self.start_round(now);
+    }
+
+    fn start_round(&mut self, now: Instant) {
         self.round_start = now;
         self.round = Round::default();
     }

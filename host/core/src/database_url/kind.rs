@@ -29,7 +29,8 @@ impl DatabaseKind {
                 "; write sqlite: followed by the file's path, as in sqlite:/srv/shop/app.db"
             }
             "prisma" => "; outboxd cannot connect through Prisma Accelerate, so use the database's direct URL",
-            _ if url.contains("@tcp(") || scheme.is_empty() && url.contains('=') => {
+            // Go's `user:password@tcp(host)/name`, or pairs such as `host=db user=shop`.
+            _ if url.contains("@tcp(") || (scheme.is_empty() && url.contains('=')) => {
                 "; rewrite the connection string as a URL, as in postgres://USER:PASSWORD@HOST:PORT/NAME"
             }
             _ => "",

@@ -45,6 +45,8 @@ impl Tls {
 
     /// The mode that a parameter asks for. Both arguments are normalized.
     fn of(name: &str, value: &str) -> Option<Tls> {
+        // Reduce JSON such as `{"rejectUnauthorized":true}`, which may be percent-encoded, to one
+        // spelling without quotes.
         let value = value.replace("%22", "").replace("%7b", "{").replace("%7d", "}").replace("%3a", ":");
         Some(match (name, value.replace('"', "").as_str()) {
             ("sslmode", "disabled" | "disable") => Tls::Disabled,
@@ -85,11 +87,12 @@ pub fn mysql_url(url: &str) -> Result<String, String> {
     }
     let (user, password) = parts.userinfo.split_once(':').unwrap_or((parts.userinfo, ""));
     let (mut user, mut password) = (user.to_owned(), password.to_owned());
-    let (mut driver_parameters, mut mode, mut implied_mode) = (Vec::new(), None, None);
+    // `ssl-mode` sets the explicit TLS mode. The parameters of other drivers only imply one.
+    let (mut driver_parameters, mut explicit_mode, mut implied_mode) = (Vec::new(), None, None);
     for (index, &(raw_name, value)) in parts.parameters.iter().enumerate() {
         let (name, normalized_value) = (normalized(raw_name), normalized(value));
         match (name.as_str(), Tls::of(&name, &normalized_value)) {
-            ("sslmode", Some(tls)) => mode = Some(tls),
+            ("sslmode", Some(tls)) => explicit_mode = Some(tls),
             ("sslmode", None) => {
                 return Err("its ssl-mode is not disabled, preferred, required, verify_ca or verify_identity".into());
             }
@@ -101,6 +104,7 @@ pub fn mysql_url(url: &str) -> Result<String, String> {
             ("socket" | "unixsocket" | "socketpath" | "localsocket", _) => {
                 driver_parameters.push(format!("socket={value}"))
             }
+            // `ssl-ca` only names a CA certificate. The spelling `ssl_ca` belongs to the next arm.
             ("sslca", _) if raw_name != "ssl_ca" => driver_parameters.push(format!("ssl-ca={value}")),
             // The drivers that use these names verify the server whenever they are given a CA
             // certificate.
@@ -124,7 +128,7 @@ pub fn mysql_url(url: &str) -> Result<String, String> {
         }
     }
     // Use the strictest mode that any parameter asks for, unless `ssl-mode` itself disables TLS.
-    let mode = if mode == Some(Tls::Disabled) { mode } else { mode.max(implied_mode) };
+    let mode = if explicit_mode == Some(Tls::Disabled) { explicit_mode } else { explicit_mode.max(implied_mode) };
     driver_parameters.extend(mode.map(|mode| format!("ssl-mode={}", mode.as_str())));
     let userinfo = if password.is_empty() { user } else { format!("{user}:{password}") };
     let host = if parts.hosts.is_empty() { "localhost" } else { parts.hosts };

@@ -16,25 +16,29 @@ pub(super) struct Parts<'a> {
 
 impl<'a> Parts<'a> {
     pub(super) fn of(url: &'a str) -> Result<Self, String> {
-        let (scheme, rest) = url.split_once(':').unwrap_or_default();
+        let (scheme, after_scheme) = url.split_once(':').unwrap_or_default();
+        // A JDBC URL has two schemes, as in `jdbc:mysql://`.
         let is_jdbc = scheme == "jdbc";
-        let rest = if is_jdbc { rest.split_once(':').unwrap_or_default().1 } else { rest };
-        let (authority, rest) = match rest.strip_prefix("//") {
+        let after_scheme = if is_jdbc { after_scheme.split_once(':').unwrap_or_default().1 } else { after_scheme };
+        let (authority, after_authority) = match after_scheme.strip_prefix("//") {
             Some(rest) => rest.split_at(rest.find(['/', '?', '#']).unwrap_or(rest.len())),
-            None if rest.contains("://") => return Err("remove the mode between its scheme and \"://\"".into()),
-            None => ("", rest),
+            // As in `jdbc:mysql:replication://`.
+            None if after_scheme.contains("://") => return Err("remove the mode between its scheme and \"://\"".into()),
+            None => ("", after_scheme),
         };
+        // An unescaped `/`, `?` or `#` in a password ends the authority too early. The `@` then
+        // comes after it, and the start of the password looks like a port.
+        let may_be_password = after_authority.contains('@');
         let (userinfo, hosts) = authority.rsplit_once('@').unwrap_or(("", authority));
         let is_port = |port: &str| port.is_empty() || port.parse::<u16>().is_ok();
         if !hosts.split(',').all(|host| is_port(split_port(host).1)) {
-            if rest.contains('@') {
+            if may_be_password {
                 return Err("its password contains /, ? or #; write these as %2F, %3F and %23".into());
             }
             return Err("its port is not a number up to 65535".into());
         }
-        let may_be_password = rest.contains('@');
-        let rest = rest.split_once('#').map_or(rest, |(rest, _)| rest);
-        let (path, query) = rest.split_once('?').unwrap_or((rest, ""));
+        let path_and_query = after_authority.split_once('#').map_or(after_authority, |(before, _)| before);
+        let (path, query) = path_and_query.split_once('?').unwrap_or((path_and_query, ""));
         let pairs = query.split('&').filter(|pair| !pair.is_empty());
         let parameters = pairs.map(|pair| pair.split_once('=').unwrap_or((pair, ""))).collect();
         Ok(Parts { is_jdbc, userinfo, hosts, path, parameters, may_be_password })
@@ -53,7 +57,7 @@ impl<'a> Parts<'a> {
     }
 }
 
-/// Splits `host:port`. The port is empty if there is none.
+/// Splits `host:port`. The port is empty if there is none, as in the IPv6 address `[::1]`.
 pub(super) fn split_port(host: &str) -> (&str, &str) {
     host.rsplit_once(':').filter(|(_, port)| !port.contains(']')).unwrap_or((host, ""))
 }

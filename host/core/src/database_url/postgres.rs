@@ -60,11 +60,13 @@ impl PostgresUrl {
         let parts = Parts::of(url)?;
         let (mut parsed, mut driver_parameters) = (PostgresUrl::default(), Vec::new());
         let (mut hosts, mut ports) = (Vec::new(), Vec::new());
-        let (mut mode, mut implied_modes, mut must_verify) = (None, Vec::new(), false);
+        // `sslmode` sets the explicit TLS mode. The parameters of other drivers imply a mode, or
+        // require that the server is verified.
+        let (mut explicit_mode, mut implied_modes, mut must_verify) = (None, Vec::new(), false);
         for (index, &(name, value)) in parts.parameters.iter().enumerate() {
             match (normalized(name).as_str(), normalized(value).as_str()) {
-                ("sslmode", "noverify") => mode = Some("require"),
-                ("sslmode", _) => mode = Some(value),
+                ("sslmode", "noverify") => explicit_mode = Some("require"),
+                ("sslmode", _) => explicit_mode = Some(value),
                 ("ssl", "true") if parts.is_jdbc => implied_modes.push("verify-full"),
                 ("ssl", "true" | "1" | "noverify") => implied_modes.push("require"),
                 ("ssl", "require" | "verifyca" | "verifyfull") => implied_modes.push(value),
@@ -82,6 +84,7 @@ impl PostgresUrl {
                     return Err("hostaddr lists several addresses; list them as hosts instead".into());
                 }
                 ("schema" | "currentschema" | "searchpath", _) => parsed.schema = split_list(value).into_iter().next(),
+                // The driver also reads `options[NAME]`, whose bracket may be encoded as `%5B`.
                 _ if PASSED_THROUGH.contains(&name)
                     || name.starts_with("options[")
                     || name.starts_with("options%5") =>
@@ -92,14 +95,19 @@ impl PostgresUrl {
                 _ => parsed.unsupported.push(parts.describe(index)),
             }
         }
-        let implied = implied_modes.into_iter().max_by_key(|mode| tls_strength(mode));
-        // An explicit `sslmode` wins, unless another parameter requires verification and the mode
-        // would connect with TLS but not verify. An implied mode only applies if it is stricter
-        // than the default.
-        let mode = match mode {
-            Some(mode) if !must_verify || normalized(mode) == "disable" || tls_strength(mode) > 1 => Some(mode),
-            _ if must_verify => Some("verify-full"),
-            _ => implied.filter(|implied| tls_strength(implied) > default_mode.map_or(0, tls_strength)),
+        let mode = if must_verify {
+            // An explicit mode only wins if it verifies too, or if it disables TLS.
+            let verifies = |mode: &str| tls_strength(mode) > tls_strength("require");
+            match explicit_mode {
+                Some(mode) if verifies(mode) || normalized(mode) == "disable" => Some(mode),
+                _ => Some("verify-full"),
+            }
+        } else if explicit_mode.is_some() {
+            explicit_mode
+        } else {
+            // An implied mode only applies if it is stricter than the default.
+            let strictest = implied_modes.into_iter().max_by_key(|mode| tls_strength(mode));
+            strictest.filter(|mode| tls_strength(mode) > default_mode.map_or(0, tls_strength))
         };
         driver_parameters.extend(mode.map(|mode| format!("sslmode={mode}")));
         parsed.servers = server_urls(&parts, &hosts, &ports, &driver_parameters)?;
@@ -125,7 +133,7 @@ pub fn postgres_url_at(url: &str, host: &str, port: u16) -> Result<String, Strin
     let driver_parameters = parts.parameters.iter().filter(|(name, _)| !is_address(name));
     let driver_parameters: Vec<String> = driver_parameters.map(|(name, value)| format!("{name}={value}")).collect();
     let server = if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") };
-    // JDBC's `ssl=true` is stricter than that of other drivers.
+    // Keep a JDBC URL recognizable, because its `ssl=true` is stricter than that of other drivers.
     let scheme = if parts.is_jdbc { "jdbc:postgresql" } else { "postgres" };
     Ok(join(scheme, parts.userinfo, &server, parts.path, &driver_parameters))
 }
@@ -149,21 +157,23 @@ fn has_port(host: &str) -> bool {
     port.parse::<u16>().is_ok() && !name.contains([':', '/', '%'])
 }
 
-/// Builds one URL for each host. `hosts` and `ports` come from query parameters, and override the
-/// hosts and ports before the path.
+/// Builds one URL for each server.
+///
+/// Servers can be listed before the path, as *authorities* of the form `host:port`. They can also be
+/// listed in the query parameters `host` and `port`, which then win.
 fn server_urls(
     parts: &Parts,
-    hosts: &[String],
-    ports: &[String],
+    query_hosts: &[String],
+    query_ports: &[String],
     driver_parameters: &[String],
 ) -> Result<Vec<String>, String> {
     let authorities: Vec<&str> = parts.hosts.split(',').collect();
-    let count = if hosts.is_empty() { authorities.len() } else { hosts.len() };
-    if ports.len() > 1 && ports.len() != count {
-        return Err(format!("it lists {} ports for {count} hosts", ports.len()));
+    let count = if query_hosts.is_empty() { authorities.len() } else { query_hosts.len() };
+    if query_ports.len() > 1 && query_ports.len() != count {
+        return Err(format!("it lists {} ports for {count} hosts", query_ports.len()));
     }
-    let server = |index: usize| {
-        let mut authority = authorities[if hosts.is_empty() { index } else { 0 }];
+    let server_url = |index: usize| {
+        let mut authority = if query_hosts.is_empty() { authorities[index] } else { authorities[0] };
         let (mut userinfo, mut parameters) = (parts.userinfo, Vec::new());
         // libpq accepts a user or a port without a host. Our driver takes them only as parameters then.
         if let ("", port) = split_port(authority) {
@@ -175,16 +185,17 @@ fn server_urls(
             }
             (userinfo, authority) = ("", "");
         }
-        let port = ports.get(index).or(ports.first()).filter(|port| !port.is_empty());
+        // A single port applies to all hosts.
+        let port = query_ports.get(index).or(query_ports.first()).filter(|port| !port.is_empty());
         parameters.extend(port.map(|port| format!("port={port}")));
-        parameters.extend(hosts.get(index).map(|host| match split_port(host) {
+        parameters.extend(query_hosts.get(index).map(|host| match split_port(host) {
             (name, port) if has_port(host) => format!("host={name}&port={port}"),
             _ => format!("host={host}"),
         }));
         parameters.extend_from_slice(driver_parameters);
         join("postgres", userinfo, authority, parts.path, &parameters)
     };
-    Ok((0..count).map(server).collect())
+    Ok((0..count).map(server_url).collect())
 }
 
 #[cfg(test)]

@@ -22,9 +22,8 @@ use crate::{
 /// keeps rounding from giving it another attempt.
 const EXPIRY_MARGIN: Duration = Duration::from_millis(10);
 
-/// A retry in an outage waits for up to this multiple of the outage so far. Likewise, a circuit
-/// breaker may pause its key for this multiple of a call that got no response.
-const DELAY_FACTOR: u32 = 10;
+/// A retry in an outage waits for up to this multiple of the outage so far.
+const OUTAGE_DELAY_FACTOR: u32 = 10;
 
 /// The longest delay of a message that the relay keeps releasing for its own reasons, such as
 /// overload. It is short because no recovery would wake the message.
@@ -34,9 +33,10 @@ const OVERLOAD_DELAY_MAX: Duration = Duration::from_secs(30);
 /// doesn't tie up slots that other keys need.
 const SLOW_RESPONSE: Duration = Duration::from_secs(2);
 
-/// A circuit breaker's pause is capped at this. If the target doesn't respond, the cap rises to
-/// [`DELAY_FACTOR`] times the call's duration or to the first backoff delay, if one is longer.
+/// A circuit breaker's pause is capped at this, unless the target doesn't respond at all.
 const BREAKER_PAUSE_CAP_MIN: Duration = Duration::from_secs(3);
+/// After a call that got no response, the cap is at least this multiple of the call's duration.
+const BREAKER_PAUSE_FACTOR: u32 = 10;
 
 /// The facts about an attempt that has ended.
 #[derive(Clone, Copy, Debug)]
@@ -76,7 +76,8 @@ impl EndedAttempt<'_> {
     pub fn is_failure(&self) -> bool {
         match self.outcome {
             Outcome::Retry { .. } => !self.is_scheduled_by_plugin(),
-            // The relay lacked a token, or its proxy failed.
+            // Of the host's own faults, only a denial points to a dependency: the relay lacked a
+            // token, or its proxy failed.
             Outcome::Fault { blame: Blame::Host, reason, .. } => *reason == Reason::Denied,
             Outcome::Fault { .. } => true,
             Outcome::Success | Outcome::Cancel { .. } | Outcome::Refused { .. } => false,
@@ -86,6 +87,7 @@ impl EndedAttempt<'_> {
     /// Decides what follows from the attempt. If its cause has an outage, `outage` is how long the
     /// cause has been failing for all messages.
     pub fn conclude(&self, outage: Option<Duration>, mut draw_jitter: impl FnMut() -> Jitter) -> Conclusion {
+        // Decide the key's pause, and the next state with its ordinary delay.
         let pause = if self.claim.message.key.is_some() { self.key_pause(draw_jitter()) } else { KeyPause::default() };
         // If `Retry-After` paused the key, the message needs no delay of its own. An operator can
         // then end the wait early by resuming the key.
@@ -93,13 +95,17 @@ impl EndedAttempt<'_> {
         let retry_after = self.retry_after.map(|time| if is_paused_by_target { Duration::ZERO } else { time });
         let jitter = draw_jitter();
         let transition = decide(self.outcome.clone(), retry_after, self.attempt, self.policy, jitter);
+        // A message that keeps its key's slot also waits until the key's pause has ended.
         let mut transition = self.claim.order.after_rest(transition, pause.time);
 
+        // Work out when the message would be due on its plain schedule, and how early it may be
+        // woken. `delay` points into the transition.
         let ahead = self.ahead_of_schedule();
         let required = self.required_delay(&pause);
-        // Each arm returns the delay (which is adjusted again below), the delay on the plain
-        // schedule, the earliest time to wake the message, and its releases in a row.
-        let (after, plain, earliest, releases) = match &mut transition {
+        let plain_delay;
+        let earliest_wake;
+        let mut releases_in_a_row = 0;
+        let delay = match &mut transition {
             Transition::Delivered | Transition::Dead { .. } => {
                 return Conclusion { transition, rest: pause, wait: None };
             }
@@ -107,45 +113,59 @@ impl EndedAttempt<'_> {
             // attempts were ahead of the plain schedule.
             Transition::Pending { after, .. } if self.is_next_attempt_final() => {
                 *after += ahead;
-                let plain = *after;
-                (after, plain, plain, 0)
+                plain_delay = *after;
+                earliest_wake = *after;
+                after
             }
             // An ordinary retry may be woken once the current attempt would have been due on the
             // plain schedule. So it is at most one attempt ahead.
             Transition::Pending { after, .. } => {
-                let plain = ahead + *after;
-                (after, plain, required.max(ahead), 0)
+                plain_delay = ahead + *after;
+                earliest_wake = required.max(ahead);
+                after
             }
             // The relay is shutting down, which is no reason to back off.
             Transition::Released { after, reason: Reason::Interrupted, .. } => {
-                let earliest = *after;
-                (after, ahead, earliest, self.past.releases())
+                plain_delay = ahead;
+                earliest_wake = *after;
+                releases_in_a_row = self.past.releases();
+                after
             }
             Transition::Released { after, .. } => {
                 *after = self.release_delay(jitter).max(*after);
-                let earliest = if self.is_failure() { required } else { *after };
-                // A message is not woken as a probe before its `plain` time. Moving that time makes
-                // the messages of a parked version back off like any retry.
-                let plain = if self.is_plugins_fault() { ahead.max(*after) } else { ahead };
-                (after, plain, earliest, self.past.releases().saturating_add(1))
+                // A release uses no attempt, so it normally doesn't move the plain schedule. But a
+                // message may be woken as a probe once it is due on that schedule. The messages of a
+                // parked version must back off like any retry, so theirs does move.
+                plain_delay = if self.is_plugins_fault() { ahead.max(*after) } else { ahead };
+                earliest_wake = if self.is_failure() { required } else { *after };
+                releases_in_a_row = self.past.releases().saturating_add(1);
+                after
             }
         };
 
-        let outage = outage.filter(|_| self.is_failure());
-        let outage_delay = outage.map_or(Duration::ZERO, |outage| self.outage_delay(outage, jitter));
-        let is_slowed = outage_delay > *after;
-        // After its expiry, a message can only be dead-lettered. A longer delay would block an
-        // ordered key for nothing.
-        let until_expired = self.past.expires_in.map(|left| left.saturating_sub(self.took) + EXPIRY_MARGIN);
-        *after = outage_delay.max(*after).min(until_expired.unwrap_or(Duration::MAX));
+        // Lengthen the delay during an outage.
+        let outage_delay = match outage {
+            Some(outage) if self.is_failure() => self.outage_delay(outage, jitter),
+            _ => Duration::ZERO,
+        };
+        let is_slowed = outage_delay > *delay;
+        if is_slowed {
+            *delay = outage_delay;
+        }
+        // End the delay when the message expires. It can only be dead-lettered then, so a longer
+        // delay would block an ordered key for nothing.
+        if let Some(expires_in) = self.past.expires_in {
+            let until_expired = expires_in.saturating_sub(self.took) + EXPIRY_MARGIN;
+            *delay = until_expired.min(*delay);
+        }
 
         let wait = Wait {
             cause: self.cause,
-            delay_ms: milliseconds(*after),
-            earliest_ms: milliseconds(earliest.min(*after)),
-            plain_ms: milliseconds(plain),
+            delay_ms: milliseconds(*delay),
+            earliest_ms: milliseconds(earliest_wake.min(*delay)),
+            plain_ms: milliseconds(plain_delay),
             failing_ms: milliseconds(self.past.failing_for()),
-            releases,
+            releases: releases_in_a_row,
             is_slowed,
         };
         Conclusion { transition, rest: pause, wait: Some(wait) }
@@ -155,29 +175,39 @@ impl EndedAttempt<'_> {
     /// so only failures that would otherwise tie up slots count for it.
     fn key_pause(&self, jitter: Jitter) -> KeyPause {
         let is_fast_error = self.target == Target::Failed && self.has_error_response && self.took < SLOW_RESPONSE;
-        // A hanging retry doesn't help to open a limited key's circuit breaker, because retries can
-        // only tie up their own share of the key's slots.
-        let is_slow_retry = self.past.is_retry && self.took > BREAKER_PAUSE_CAP_MIN / DELAY_FACTOR;
+        // A slow retry doesn't help to open a limited key's circuit breaker, because retries can
+        // only tie up their own share of the key's slots. A call is slow here if it is long enough
+        // to raise the cap of the pause.
+        let is_slow_retry = self.past.is_retry && self.took > BREAKER_PAUSE_CAP_MIN / BREAKER_PAUSE_FACTOR;
         let is_limited = matches!(self.claim.order, Order::Limited { .. });
-        let is_exempt = is_limited && is_slow_retry && self.claim.key_failures < KEY_FAILURES_MAX;
+        let is_breaker_closed = self.claim.key_failures < KEY_FAILURES_MAX;
+        let mut earlier_failures = self.claim.key_failures;
+        if is_slow_retry && is_limited && is_breaker_closed {
+            // Cancel out the failure that `decide_key_pause` adds.
+            earlier_failures = earlier_failures.saturating_sub(1);
+        }
         let called = Called {
             outcome: self.outcome,
             target: if is_fast_error { Target::Answered } else { self.target },
             asked: self.pause_key,
-            // For an exempt call, this cancels out the failure that `decide_key_pause` adds.
-            failures: self.claim.key_failures.saturating_sub(u32::from(is_exempt)),
+            failures: earlier_failures,
             took: self.took,
-        };
-        let breaker_pause_cap = if self.has_error_response {
-            Duration::ZERO
-        } else {
-            self.took.saturating_mul(DELAY_FACTOR).max(self.policy.backoff.base)
         };
         let mut pause = decide_key_pause(self.claim.order, &called, self.policy, self.spacing, jitter);
         if pause.cause == Some(KeyPauseCause::Failures) {
-            pause.time = pause.time.min(breaker_pause_cap.max(BREAKER_PAUSE_CAP_MIN).max(self.spacing));
+            pause.time = pause.time.min(self.breaker_pause_cap());
         }
         pause
+    }
+
+    /// Returns the longest pause that the key's circuit breaker may impose. It is never shorter
+    /// than the key's rate limit requires.
+    fn breaker_pause_cap(&self) -> Duration {
+        let cap = BREAKER_PAUSE_CAP_MIN.max(self.spacing);
+        if self.has_error_response {
+            return cap;
+        }
+        cap.max(self.took.saturating_mul(BREAKER_PAUSE_FACTOR)).max(self.policy.backoff.base)
     }
 
     pub(super) fn is_next_attempt_final(&self) -> bool {
@@ -233,7 +263,7 @@ impl EndedAttempt<'_> {
     /// backoff delay that the message's policy would reach. Jitter takes off up to half.
     fn outage_delay(&self, outage: Duration, jitter: Jitter) -> Duration {
         let longest = self.policy.backoff.delay(Attempt(self.policy.max_attempts.saturating_sub(1)), Jitter::new(1.0));
-        let delay = outage.saturating_mul(DELAY_FACTOR).min(longest);
+        let delay = outage.saturating_mul(OUTAGE_DELAY_FACTOR).min(longest);
         self.cap_before_expiry(delay.mul_f64(0.5 + jitter.share() / 2.0))
     }
 

@@ -63,7 +63,7 @@ pub struct EarlyRetries {
     /// When the next discovery scan is due.
     next_discovery: Instant,
     /// How many messages the last discovery scan read. `None` until the first has ended.
-    discovered: Option<u32>,
+    last_discovery_count: Option<u32>,
     /// The scan in progress.
     scan: Option<Scan>,
 }
@@ -93,6 +93,13 @@ struct Scan {
     messages_read: u32,
 }
 
+impl AwaitedCause {
+    /// Schedules another scan for the recovery, unless an earlier one is scheduled.
+    fn schedule_rescan(&mut self, at: Instant) {
+        self.rescan_at = Some(self.rescan_at.map_or(at, |scheduled| scheduled.min(at)));
+    }
+}
+
 impl EarlyRetries {
     pub fn new(now: Instant) -> EarlyRetries {
         EarlyRetries {
@@ -100,14 +107,14 @@ impl EarlyRetries {
             digest: None,
             causes: BTreeMap::new(),
             next_discovery: now,
-            discovered: None,
+            last_discovery_count: None,
             scan: None,
         }
     }
 
     /// Notes that this relay has delayed a message. It is ignored if it may not be woken early.
     pub fn add(&mut self, wait: &Wait, now: Instant) {
-        if wait.earliest_ms < wait.delay_ms {
+        if may_be_woken(wait) {
             self.track_cause(wait, now + WRITTEN_WITHIN, now);
         }
     }
@@ -122,14 +129,17 @@ impl EarlyRetries {
 
     /// Returns whether the last discovery scan found no message, and none has failed since.
     pub fn is_empty(&self) -> bool {
-        self.discovered == Some(0) && self.causes.is_empty()
+        self.last_discovery_count == Some(0) && self.causes.is_empty()
     }
 
     /// Returns whether the caller should read a page now. It starts a scan if one is needed, and
     /// abandons one that is no longer needed.
     pub fn wants_page(&mut self, outages: &mut Outages, now: Instant) -> bool {
         self.causes.retain(|_, awaited| now < awaited.last_due_at);
-        let is_discovery = self.scan.as_ref().map_or(now >= self.next_discovery, |scan| scan.is_discovery);
+        let is_discovery = match &self.scan {
+            Some(scan) => scan.is_discovery,
+            None => now >= self.next_discovery,
+        };
         let mut needs_scan = is_discovery;
         for (cause, awaited) in &self.causes {
             needs_scan |= match outages.wake_decision(&self.plugin, *cause, now) {
@@ -140,7 +150,11 @@ impl EarlyRetries {
                 }
             };
         }
-        self.scan = needs_scan.then(|| self.scan.take().unwrap_or_else(|| self.begin_scan(is_discovery, now)));
+        if !needs_scan {
+            self.scan = None;
+        } else if self.scan.is_none() {
+            self.scan = Some(self.begin_scan(is_discovery, now));
+        }
         needs_scan
     }
 
@@ -159,10 +173,15 @@ impl EarlyRetries {
         now: Instant,
     ) -> Vec<Position> {
         let Some(mut scan) = self.scan.take() else { return Vec::new() };
-        let mut should_wake =
-            |last: &LastAttempt| last.wait.is_some_and(|wait| self.should_wake(last, &wait, &scan, outages, now));
-        let woken = page.iter().filter(|message| message.last.as_ref().is_some_and(&mut should_wake));
-        let woken = woken.map(|message| message.position).collect();
+        let mut woken = Vec::new();
+        for message in page {
+            if let Some(last) = &message.last
+                && let Some(wait) = &last.wait
+                && self.should_wake(last, wait, &scan, outages, now)
+            {
+                woken.push(message.position);
+            }
+        }
         scan.after = page.last().map(|message| message.position);
         scan.messages_read = scan.messages_read.saturating_add(u32::try_from(page.len()).unwrap_or(u32::MAX));
         if is_last {
@@ -175,8 +194,8 @@ impl EarlyRetries {
 
     fn begin_scan(&mut self, is_discovery: bool, now: Instant) -> Scan {
         for awaited in self.causes.values_mut() {
-            // Mark the recovery as not handled, so that it is scanned for again if this scan is
-            // abandoned. Otherwise the scan sets both fields again.
+            // This scan takes the place of any scheduled rescan. Mark the recovery as not handled
+            // until the scan has ended, so that the rescan isn't lost if this scan is abandoned.
             if awaited.rescan_at.take().is_some() {
                 awaited.handled_recovery = None;
             }
@@ -193,45 +212,49 @@ impl EarlyRetries {
         outages: &mut Outages,
         now: Instant,
     ) -> bool {
-        if wait.earliest_ms >= wait.delay_ms {
+        if !may_be_woken(wait) {
             return false;
         }
+
         // Learn about outages from the stored messages. A high attempt number only counts as
         // evidence in the first scan after a start. Later, this relay's own calls are better
         // evidence.
-        if scan.is_discovery
-            && (wait.awaits_recovery() || (last.attempt >= DOWN_AFTER_FAILURES && self.discovered.is_none()))
-        {
+        let is_first_discovery = self.last_discovery_count.is_none();
+        let suggests_outage = wait.awaits_recovery() || (is_first_discovery && last.attempt >= DOWN_AFTER_FAILURES);
+        if scan.is_discovery && suggests_outage {
             outages.note_stored_outage(&self.plugin, wait.cause, last.age, now);
         }
+
         let failed_on_other_version =
             self.digest.as_ref().zip(last.digest.as_ref()).is_some_and(|(current, called)| current != called);
         let (decision, plugin) = (outages.wake_decision(&self.plugin, wait.cause, now), self.plugin.clone());
+        // The times in `wait` count from the last attempt, so subtract its age.
         let remaining = Wait { delay_ms: wait.delay_ms.saturating_sub(last.age.as_millis() as u64), ..*wait };
+        let too_early_by = Duration::from_millis(wait.earliest_ms).saturating_sub(last.age);
+        let may_wake_now = too_early_by.is_zero();
+        let is_due_on_plain_schedule = last.age >= Duration::from_millis(wait.plain_ms);
+        let failed_before = |at: Instant| last.age >= now.saturating_duration_since(at);
         let awaited = self.track_cause(&remaining, now, now);
-        let too_early_by = Duration::from_millis(wait.earliest_ms).checked_sub(last.age).filter(|by| !by.is_zero());
-        match (decision, too_early_by) {
-            // The message was slowed by the outage, or it failed before the recovery.
-            (WakeDecision::Recovered(at), _) if wait.is_slowed || last.age >= now.saturating_duration_since(at) => {
-                let rescan_at = too_early_by.map(|by| now + by.max(SCAN_INTERVAL_MIN));
-                awaited.rescan_at = awaited.rescan_at.into_iter().chain(rescan_at).min();
-                too_early_by.is_none()
+        match decision {
+            WakeDecision::Recovered(at) if wait.is_slowed || failed_before(at) => {
+                if !may_wake_now {
+                    awaited.schedule_rescan(now + too_early_by.max(SCAN_INTERVAL_MIN));
+                }
+                may_wake_now
             }
-            // A probe must not run ahead of the message's plain schedule (see `Wait`). If it
-            // failed, the recovery could not wake the message.
-            (WakeDecision::Probe, None)
-                if wait.awaits_recovery() && last.age >= Duration::from_millis(wait.plain_ms) =>
-            {
+            // A message may only be one attempt ahead of its plain schedule (see `Wait`). If a probe
+            // used that attempt and failed, the recovery could not wake the message.
+            WakeDecision::Probe if may_wake_now && wait.awaits_recovery() && is_due_on_plain_schedule => {
                 outages.note_probe(&plugin, wait.cause, now);
                 true
             }
-            _ => failed_on_other_version && too_early_by.is_none(),
+            _ => failed_on_other_version && may_wake_now,
         }
     }
 
     fn end_scan(&mut self, scan: &Scan, outages: &mut Outages, now: Instant) {
         if scan.is_discovery {
-            self.discovered = Some(scan.messages_read);
+            self.last_discovery_count = Some(scan.messages_read);
             self.next_discovery =
                 now + DISCOVERY_INTERVAL_MIN.max(DISCOVERY_INTERVAL_PER_MESSAGE.saturating_mul(scan.messages_read));
         }
@@ -240,11 +263,17 @@ impl EarlyRetries {
         for (cause, awaited) in &mut self.causes {
             match outages.wake_decision(&self.plugin, *cause, now) {
                 // A probe is still needed. Scanning for one may use about a tenth of the time.
-                WakeDecision::Probe => awaited.next_probe = now + SCAN_INTERVAL_MIN.max(10 * (now - scan.started)),
+                WakeDecision::Probe => {
+                    let scan_duration = now - scan.started;
+                    awaited.next_probe = now + SCAN_INTERVAL_MIN.max(10 * scan_duration);
+                }
                 WakeDecision::Recovered(at) if at <= scan.started => {
-                    // The last failures before the recovery may not have been written yet.
-                    let written_at = Some(at + WRITTEN_WITHIN).filter(|written_at| *written_at > scan.started);
-                    awaited.rescan_at = awaited.rescan_at.into_iter().chain(written_at).min();
+                    // If the scan started soon after the recovery, the last failures before it may
+                    // not have been in the table yet. Scan again once they are.
+                    let written_at = at + WRITTEN_WITHIN;
+                    if written_at > scan.started {
+                        awaited.schedule_rescan(written_at);
+                    }
                     awaited.handled_recovery = Some(at);
                 }
                 WakeDecision::Recovered(_) | WakeDecision::KeepWaiting => {}
@@ -268,6 +297,11 @@ impl EarlyRetries {
         awaited.has_probe_candidate |= wait.awaits_recovery();
         awaited
     }
+}
+
+/// Returns whether a message may be woken at any time before it is due.
+fn may_be_woken(wait: &Wait) -> bool {
+    wait.earliest_ms < wait.delay_ms
 }
 
 #[cfg(test)]

@@ -90,11 +90,13 @@ impl Health {
     }
 
     /// Notes that the version was denied a host or a secret. This process may lack a secret that
-    /// other processes had, so their successes no longer count.
+    /// other processes had, so from now on only a success in this process counts.
     #[doc(hidden)]
     pub fn note_denial(&mut self) {
-        self.was_denied = !self.succeeded;
-        self.is_known_to_work = self.succeeded;
+        if !self.succeeded {
+            self.was_denied = true;
+            self.is_known_to_work = false;
+        }
     }
 
     /// Whether this version has delivered a message in this process.
@@ -113,8 +115,11 @@ impl Health {
             self.faulted_messages.push(fault.message);
         }
         self.fault_streak = Some(Streak::after(self.fault_streak, is_new_message, now));
-        // A pause as long as the call leaves at least half of a core to other plugins.
+        // After a call that exhausted its CPU or memory, pause for as long as it ran. That leaves
+        // at least half of a core to other plugins.
         self.next_call = fault.exhausted.map(|cpu| if cpu < PAUSE_MIN { now } else { now + cpu });
+        // A call that may have had an effect always uses an attempt. So even a parked version can
+        // dead-letter messages, which `admits_final_attempt` slows down.
         if fault.had_effects {
             self.next_final_attempt.get_or_insert(now + FINAL_ATTEMPT_EVERY);
             return Blame::Message;
@@ -141,17 +146,22 @@ impl Health {
     /// wait. Without this limit, a parked version whose faults have effects would dead-letter a
     /// backlog at full speed.
     pub fn admits_final_attempt(&mut self, now: Instant) -> bool {
-        match self.next_final_attempt.filter(|_| self.is_parked()) {
-            Some(next) if now < next => return false,
-            Some(_) => self.next_final_attempt = Some(now + FINAL_ATTEMPT_EVERY),
-            None => {}
+        if self.is_parked()
+            && let Some(next) = self.next_final_attempt
+        {
+            if now < next {
+                return false;
+            }
+            self.next_final_attempt = Some(now + FINAL_ATTEMPT_EVERY);
         }
         true
     }
 
     pub fn admission(&self, now: Instant) -> Admission {
+        if !self.is_parked() {
+            return Admission::Open;
+        }
         match self.next_call {
-            _ if !self.is_parked() => Admission::Open,
             Some(until) if now < until => Admission::Parked { until },
             _ => Admission::Trial,
         }
@@ -164,7 +174,8 @@ impl Health {
     /// Returns whether the version keeps exhausting its CPU or memory, and so gets one call at a
     /// time.
     pub fn is_throttled(&self) -> bool {
-        self.is_parked() && self.next_call.is_some()
+        let was_last_fault_exhaustion = self.next_call.is_some();
+        self.is_parked() && was_last_fault_exhaustion
     }
 
     /// Returns whether the version has failed so often that logging each call would flood the log.

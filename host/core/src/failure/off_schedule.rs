@@ -52,8 +52,8 @@ impl EndedAttempt<'_> {
     /// Returns `None` if the message has had too many repeats, or if the outcome is not one that is
     /// retried with backoff.
     pub fn conclude_throttled(&self, repeats: u8, draw_jitter: impl FnMut() -> Jitter) -> Option<Conclusion> {
-        let is_retry = matches!(self.outcome, Outcome::Retry { .. } | Outcome::Fault { blame: Blame::Message, .. });
-        if !is_retry || repeats >= THROTTLED_REPEATS_MAX {
+        let will_be_retried = matches!(self.outcome, Outcome::Retry { .. } | Outcome::Fault { blame: Blame::Message, .. });
+        if !will_be_retried || repeats >= THROTTLED_REPEATS_MAX {
             return None;
         }
         // Treat each repeat as a further attempt of an endless policy, so that the delay grows and
@@ -62,6 +62,7 @@ impl EndedAttempt<'_> {
         let attempt = Attempt(self.attempt.0.saturating_add(repeats.into()));
         let repeat = EndedAttempt { policy: &policy, attempt, ..*self };
         let mut conclusion = repeat.limit_backoff_after_probes(repeat.conclude(None, draw_jitter));
+        // Keep the delay, but release the message, so that it uses no attempt.
         if let Transition::Pending { after, reason, error } = conclusion.transition {
             conclusion.transition = Transition::Released { after, reason, error };
         }
@@ -84,22 +85,32 @@ impl EndedAttempt<'_> {
         if !self.is_head_of_ordered_key() || self.target != Target::Failed || expires_before_retry {
             return conclusion;
         }
-        let required = self.required_delay(&conclusion.rest);
-        let shortest = self.shortest_probe_delay(&conclusion.rest);
-        // The longer the message has been failing, the rarer its probes get.
-        let interval = shortest.max(self.past.failing_for() / if had_effects { 2 } else { 60 });
+
+        // Choose the probe's delay. The longer the message has been failing, the rarer its probes get.
+        let key_pause = &conclusion.rest;
+        let required = self.required_delay(key_pause);
+        let failing_for = self.past.failing_for();
+        let grown_interval = if had_effects { failing_for / 2 } else { failing_for / 60 };
+        let interval = grown_interval.max(self.shortest_probe_delay(key_pause));
         let ahead = self.ahead_of_schedule();
         let attempts_left = self.policy.max_attempts.saturating_sub(self.attempt.0);
         let uses_no_attempt = !had_effects && !ahead.is_zero();
         let probe_after = if uses_no_attempt {
+            // The same attempt runs again, so its time on the plain schedule stays the same. Probe
+            // by then at the latest, unless a longer delay is required.
             wait.plain_ms = milliseconds(ahead.saturating_sub(self.took));
-            interval.min(ahead).max(required)
+            let until_probe = interval.min(ahead);
+            until_probe.max(required)
         } else if attempts_left > 1 {
             // Spread the time that has to be made up over the remaining attempts.
-            interval.min(*after + self.cap_before_expiry(ahead / attempts_left))
+            let time_to_make_up = self.cap_before_expiry(ahead / attempts_left);
+            interval.min(*after + time_to_make_up)
         } else {
+            // The final attempt is never used for a probe.
             return conclusion;
         };
+
+        // Apply that delay.
         if wait.is_slowed {
             // Many messages are failing, so others serve as probes and this one keeps its long
             // delay. A recovery must still be able to wake it, however far ahead of schedule it is.
@@ -122,20 +133,21 @@ impl EndedAttempt<'_> {
     /// The probes have raised its attempt number. Without the cap, one more failure after an outage
     /// would block the key for the longest backoff delay.
     pub fn limit_backoff_after_probes(&self, mut conclusion: Conclusion) -> Conclusion {
-        let longest = self.shortest_probe_delay(&conclusion.rest).max(self.past.failing_for());
+        let delay_max = self.shortest_probe_delay(&conclusion.rest).max(self.past.failing_for());
         if let (Transition::Pending { after, .. }, Some(wait)) = (&mut conclusion.transition, &mut conclusion.wait)
             && self.is_head_of_ordered_key()
             && !wait.is_slowed
-            && self.ahead_of_schedule() > longest
+            && self.ahead_of_schedule() > delay_max
             && !self.is_next_attempt_final()
         {
-            *after = longest.min(*after);
+            *after = delay_max.min(*after);
             wait.delay_ms = milliseconds(*after);
             wait.earliest_ms = wait.earliest_ms.min(wait.delay_ms);
         }
         conclusion
     }
 
+    /// In an ordered topic, only heads are claimed, so any message with a key is one.
     fn is_head_of_ordered_key(&self) -> bool {
         matches!(self.claim.order, Order::ByKey { .. }) && self.claim.message.key.is_some()
     }

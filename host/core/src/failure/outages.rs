@@ -41,9 +41,10 @@ struct DependencyState {
     streak: Option<Streak>,
     /// The rows of waiting messages show that it was down, and this relay has seen no success since.
     was_down: bool,
-    is_slowed: bool,
+    has_outage: bool,
     /// When a call last failed, or a probe was last woken.
     last_call: Instant,
+    /// When a call last failed, or a scan last asked whether to wake its messages.
     last_checked: Instant,
     succeeded_at: Option<Instant>,
     recovered_at: Option<Instant>,
@@ -75,34 +76,31 @@ impl Outages {
     pub fn failed(&mut self, plugin: &Arc<str>, cause: Dependency, is_first_attempt: bool, now: Instant) -> Outage {
         let Some(state) = self.state_mut(plugin, cause, now) else { return Outage::default() };
         let streak = Streak::after(state.streak, is_first_attempt, now);
-        let is_outage = streak.messages >= SLOWED_AFTER_MESSAGES && streak.lasted(now) >= STREAK_DURATION_MIN;
-        let lasted = is_outage.then_some(streak.lasted(now));
-        let is_new = lasted.is_some() && !state.is_slowed;
-        *state = DependencyState {
-            streak: Some(streak),
-            is_slowed: lasted.is_some(),
-            last_call: now,
-            last_checked: now,
-            ..*state
-        };
-        Outage { lasted, is_new, is_noisy: streak.is_long() }
+        let has_outage = streak.messages >= SLOWED_AFTER_MESSAGES && streak.lasted(now) >= STREAK_DURATION_MIN;
+        let is_new = has_outage && !state.has_outage;
+        *state = DependencyState { streak: Some(streak), has_outage, last_call: now, last_checked: now, ..*state };
+        Outage { lasted: has_outage.then_some(streak.lasted(now)), is_new, is_noisy: streak.is_long() }
     }
 
     /// Records a success of every dependency in `contacts`. If that ends an outage, returns how
     /// long the outage lasted.
     pub fn succeeded(&mut self, plugin: &str, contacts: &Contacts, now: Instant) -> Option<Duration> {
         self.clean_up(now);
-        let (states, mut ended_outage) = (self.plugins.get_mut(plugin)?, None);
+        let (states, mut longest_outage) = (self.plugins.get_mut(plugin)?, None);
         for dependency in contacts.all() {
             let Some(state) = states.get_mut(&dependency) else { continue };
             if state.is_down(now) {
                 state.recovered_at = Some(now);
             }
-            ended_outage = ended_outage.max(state.streak.filter(|_| state.is_slowed).map(|streak| streak.lasted(now)));
+            if state.has_outage
+                && let Some(streak) = state.streak
+            {
+                longest_outage = longest_outage.max(Some(streak.lasted(now)));
+            }
             *state =
-                DependencyState { streak: None, was_down: false, is_slowed: false, succeeded_at: Some(now), ..*state };
+                DependencyState { streak: None, was_down: false, has_outage: false, succeeded_at: Some(now), ..*state };
         }
-        ended_outage
+        longest_outage
     }
 
     /// Returns whether every call that used the dependency has failed for a while.
@@ -118,22 +116,26 @@ impl Outages {
         let Some(state) = self.plugins.get(plugin).and_then(|states| states.get(&cause)) else { return false };
         let is_after_last_attempt =
             |at: Option<Instant>| at.is_some_and(|at| now.saturating_duration_since(at) < last.age);
+        let keeps_failing = last.attempt >= DOWN_AFTER_FAILURES;
+        let works_for_others = is_after_last_attempt(state.succeeded_at) && !state.is_down(now);
         // The backlog of an outage may overload the target again, which takes a while to notice. So
-        // a message of that backlog is not blamed.
+        // a message of that backlog is not blamed. A message belongs to the backlog if it waited
+        // for a recovery. So does any message that wasn't blamed yet, if a recovery came during its wait.
         let was_in_outage = last.wait.is_some_and(|wait| {
-            wait.awaits_recovery() || (wait.cause != Dependency::MESSAGE && is_after_last_attempt(state.recovered_at))
+            let was_blamed = wait.cause == Dependency::MESSAGE;
+            wait.awaits_recovery() || (!was_blamed && is_after_last_attempt(state.recovered_at))
         });
-        last.attempt >= DOWN_AFTER_FAILURES
-            && is_after_last_attempt(state.succeeded_at)
-            && !was_in_outage
-            && !state.is_down(now)
+        keeps_failing && works_for_others && !was_in_outage
     }
 
     /// Notes a stored message which shows that the dependency was down `age` ago. Another relay may
     /// have written it. It is ignored if this relay has seen a recovery since then.
     pub(super) fn note_stored_outage(&mut self, plugin: &Arc<str>, cause: Dependency, age: Duration, now: Instant) {
         let Some(state) = self.state_mut(plugin, cause, now) else { return };
-        state.was_down |= state.recovered_at.is_none_or(|at| now.saturating_duration_since(at) > age);
+        let has_recovered_since = state.recovered_at.is_some_and(|at| now.saturating_duration_since(at) <= age);
+        if !has_recovered_since {
+            state.was_down = true;
+        }
     }
 
     /// Notes that a message was woken as a probe, so that other topics and outboxes don't probe
@@ -151,9 +153,10 @@ impl Outages {
         state.last_checked = now;
         let lasted = state.streak.map_or(Duration::ZERO, |streak| streak.lasted(now));
         let probe_interval = (lasted / 60).clamp(PROBE_INTERVAL_MIN, PROBE_INTERVAL_MAX);
+        // A few failures don't end a recovery, since some of the woken messages may be bad.
+        let is_failing_again = state.was_down || state.streak.is_some_and(Streak::is_long);
         match state.recovered_at {
-            // A few failures don't end a recovery, since some of the woken messages may be bad.
-            Some(at) if !state.was_down && !state.streak.is_some_and(Streak::is_long) => WakeDecision::Recovered(at),
+            Some(at) if !is_failing_again => WakeDecision::Recovered(at),
             _ if state.is_down(now) && now >= state.last_call + probe_interval => WakeDecision::Probe,
             _ => WakeDecision::KeepWaiting,
         }
@@ -170,7 +173,7 @@ impl Outages {
         let new = DependencyState {
             streak: None,
             was_down: false,
-            is_slowed: false,
+            has_outage: false,
             last_call: now,
             last_checked: now,
             succeeded_at: None,
@@ -179,6 +182,7 @@ impl Outages {
         Some(states.entry(cause).or_insert(new))
     }
 
+    /// Forgets the dependencies that are no longer of interest. It runs at most once a minute.
     fn clean_up(&mut self, now: Instant) {
         if self.next_cleanup.is_some_and(|next| now < next) {
             return;

@@ -21,7 +21,8 @@ impl Pick {
 /// Returns how many of `slots` retries may use at once: about three quarters. At least one slot is
 /// left for first attempts, unless there is only one.
 pub fn retry_slots(slots: usize) -> usize {
-    slots - (slots / 4).max(usize::from(slots > 1))
+    let for_first_attempts = if slots > 1 { (slots / 4).max(1) } else { 0 };
+    slots - for_first_attempts
 }
 
 /// A number of slots, and how many of them run retries.
@@ -62,7 +63,8 @@ impl RetryShare {
     pub fn of(held: usize, retries: usize, slots: usize, round: usize) -> RetryShare {
         let total = held + slots;
         let room = |share: usize| share.saturating_sub(retries).min(slots);
-        RetryShare { contended: room((total + round % 2) / 2), spare: room(retry_slots(total)) }
+        let half = (total + round % 2) / 2;
+        RetryShare { contended: room(half), spare: room(retry_slots(total)) }
     }
 }
 

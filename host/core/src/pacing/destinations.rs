@@ -1,9 +1,12 @@
 //! Decides which of a plugin's requests share a pace, and keeps the plugin's paces.
 //!
-//! A target's quota may apply to the whole account, or only to one tenant's path or key, and a
-//! refusal doesn't say which. So each combination of path and message key starts with its own pace.
-//! Once an origin has many of them, only the frequent ones keep their own, and the rare ones share
-//! the pace of the origin.
+//! A target's quota may apply to a whole *account*, which is a server and a credential, or only to
+//! one tenant's path or key. A refusal doesn't say which. So each combination of path and message
+//! key, an *exact destination*, starts with its own pace. Once an account has many of them, only
+//! the frequent ones keep their own, and the rare ones share the pace of the account.
+//!
+//! A request's *destination* is the one whose pace it follows: its exact destination or its
+//! account. Both are identified by a [`Dependency`], which is a hash.
 
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
@@ -12,36 +15,35 @@ use super::pace::{NextSend, Pace, Request};
 use super::{REMEMBERED_FOR, Reply};
 use crate::failure::Dependency;
 
-/// An origin has at most about this many paces. Once it has this many destinations, a destination
-/// only has its own pace if it has had this many requests, and at least a sixteenth of all.
-const PACES_PER_ORIGIN: u32 = 16;
-/// An origin's request counts are halved when their total reaches this. That keeps them recent, and
-/// bounds their memory.
+/// An account has at most about this many paces.
+const PACES_PER_ACCOUNT: u32 = 16;
+/// An exact destination with fewer recent requests than this is never frequent.
+const FREQUENT_REQUESTS_MIN: u32 = 16;
+/// An account's request counts are halved when their total reaches this. That keeps them recent,
+/// and bounds their memory.
 const REQUESTS_COUNTED: u32 = 1024;
-/// The index of the first attempts' pace in [`DestinationState::paces`].
-const FIRST_ATTEMPTS: usize = 0;
 
-/// Where a request goes, at three levels of detail.
+/// Where a request goes, at three levels of detail. [`Paces::choose`] picks the level that paces it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Destination {
     /// The HTTP origin, broker or customer endpoint. The limit on concurrent calls applies at this
     /// level.
     pub server: Dependency,
-    /// The server together with the credential. Rare destinations share a pace at this level.
-    origin: Dependency,
-    /// The `origin` together with the path and the message's key.
+    /// The server together with the credential. Rare exact destinations share a pace at this level.
+    account: Dependency,
+    /// The account together with the path and the message's key.
     exact: Dependency,
 }
 
 impl Destination {
-    pub fn new(target: Dependency, credential: Option<Dependency>, path: &str, key: Option<&str>) -> Destination {
-        let origin = credential.map_or(target, |credential| target.with(credential));
-        Destination { server: target, origin, exact: origin.part(path).part(key.unwrap_or_default()) }
+    pub fn new(server: Dependency, credential: Option<Dependency>, path: &str, key: Option<&str>) -> Destination {
+        let account = credential.map_or(server, |credential| server.with(credential));
+        Destination { server, account, exact: account.part(path).part(key.unwrap_or_default()) }
     }
 
     /// Describes a customer's endpoint, which always has its own pace.
     pub fn endpoint(endpoint: Dependency) -> Destination {
-        Destination { server: endpoint, origin: endpoint, exact: endpoint }
+        Destination { server: endpoint, account: endpoint, exact: endpoint }
     }
 }
 
@@ -49,6 +51,7 @@ impl Destination {
 /// for retries. Each line has its own pace, so refused retries slow only retries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Line {
+    /// The exact destination or the account that [`Paces::choose`] returned.
     pub destination: Dependency,
     pub is_retry: bool,
 }
@@ -72,26 +75,30 @@ pub struct Ticket {
 #[derive(Debug, Default)]
 pub struct Paces {
     destinations: HashMap<Dependency, DestinationState>,
-    origins: HashMap<Dependency, OriginCounts>,
+    accounts: HashMap<Dependency, AccountCounts>,
     next_cleanup: Option<Instant>,
 }
 
 /// A destination that has had a request recently.
 #[derive(Debug)]
 struct DestinationState {
-    /// The pace of first attempts and the pace of retries, indexed by `is_retry`.
-    paces: [Pace; 2],
+    first_attempts: Pace,
+    retries: Pace,
     used_at: Instant,
     accepted_at: Option<Instant>,
 }
 
 impl DestinationState {
     fn new(now: Instant) -> DestinationState {
-        DestinationState { paces: [Pace::new(now), Pace::new(now)], used_at: now, accepted_at: None }
+        DestinationState { first_attempts: Pace::new(now), retries: Pace::new(now), used_at: now, accepted_at: None }
+    }
+
+    fn pace_of(&mut self, line: Line) -> &mut Pace {
+        if line.is_retry { &mut self.retries } else { &mut self.first_attempts }
     }
 
     fn is_paced(&self, now: Instant) -> bool {
-        self.paces.iter().any(|pace| pace.was_refused_recently(now))
+        self.first_attempts.was_refused_recently(now) || self.retries.was_refused_recently(now)
     }
 
     fn has_accepted_recently(&self, now: Instant) -> bool {
@@ -99,13 +106,13 @@ impl DestinationState {
     }
 
     fn has_requests_in_flight(&self) -> bool {
-        self.paces.iter().any(Pace::has_requests_in_flight)
+        self.first_attempts.has_requests_in_flight() || self.retries.has_requests_in_flight()
     }
 }
 
-/// The recent requests to each destination of an origin.
+/// The recent requests to each exact destination of an account.
 #[derive(Debug, Default)]
-struct OriginCounts {
+struct AccountCounts {
     requests: HashMap<Dependency, u32>,
     total: u32,
     was_used_since_cleanup: bool,
@@ -115,8 +122,13 @@ impl Paces {
     /// Returns when the next request of a line may start, or `None` if the line is not slowed. A
     /// retry must also keep to the pace of the first attempts, since both use the same quota.
     pub fn next_send(&self, line: Line, now: Instant) -> Option<NextSend> {
-        let [first_attempts, retries] = &self.destinations.get(&line.destination)?.paces;
-        first_attempts.next_send(now).max(retries.next_send(now).filter(|_| line.is_retry))
+        let state = self.destinations.get(&line.destination)?;
+        let next_first_attempt = state.first_attempts.next_send(now);
+        if !line.is_retry {
+            return next_first_attempt;
+        }
+        // The later of the two, or the one that is set.
+        next_first_attempt.max(state.retries.next_send(now))
     }
 
     /// Returns how many destinations have refused a request recently.
@@ -132,29 +144,30 @@ impl Paces {
     }
 
     /// Counts a request that a call wants to send, and returns the destination whose pace it must
-    /// follow: either its exact destination or its origin.
+    /// follow: either its exact destination or its account.
     pub fn choose(&mut self, to: Destination, now: Instant) -> Dependency {
         self.clean_up(now);
-        if to.exact == to.origin {
+        let is_endpoint = to.exact == to.account;
+        if is_endpoint {
             return to.exact;
         }
-        let origin = self.origins.entry(to.origin).or_default();
-        let count = origin.count(to.exact);
-        let has_many_destinations = origin.requests.len() >= PACES_PER_ORIGIN as usize;
-        let is_frequent = count >= PACES_PER_ORIGIN && count * PACES_PER_ORIGIN >= origin.total;
-        if has_many_destinations && !is_frequent {
-            return to.origin;
+        let account = self.accounts.entry(to.account).or_default();
+        let count = account.count(to.exact);
+        let has_room_for_all = account.requests.len() < PACES_PER_ACCOUNT as usize;
+        if has_room_for_all {
+            return to.exact;
         }
-        if has_many_destinations
-            && let Some(accepted_at) = self.destinations.get(&to.origin).and_then(|shared| shared.accepted_at)
-        {
-            // The destination's earlier requests used the origin's pace, so it inherits their last
-            // acceptance.
-            self.destinations
-                .entry(to.exact)
-                .or_insert_with(|| DestinationState::new(now))
-                .accepted_at
-                .get_or_insert(accepted_at);
+        // At most `PACES_PER_ACCOUNT` exact destinations can have such a large share of the requests.
+        let has_large_share = count * PACES_PER_ACCOUNT >= account.total;
+        let is_frequent = count >= FREQUENT_REQUESTS_MIN && has_large_share;
+        if !is_frequent {
+            return to.account;
+        }
+        // Its earlier requests followed the account's pace, so their acceptance was recorded there.
+        // Inherit that, or its first refusal would look as if it accepted nothing.
+        if let Some(accepted_at) = self.destinations.get(&to.account).and_then(|shared| shared.accepted_at) {
+            let own = self.destinations.entry(to.exact).or_insert_with(|| DestinationState::new(now));
+            own.accepted_at.get_or_insert(accepted_at);
         }
         to.exact
     }
@@ -164,10 +177,13 @@ impl Paces {
     pub fn start(&mut self, line: Line, slots: usize, wait: Duration, now: Instant) -> Ticket {
         let state = self.destinations.entry(line.destination).or_insert_with(|| DestinationState::new(now));
         state.used_at = now;
-        if let Some(next) = state.paces[FIRST_ATTEMPTS].next_send(now).filter(|_| line.is_retry) {
-            state.paces[FIRST_ATTEMPTS].reserve_send(next.at);
+        // A retry uses the same quota as first attempts, so it also takes up a send time of theirs.
+        if line.is_retry
+            && let Some(next) = state.first_attempts.next_send(now)
+        {
+            state.first_attempts.reserve_send(next.at);
         }
-        Ticket { line, request: state.paces[usize::from(line.is_retry)].start(slots, now + wait, now) }
+        Ticket { line, request: state.pace_of(line).start(slots, now + wait, now) }
     }
 
     /// Records the response to a request, which slows its line if it is a refusal.
@@ -178,46 +194,50 @@ impl Paces {
             state.accepted_at = state.accepted_at.max(Some(now));
         }
         // A target that reports being busy may really be down, and an outage must not delay first
-        // attempts.
+        // attempts. So for those, `Busy` doesn't count as a refusal.
         let reply = if reply == Reply::Busy && !line.is_retry { Reply::Other } else { reply };
-        state.paces[usize::from(line.is_retry)].end(request, reply, now);
+        state.pace_of(line).end(request, reply, now);
     }
 
     /// Slows the pace of a request that has ended, as if it had been throttled.
     pub fn slow_down(&mut self, Ticket { line, request }: Ticket, now: Instant) {
         if let Some(state) = self.destinations.get_mut(&line.destination) {
-            state.paces[usize::from(line.is_retry)].slow_down(request, Reply::Throttled, now);
+            state.pace_of(line).slow_down(request, Reply::Throttled, now);
         }
     }
 
     /// Returns whether the destination has accepted another request recently, or has one in flight.
-    /// For a rare destination, the other destinations of its origin count too.
+    /// If so, a refusal shows that it is throttling, and not that it refuses everything.
     pub fn accepts_others(&self, ticket: Ticket, to: Destination, now: Instant) -> bool {
         let accepts = |id: &Dependency| {
             self.destinations
                 .get(id)
                 .is_some_and(|state| state.has_accepted_recently(now) || state.has_requests_in_flight())
         };
-        let is_rare =
-            |origin: &&OriginCounts| origin.requests.get(&to.exact).is_none_or(|count| *count < PACES_PER_ORIGIN);
-        let origin = self.origins.get(&to.origin).filter(is_rare);
-        accepts(&ticket.line.destination)
-            || origin.is_some_and(|origin| accepts(&to.origin) || origin.requests.keys().any(accepts))
+        if accepts(&ticket.line.destination) {
+            return true;
+        }
+        // An exact destination with few requests says little by itself, so the rest of its account
+        // counts too.
+        let Some(account) = self.accounts.get(&to.account) else { return false };
+        let has_few_requests = account.requests.get(&to.exact).is_none_or(|count| *count < FREQUENT_REQUESTS_MIN);
+        has_few_requests && (accepts(&to.account) || account.requests.keys().any(accepts))
     }
 
+    /// From time to time, forgets the destinations and accounts that are no longer used.
     fn clean_up(&mut self, now: Instant) {
         if self.next_cleanup.is_some_and(|at| now < at) {
             return;
         }
         self.next_cleanup = Some(now + REMEMBERED_FOR);
         self.destinations.retain(|_, state| state.has_requests_in_flight() || now < state.used_at + REMEMBERED_FOR);
-        self.origins.retain(|_, origin| std::mem::take(&mut origin.was_used_since_cleanup));
+        self.accounts.retain(|_, account| std::mem::take(&mut account.was_used_since_cleanup));
     }
 }
 
-impl OriginCounts {
-    /// Counts a request, and returns how many recent requests its destination has had.
-    fn count(&mut self, destination: Dependency) -> u32 {
+impl AccountCounts {
+    /// Counts a request, and returns how many recent requests its exact destination has had.
+    fn count(&mut self, exact: Dependency) -> u32 {
         if self.total >= REQUESTS_COUNTED {
             self.requests.values_mut().for_each(|count| *count /= 2);
             self.requests.retain(|_, count| *count > 0);
@@ -225,7 +245,7 @@ impl OriginCounts {
         }
         self.was_used_since_cleanup = true;
         self.total += 1;
-        let count = self.requests.entry(destination).or_default();
+        let count = self.requests.entry(exact).or_default();
         *count += 1;
         *count
     }
@@ -248,8 +268,8 @@ mod tests {
                 paces.choose(key(if number % 5 == 0 { 0 } else { number % keys }), test_start());
             }
 
-            assert_eq!([0, 7].map(|number| paces.choose(key(number), test_start())), [key(0).exact, key(7).origin]);
-            assert!(paces.origins[&key(0).origin].requests.len() <= REQUESTS_COUNTED as usize);
+            assert_eq!([0, 7].map(|number| paces.choose(key(number), test_start())), [key(0).exact, key(7).account]);
+            assert!(paces.accounts[&key(0).account].requests.len() <= REQUESTS_COUNTED as usize);
         }
     }
 

@@ -15,9 +15,11 @@ use std::time::{Duration, Instant};
 use super::{Reply, SLOWED_FOR};
 
 const GAP_MIN: Duration = Duration::from_millis(1);
+/// The factor by which each point lengthens the gap.
 const GAP_GROWTH: f64 = 1.1;
 /// The highest score, at which the gap is one second.
 const SCORE_MAX: f64 = 72.4;
+/// The points that one refusal adds, by its kind.
 const THROTTLED_POINTS: f64 = 3.0;
 const BUSY_POINTS: f64 = 1.5;
 /// The refusals of requests that started together add at most this many points in total, which
@@ -31,8 +33,11 @@ const AWAITING_RESPONSE_MAX: f64 = 3.0;
 const IMMEDIATE_REFUSAL: Duration = Duration::from_millis(30);
 /// The time from the first refusal until the first test. It quadruples after each failed test.
 const FIRST_TEST_INTERVAL: Duration = Duration::from_secs(10);
+const TEST_INTERVAL_MAX: Duration = Duration::from_secs(3600);
 /// A test fails once it has had this many more refusals than expected.
 const TEST_EXCESS_MAX: f64 = 3.0;
+/// The share of refusals is averaged over about this many responses.
+const AVERAGED_RESPONSES: f64 = 16.0;
 
 #[derive(Debug)]
 pub(super) struct Pace {
@@ -109,8 +114,9 @@ impl Pace {
     /// [`AWAITING_RESPONSE_MAX`].
     fn weight(&self, now: Instant) -> f64 {
         let Some(NextSend { gap, .. }) = self.next_send(now) else { return 1.0 };
-        let awaiting_response =
-            self.refusal_duration.saturating_sub(IMMEDIATE_REFUSAL).div_duration_f64(gap).min(self.in_flight as f64);
+        let refusal_delay = self.refusal_duration.saturating_sub(IMMEDIATE_REFUSAL);
+        let starts_during_delay = refusal_delay.div_duration_f64(gap);
+        let awaiting_response = starts_during_delay.min(self.in_flight as f64);
         (AWAITING_RESPONSE_MAX / awaiting_response).min(1.0)
     }
 
@@ -119,34 +125,41 @@ impl Pace {
     pub(super) fn start(&mut self, slots: usize, at: Instant, now: Instant) -> Request {
         self.reserve_send(at);
         if !self.was_refused_recently(now) {
+            // The refusals have stopped, so drop the points and any test, but keep the credit.
             self.score = self.score.min(0.0);
             self.test_excess = None;
         }
         let weight = self.weight(now);
         self.in_flight += 1;
         match &mut self.test_excess {
-            // A test expects the share of accepted requests to be at least half of what it was
-            // before. Its credit is limited to the requests in flight, which may all still be
-            // refused.
+            // During a test, each request takes off the refusals that are expected for it, and each
+            // real refusal adds one.
             Some(excess) => {
-                let expected = (1.0 + self.refused_share.clamp(1.0 / 3.0, 0.8)) / 2.0;
-                *excess = (*excess - expected).max(-(self.in_flight as f64));
+                // Expect the share of accepted requests to be half of what it was before the test.
+                // The bounds keep an extreme average from making the test too strict or too lenient.
+                let refused_before = self.refused_share.clamp(1.0 / 3.0, 0.8);
+                let expected_refusals = (1.0 + refused_before) / 2.0;
+                // The requests in flight may all still be refused, so allow credit only for those.
+                let credit_max = self.in_flight as f64;
+                *excess = (*excess - expected_refusals).max(-credit_max);
             }
             None => self.score = (self.score - weight).max(-(slots as f64)),
         }
         Request { score_at_start: self.score, weight, sent_at: at }
     }
 
+    /// Records a request's reply. A refusal slows the line, and an acceptance starts a test if one is due.
     pub(super) fn end(&mut self, request: Request, reply: Reply, now: Instant) {
         self.in_flight = self.in_flight.saturating_sub(1);
         if self.test_excess.is_none() {
-            self.refused_share += (f64::from(reply.is_refusal()) - self.refused_share) / 16.0;
+            self.refused_share += (f64::from(reply.is_refusal()) - self.refused_share) / AVERAGED_RESPONSES;
         }
         if reply.is_refusal() {
             self.refusal_duration = now.saturating_duration_since(request.sent_at);
             self.slow_down(request, reply, now);
-        } else if reply == Reply::Accepted && self.score > 0.0 && self.next_test_at.take_if(|at| now >= *at).is_some() {
-            // A test is due, so start it.
+        } else if reply == Reply::Accepted && self.score > 0.0 && self.next_test_at.is_some_and(|at| now >= at) {
+            // Start the test, unless one is running.
+            self.next_test_at = None;
             self.test_excess.get_or_insert(0.0);
         }
     }
@@ -157,14 +170,18 @@ impl Pace {
         if let Some(excess) = &mut self.test_excess {
             *excess += 1.0;
             if *excess > TEST_EXCESS_MAX {
+                // The test has failed: the gap is needed.
                 self.test_excess = None;
-                self.test_interval = (4 * self.test_interval).min(Duration::from_secs(3600));
+                self.test_interval = (4 * self.test_interval).min(TEST_INTERVAL_MAX);
             }
             return;
         }
         let points = if reply == Reply::Busy { BUSY_POINTS } else { THROTTLED_POINTS };
+        // Cap it relative to the score at the request's start, so that a burst shares one cap.
         let score_max = (request.score_at_start.max(0.0) + BURST_POINTS_MAX).min(SCORE_MAX);
-        self.score = self.score.max((self.score + request.weight * points).min(score_max));
+        let raised_score = (self.score + request.weight * points).min(score_max);
+        // Other refusals may have raised the score above this one's maximum. Don't lower it.
+        self.score = self.score.max(raised_score);
         self.next_test_at.get_or_insert(now + self.test_interval);
     }
 }

@@ -38,12 +38,15 @@ pub async fn deliver_all_once(
 
     let (total, mut stopped, mut failed) = (Recent::default(), Stopped::Drained, Vec::new());
     for OutboxRun { name, outbox, result } in entries.into_iter().flatten() {
-        outbox.iter().for_each(|outbox| total.add_totals(&outbox.recent));
+        if let Some(outbox) = &outbox {
+            total.add_totals(&outbox.recent);
+        }
         match result {
             Some(result) => stopped = worse_outcome(stopped, result),
             None => failed.push(name),
         }
     }
+    // With several outboxes, a schedule that names none can't be published, which is a failure too.
     let schedules = shared.handlers.schedules();
     log_unpublished(&schedules, &config.outboxes, &[]);
     let without_outbox = schedules.iter().filter(|schedule| schedule.outbox.is_none());
@@ -68,31 +71,38 @@ struct OutboxRun {
 
 /// Discovers the outboxes of one entry of `[outboxes]`, and runs them concurrently.
 async fn run_entry(shared: &Arc<Shared>, source: &OutboxSource, shutdown: &CancellationToken) -> Vec<OutboxRun> {
-    let failed = || OutboxRun { name: format!("outboxes.{}", source.name()), outbox: None, result: None };
+    let failed_entry = || OutboxRun { name: format!("outboxes.{}", source.name()), outbox: None, result: None };
     let Ok(mut watcher) = shared.watcher(source).inspect_err(|error| error!("{error:#}")) else {
-        return vec![failed()];
+        return vec![failed_entry()];
     };
     let Some(changes) = shutdown.run_until_cancelled(watcher.refresh()).await else { return Vec::new() };
+    // The messages of a skipped shard stay undelivered, so that counts as a failure.
     let skips_shards = matches!(source, OutboxSource::Citus(_)) && !watcher.problems().is_empty();
     shared.stamps.update(&changes.added, &[]);
     let runs = changes.added.into_iter().map(|outbox| {
         let span = span(&outbox.name);
         tokio::spawn(run_outbox(shared.clone(), outbox, shutdown.clone()).instrument(span))
     });
-    let finished = join_all(runs).await.into_iter().map(|run| run.unwrap_or_else(|_| failed()));
-    finished.chain((watcher.has_failed() || skips_shards).then(failed)).collect()
+    let mut finished = Vec::from_iter(join_all(runs).await.into_iter().map(|run| run.unwrap_or_else(|_panic| failed_entry())));
+    if watcher.has_failed() || skips_shards {
+        finished.push(failed_entry());
+    }
+    finished
 }
 
 async fn run_outbox(shared: Arc<Shared>, settings: OutboxConfig, shutdown: CancellationToken) -> OutboxRun {
+    // This is set outside the block, so that the outbox stays open after an error too.
     let mut outbox = None;
     let result: anyhow::Result<Stopped> = async {
         let open = shared.open(&settings).await.with_context(|| format!("cannot open {}", settings.described()))?;
         let open = &*outbox.insert(open);
-        let should_publish = |schedule: &Schedule| schedule.names(&settings.name) && settings.placement.is_none();
+        let is_shard = settings.placement.is_some();
+        let should_publish = |schedule: &Schedule| schedule.names(&settings.name) && !is_shard;
         let relay = shared.relay(open, &settings.name.as_str().into());
         let (stopped, scheduled) =
             deliver_due(open, &relay, &*shared.handlers, &shared.loading, should_publish, &shutdown).await?;
-        scheduled.map(|()| stopped)
+        scheduled?;
+        Ok(stopped)
     }
     .await;
     let result = result.inspect_err(|error| error!("{error:#}")).ok();

@@ -45,7 +45,7 @@ pub struct OutboxRunner {
     pub admin: Option<SharedAdminState>,
     /// The registry that the admin UI and the API read.
     pub outboxes: Outboxes,
-    /// The outboxes that have started and not yet ended.
+    /// The names of the outboxes that have started and not yet ended.
     pub names: Mutex<HashSet<Arc<str>>>,
     pub shutdown: CancellationToken,
 }
@@ -61,6 +61,7 @@ impl OutboxRunner {
                 return Stopped::Drained;
             }
         }
+        // List the outbox in the metrics and the admin UI, without any figures yet.
         self.shared.metrics.set(name.clone(), None);
         self.update_admin(&outbox, Err("it is being opened".into()));
         let run = async {
@@ -82,7 +83,8 @@ impl OutboxRunner {
         // here.
         let unregister_moved_shard = async {
             stop.cancelled().await;
-            let has_moved = outbox.placement.is_some() && !self.shutdown.is_cancelled();
+            let is_shard = outbox.placement.is_some();
+            let has_moved = is_shard && !self.shutdown.is_cancelled();
             if has_moved {
                 unregister();
             }
@@ -108,8 +110,8 @@ impl OutboxRunner {
                 Err(panic) => StoreError::Broken(format!("outboxd itself failed, please report it: {panic}")),
             };
             let why = redact::text(&format!("{error} ({})", outbox.described())).into_owned();
-            // All errors of an outage count as one kind, so it is logged once even if their text
-            // varies. Any other error is logged whenever it changes.
+            // An error is logged when its kind changes. All errors of an outage have the empty
+            // kind, even if their text varies. For any other error, the kind is its text.
             let (kind, delay_max) = match error {
                 StoreError::Unavailable(_) | StoreError::Locked(_) => (String::new(), REOPEN_UNAVAILABLE_MAX),
                 StoreError::Refused(_) | StoreError::Broken(_) => (why.clone(), REOPEN_BROKEN_MAX),
@@ -119,7 +121,9 @@ impl OutboxRunner {
             }
             logged_kind = Some(kind);
             self.update_admin(outbox, Err(why));
-            stop.run_until_cancelled(sleep(delay.mul_f64(1.0 - fastrand::f64() / 4.0))).await?;
+            // Shorten the delay by up to a quarter, so that outboxes don't all retry at once.
+            let jittered = delay.mul_f64(1.0 - fastrand::f64() / 4.0);
+            stop.run_until_cancelled(sleep(jittered)).await?;
             delay = (delay * 2).min(delay_max);
         }
     }
@@ -132,28 +136,21 @@ impl OutboxRunner {
         open: OpenOutbox,
         stop: CancellationToken,
     ) -> Stopped {
-        let (snapshot, recent, store) = (open.snapshot.clone(), open.recent.clone(), open.store.admin.clone());
-        snapshot.store(Arc::new(Snapshot {
-            answered_at: Some(Instant::now()),
-            is_watched: true,
-            ..Snapshot::default()
-        }));
-        self.shared.metrics.set(name.clone(), Some(Figures { snapshot, recent, store: store.clone() }));
-        if let Some(admin) = &self.admin {
-            self.update_admin(
-                outbox,
-                Ok(Admin { outbox: Some(name.clone()), ..admin.for_outbox(&open, &outbox.database, &outbox.table) }),
-            );
-        }
+        let store = open.store.admin.clone();
+        self.report_open(name, outbox, &open);
         info!("delivering from table {} in {}", outbox.table, without_password(&outbox.database));
 
         let (tasks, mut relay) = (Tasks::default(), self.shared.relay(&open, name));
         let is_shard = outbox.placement.is_some();
+        // A Citus shard has no schema recheck and no schedules.
         if !is_shard {
             let settings = Arc::new((self.shared.clone(), outbox.clone()));
             relay = open.with_schema_recheck(relay, move || {
                 let settings = settings.clone();
-                async move { settings.0.prepare_schema(&settings.1).await }
+                async move {
+                    let (shared, outbox) = &*settings;
+                    shared.prepare_schema(outbox).await
+                }
             });
             let name = name.clone();
             let schedules = self.schedules.clone();
@@ -161,9 +158,16 @@ impl OutboxRunner {
                 Scheduler::default().run_for(name.clone(), store, schedules.clone(), cadence.end)
             });
         }
+
         let other_outboxes = self.names.lock().len() - 1;
-        let delay = stop.run_until_cancelled(sleep(MAINTENANCE_SPREAD.mul_f64(other_outboxes as f64 * fastrand::f64())));
-        let maintain = async { delay.await.map(|()| open.start_maintenance(&tasks, self.retention.clone(), Gauges::Fleet)) };
+        let maintenance_delay = sleep(MAINTENANCE_SPREAD.mul_f64(other_outboxes as f64 * fastrand::f64()));
+        let start_maintenance = async {
+            let is_due = stop.run_until_cancelled(maintenance_delay).await.is_some();
+            if is_due {
+                open.start_maintenance(&tasks, self.retention.clone(), Gauges::Fleet);
+            }
+            is_due
+        };
         // The store of a moved shard finds the new node when it runs a statement. Run one now,
         // since the old node may soon be shut down.
         let locate_moved_shard = async {
@@ -175,10 +179,10 @@ impl OutboxRunner {
         // The calls of a moved shard may run to their deadline. Their grace period only starts at
         // shutdown.
         let grace_starts = if is_shard { self.shutdown.clone() } else { stop.clone() };
-        let (stopped, maintenance_started, ()) = tokio::join!(relay.run_and_drain(stop.clone(), grace_starts), maintain, locate_moved_shard);
-        // Maintenance never started, so nothing has written the counts of this outbox's attempts
-        // yet.
-        if maintenance_started.is_none() {
+        let (stopped, maintenance_started, ()) = tokio::join!(relay.run_and_drain(stop.clone(), grace_starts), start_maintenance, locate_moved_shard);
+
+        // Maintenance writes the counts of attempts for the charts. If it never started, do that now.
+        if !maintenance_started {
             let (recent, store) = (open.recent.clone(), store.clone());
             tasks.start(|_| async move { recent.tallying.share(&*store).await });
         }
@@ -194,6 +198,23 @@ impl OutboxRunner {
             }
         }
         stopped
+    }
+
+    /// Shows in the metrics, the admin UI and the API that the outbox is open and has responded.
+    fn report_open(&self, name: &Arc<str>, outbox: &OutboxConfig, open: &OpenOutbox) {
+        open.snapshot.store(Arc::new(Snapshot {
+            answered_at: Some(Instant::now()),
+            is_watched: true,
+            ..Snapshot::default()
+        }));
+        let figures = Figures { snapshot: open.snapshot.clone(), recent: open.recent.clone(), store: open.store.admin.clone() };
+        self.shared.metrics.set(name.clone(), Some(figures));
+        if let Some(admin) = &self.admin {
+            self.update_admin(
+                outbox,
+                Ok(Admin { outbox: Some(name.clone()), ..admin.for_outbox(open, &outbox.database, &outbox.table) }),
+            );
+        }
     }
 
     /// Gives the admin UI and the API this outbox's state, or the reason why it is not open.

@@ -77,7 +77,11 @@ impl Shared {
             // Workers are added when their shards are opened.
             OutboxSource::Citus(cluster) => Some(cluster.coordinator.clone()),
         };
-        let Some(outbox) = outbox.filter(|outbox| !outbox.server().is_empty()) else { return };
+        let Some(outbox) = outbox else { return };
+        let is_sqlite = outbox.server().is_empty();
+        if is_sqlite {
+            return;
+        }
         let Ok(options) = outbox_options(&self.config, &outbox) else { return };
         if let Ok(store) = Store::connect(&StoreOptions { notify: Notify::PollOnly, ..options }).await {
             self.databases.add(store.addresses.iter().copied());
@@ -87,6 +91,8 @@ impl Shared {
     /// Tries once to open the outbox. Its table is created or updated first, if its settings allow that.
     pub async fn open(&self, outbox: &OutboxConfig) -> Result<OpenOutbox, StoreError> {
         let connected = self.servers.connect_as(&outbox.name, &self.options(outbox)?).await;
+        // Siblings without a stamp wait for this outbox's stamp (see `environment.rs`). End that
+        // wait if connecting fails, or else once the guard has tried to read the stamp.
         let store = connected.inspect_err(|_| self.stamps.mark_attempted(&outbox.name))?;
         let guard = EnvironmentGuard::new(store.admin.clone(), &self.config).with_siblings(&self.stamps, outbox);
         guard.check_before_migrating().await?;
@@ -108,14 +114,17 @@ impl Shared {
             return check().await.map(drop);
         }
         match self.servers.prepare(options, Prepare::Migrate).await {
+            // Version 0 is an empty database.
             Ok(migrated) if migrated.from == 0 => {
                 info!("table {} did not exist and was created in {}", outbox.table, outbox.described());
             }
             Err(error @ (StoreError::Broken(_) | StoreError::Locked(_))) => match check().await {
+                // The check passes, so the schema can deliver, although it is not the latest.
                 Ok(found) if found.from < found.to => warn_about_old_schema(options, &found, &error),
                 _ => return Err(error),
             },
-            migrated => drop(migrated?),
+            Err(error) => return Err(error),
+            Ok(_) => {}
         }
         Ok(())
     }
@@ -147,11 +156,12 @@ pub fn log_unpublished(schedules: &[Schedule], sources: &[OutboxSource], logged:
     let mut lines = Vec::new();
     for schedule in schedules {
         let Some(line) = why_unpublished(schedule, sources) else { continue };
-        match schedule.outbox {
-            _ if logged.contains(&line) => {}
-            // This is only a warning, because another relay may serve that outbox.
-            Some(_) => warn!("{line}"),
-            None => error!("{line}"),
+        if !logged.contains(&line) {
+            match schedule.outbox {
+                // This is only a warning, because another relay may serve that outbox.
+                Some(_) => warn!("{line}"),
+                None => error!("{line}"),
+            }
         }
         lines.push(line);
     }
@@ -160,13 +170,14 @@ pub fn log_unpublished(schedules: &[Schedule], sources: &[OutboxSource], logged:
 
 /// Says why the configuration keeps a schedule from being published, if it does.
 pub fn why_unpublished(schedule: &Schedule, sources: &[OutboxSource]) -> Option<String> {
-    let entry = |outbox: &str| sources.iter().find(|source| outbox.split('/').next() == Some(source.name()));
+    // An outbox is named `ENTRY`, or `ENTRY/NAME` if it was discovered.
+    let entry_of = |outbox: &str| sources.iter().find(|source| outbox.split('/').next() == Some(source.name()));
     let why = match schedule.outbox.as_deref() {
-        Some(outbox) if matches!(entry(outbox), Some(OutboxSource::Citus(_))) => {
-            "outboxd does not support schedules on Citus; name another outbox".into()
-        }
-        Some(outbox) if entry(outbox).is_some() => return None,
-        Some(outbox) => format!("this relay does not serve its outbox {outbox:?}"),
+        Some(outbox) => match entry_of(outbox) {
+            Some(OutboxSource::Citus(_)) => "outboxd does not support schedules on Citus; name another outbox".into(),
+            Some(_) => return None,
+            None => format!("this relay does not serve its outbox {outbox:?}"),
+        },
         None => "the relay has [outboxes], so add outbox = \"NAME\" to the schedule".into(),
     };
     Some(format!("schedule {:?} is not published: {why}", schedule.name))

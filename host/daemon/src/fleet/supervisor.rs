@@ -35,8 +35,9 @@ const SCHEDULES_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
 pub struct Supervisor {
     runner: OutboxRunner,
-    /// The entries of `[outboxes]`.
+    /// The entries of `[outboxes]`. Each is a *source* of outboxes.
     sources: watch::Sender<Vec<OutboxSource>>,
+    /// The tasks of all entries and outboxes.
     running: TaskTracker,
     /// The worst outcome among the outboxes that were running at shutdown.
     stopped: Mutex<Stopped>,
@@ -81,19 +82,23 @@ impl Supervisor {
     pub async fn run(self: Arc<Self>) -> Stopped {
         self.runner.shared.protect_all_servers().await;
         let (mut sources, mut schedules) = (self.sources.subscribe(), self.runner.schedules.clone());
-        let (mut entries, mut logged, mut stopped_schedules) = (HashMap::new(), Vec::new(), StoppedSchedules::default());
+        let (mut entry_guards, mut logged_lines, mut stopped_schedules) = (HashMap::new(), Vec::new(), StoppedSchedules::default());
         loop {
-            let current = sources.borrow_and_update().clone();
-            self.sync_entries(&current, &mut entries);
-            let loaded = schedules.borrow_and_update().clone();
-            logged = log_unpublished(&loaded, &current, &logged);
-            stopped_schedules
-                .set(&loaded, |schedule| why_unpublished(schedule, &current).is_some() || !self.has_outbox_for(schedule));
+            let current_sources = sources.borrow_and_update().clone();
+            self.sync_entries(&current_sources, &mut entry_guards);
+
+            // Report the schedules that can't be published, in the log and in the metrics.
+            let current_schedules = schedules.borrow_and_update().clone();
+            logged_lines = log_unpublished(&current_schedules, &current_sources, &logged_lines);
+            stopped_schedules.set(&current_schedules, |schedule| {
+                why_unpublished(schedule, &current_sources).is_some() || !self.has_outbox_for(schedule)
+            });
+
             tokio::select! {
                 () = self.runner.shutdown.cancelled() => break,
                 Ok(()) = sources.changed() => {}
                 Ok(()) = schedules.changed() => {}
-                () = sleep(SCHEDULES_CHECK_INTERVAL), if !loaded.is_empty() => {}
+                () = sleep(SCHEDULES_CHECK_INTERVAL), if !current_schedules.is_empty() => {}
             }
         }
         self.running.close();
@@ -120,7 +125,7 @@ impl Supervisor {
 
     /// Keeps the outboxes of one entry running until `stop`.
     async fn run_entry(self: Arc<Self>, source: OutboxSource, stop: CancellationToken) {
-        let (entry, gauge, mut outboxes) = (source.name(), DiscoveryGauge::new(&source), HashMap::new());
+        let (entry, gauge, mut outbox_guards) = (source.name(), DiscoveryGauge::new(&source), HashMap::new());
         let mut watcher = match self.runner.shared.watcher(&source) {
             Ok(watcher) => watcher,
             Err(error) => {
@@ -129,30 +134,35 @@ impl Supervisor {
                 self.runner.outboxes.set_problems(entry, vec![problem]);
                 gauge.set_failed();
                 stop.cancelled().await;
-                return self.runner.outboxes.set_problems(entry, Vec::new());
+                self.runner.outboxes.set_problems(entry, Vec::new());
+                return;
             }
         };
+        // Each round first keeps plugins from connecting to the database server, whose address may
+        // have changed. Then it discovers the outboxes, applies the changes, and waits.
         while stop.run_until_cancelled(self.runner.shared.protect_server(&source)).await.is_some() {
             let Some(changes) = stop.run_until_cancelled(watcher.refresh()).await else { break };
             self.runner.outboxes.set_problems(entry, watcher.problems().to_vec());
             gauge.update(&watcher);
             self.runner.shared.stamps.update(&changes.added, &changes.removed);
             for name in changes.removed {
-                outboxes.remove(&name);
+                // Dropping the guard stops the outbox.
+                outbox_guards.remove(&name);
             }
             for outbox in changes.added {
                 let (stop, span) = (stop.child_token(), span(&outbox.name));
-                outboxes.insert(outbox.name.clone(), stop.clone().drop_guard());
+                outbox_guards.insert(outbox.name.clone(), stop.clone().drop_guard());
                 self.running.spawn(self.clone().run_outbox(outbox, stop).instrument(span));
             }
             match watcher.interval() {
-                Some(interval) => stop.run_until_cancelled(sleep(interval)).await.unwrap_or_default(),
+                Some(interval) => _ = stop.run_until_cancelled(sleep(interval)).await,
                 None => stop.cancelled().await,
             }
         }
         self.runner.outboxes.set_problems(entry, Vec::new());
     }
 
+    /// Runs one outbox, and records how it stopped at shutdown. A panic stops the whole relay.
     async fn run_outbox(self: Arc<Self>, outbox: OutboxConfig, stop: CancellationToken) {
         let shutdown = &self.runner.shutdown;
         let run = AssertUnwindSafe(self.runner.run(outbox, stop)).catch_unwind();

@@ -42,19 +42,25 @@ impl CallEgress {
     /// returns the reason.
     #[doc(hidden)]
     pub fn close_writes(&self) -> Option<String> {
-        Some(self.redactor.redact(&self.at_most_once_writes.as_ref()?.lock().close()?))
+        let mut writes = self.at_most_once_writes.as_ref()?.lock();
+        let reason = writes.close()?;
+        Some(self.redactor.redact(&reason))
     }
 
     /// Records a checkpoint, which lets a retry skip the writes that have ended.
     #[doc(hidden)]
     pub fn note_saved_checkpoint(&self) {
-        self.at_most_once_writes.iter().for_each(|writes| writes.lock().save_checkpoint());
+        if let Some(writes) = &self.at_most_once_writes {
+            writes.lock().save_checkpoint();
+        }
     }
 
     /// Sets the write that the latest response belongs to, which the handler may then report as
     /// throttled.
     pub(crate) fn set_last_response(&self, write: Option<usize>) {
-        self.at_most_once_writes.iter().for_each(|writes| writes.lock().set_last_response(write));
+        if let Some(writes) = &self.at_most_once_writes {
+            writes.lock().set_last_response(write);
+        }
     }
 
     /// Buffers a write's body and attaches a hash to the request, so that a duplicate can be
@@ -72,7 +78,8 @@ impl CallEgress {
     pub(crate) fn begin_request<B>(&self, request: &Request<B>, to: &Destination) -> Result<TrackedSend<'_>, EgressError> {
         let line = || request_line(request.method().as_str(), &format!("{to}{}", request.uri().path()));
         let content = request.extensions().get::<ContentHash>().map(|content| content.0);
-        self.begin_tracking((!request.method().is_safe()).then_some(line), content).map_err(EgressError::Denied)
+        let describe_write = if request.method().is_safe() { None } else { Some(line) };
+        self.begin_tracking(describe_write, content).map_err(EgressError::Denied)
     }
 
     pub(crate) fn begin_email(&self, recipients: impl FnOnce() -> String) -> Result<TrackedSend<'_>, SendError> {
@@ -89,14 +96,18 @@ impl CallEgress {
         // Redact before truncating, because a secret that was cut in half would no longer be
         // recognized.
         let redact_and_truncate = |description: String| one_line(&self.redactor.redact(&description), LINE_BYTES_MAX);
-        let write = self.at_most_once_writes.as_ref().zip(describe_write).map(|(writes, describe)| writes.lock().begin(redact_and_truncate(describe()), content));
-        Ok(TrackedSend { egress: self, write: write.transpose()?, arrival: None })
+        let write = match (&self.at_most_once_writes, describe_write) {
+            (Some(writes), Some(describe)) => Some(writes.lock().begin(redact_and_truncate(describe()), content)?),
+            _ => None,
+        };
+        Ok(TrackedSend { egress: self, write, arrival: None })
     }
 }
 
 impl TrackedSend<'_> {
+    /// Sets the result of a tracked write. `drop` then records it.
     pub(crate) fn end(mut self, arrival: impl FnOnce() -> Arrival) {
-        self.arrival = self.write.map(|_| arrival());
+        self.arrival = self.write.is_some().then(arrival);
     }
 
     pub(crate) fn end_with_response<B>(self, response: &Response<B>) {
@@ -110,7 +121,9 @@ impl TrackedSend<'_> {
 
 impl Drop for TrackedSend<'_> {
     fn drop(&mut self) {
-        if let Some((writes, number)) = self.egress.at_most_once_writes.as_ref().zip(self.write) {
+        if let Some(writes) = &self.egress.at_most_once_writes
+            && let Some(number) = self.write
+        {
             let abandoned = || Arrival::Unknown("was abandoned before its response".into());
             writes.lock().end(number, self.arrival.take().unwrap_or_else(abandoned));
         }

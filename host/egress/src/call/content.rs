@@ -71,24 +71,27 @@ impl CapturedBody {
         self.push(data);
     }
 
-    /// Returns the checksum to store in a record, but only if the whole body is known to contain no
-    /// secret. A few checksums would be enough to guess a password.
+    /// Returns 16 bits of the checksum to store in a record, but only if the whole body is known to
+    /// contain no secret. A few checksums would be enough to guess a password.
     pub(super) fn public_checksum(&self, payload: &[u8], has_no_secret: impl Fn(&str) -> bool) -> Option<u16> {
-        let checksum = self.checksum(payload).filter(|_| self.total_bytes <= BODY_BYTES_MAX && self.compression.is_none())?;
-        has_no_secret(&String::from_utf8_lossy(&self.prefix)).then_some(checksum as u16)
+        let checksum = self.checksum(payload)?;
+        let is_searchable = self.total_bytes <= BODY_BYTES_MAX && self.compression.is_none();
+        let is_public = is_searchable && has_no_secret(&String::from_utf8_lossy(&self.prefix));
+        is_public.then_some(checksum as u16)
     }
 
     /// Returns the body decompressed, and truncated to `bytes_max`.
     pub fn decompressed(&self, bytes_max: usize) -> Cow<'_, CapturedBody> {
+        // Decode one byte too many, so that a body that is too long shows as incomplete.
         let decoded = self.compression.map(|compression| compression.decode(&self.prefix, bytes_max + 1));
-        // A server may declare a compression that it hasn't applied. If nothing can be decoded, the
-        // bytes are used as they are.
-        let mut content = match decoded.filter(|(content, is_valid)| *is_valid || !content.is_empty()) {
-            Some((prefix, is_valid)) => {
+        let mut content = match decoded {
+            Some((prefix, is_valid)) if is_valid || !prefix.is_empty() => {
                 CapturedBody { total_bytes: prefix.len(), prefix, has_ended: is_valid && self.is_complete(), ..CapturedBody::default() }
             }
-            None if self.prefix.len() <= bytes_max => return Cow::Borrowed(self),
-            None => self.clone(),
+            // The body is not compressed, or a server has declared a compression that it hasn't
+            // applied. Use the bytes as they are.
+            _ if self.prefix.len() <= bytes_max => return Cow::Borrowed(self),
+            _ => self.clone(),
         };
         content.prefix.truncate(bytes_max);
         Cow::Owned(content)
@@ -156,7 +159,8 @@ impl CapturedBody {
 /// Recognizes text in an encoding such as Latin-1, whose ASCII characters are enough to read an error.
 fn is_legacy_text(bytes: &[u8]) -> bool {
     let is_control = |byte: &u8| byte.is_ascii_control() && !byte.is_ascii_whitespace();
-    !bytes.iter().any(is_control) && bytes.iter().filter(|byte| !byte.is_ascii()).count() <= bytes.len() / 4
+    let is_mostly_ascii = || bytes.iter().filter(|byte| !byte.is_ascii()).count() <= bytes.len() / 4;
+    !bytes.iter().any(is_control) && is_mostly_ascii()
 }
 
 /// Redacts a string and truncates it to [`HEADER_BYTES_MAX`].

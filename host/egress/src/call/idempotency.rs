@@ -42,8 +42,8 @@ pub struct SentKeys {
 /// The hashes by which a request is compared.
 #[derive(Clone, Copy)]
 struct Fingerprint {
-    /// The hash of the step, the method and the URL.
-    request: u64,
+    /// The hash of the request's *operation*: its step, method and URL.
+    operation: u64,
     key: KeyHash,
     /// The checksum of the body. `None` if it is unknown, or expected to differ on a retry.
     body: Option<u32>,
@@ -66,9 +66,8 @@ impl KeyHash {
 }
 
 impl Fingerprint {
-    /// Returns whether both have the same step, method, URL and key.
-    fn has_same_request_and_key(&self, other: &Fingerprint) -> bool {
-        self.request == other.request && self.key == other.key
+    fn has_same_operation_and_key(&self, other: &Fingerprint) -> bool {
+        self.operation == other.operation && self.key == other.key
     }
 }
 
@@ -83,7 +82,7 @@ impl SentKeys {
     pub(super) fn add(&mut self, method: &str, url: &str, key: KeyHash, body: Option<u32>) {
         if self.sent.len() < REQUESTS_MAX {
             let line = [method, " ", &url[..url.floor_char_boundary(URL_BYTES_MAX)]].concat();
-            self.sent.push((Fingerprint { request: hash((self.step, method, url)), key, body }, line));
+            self.sent.push((Fingerprint { operation: hash((self.step, method, url)), key, body }, line));
         }
     }
 
@@ -93,9 +92,16 @@ impl SentKeys {
 
     /// Returns the position of a request whose key this call has already sent with another body.
     fn find_reused_key(&self) -> Option<usize> {
-        let conflicts =
-            |a: &Fingerprint, b: &Fingerprint| a.has_same_request_and_key(b) && a.body.zip(b.body).is_some_and(|(a, b)| a != b);
-        (1..self.sent.len()).find(|index| self.sent[..*index].iter().any(|(other, _)| conflicts(other, &self.sent[*index].0)))
+        for (index, (request, _)) in self.sent.iter().enumerate() {
+            let Some(body) = request.body else { continue };
+            let conflicts = |other: &Fingerprint| {
+                other.has_same_operation_and_key(request) && other.body.is_some_and(|other_body| other_body != body)
+            };
+            if self.sent[..index].iter().any(|(other, _)| conflicts(other)) {
+                return Some(index);
+            }
+        }
+        None
     }
 
     pub fn reuses_a_key(&self) -> bool {
@@ -116,22 +122,8 @@ impl SentKeys {
     /// `earlier` call.
     fn warning(&self, earlier: &[Fingerprint]) -> Option<String> {
         let current = self.fingerprints();
-        let is_among = |all: &[Fingerprint], fingerprint: &Fingerprint| all.iter().any(|other| other.has_same_request_and_key(fingerprint));
-        // A key has changed if a new key takes the position of one that is not sent again. So a
-        // retry that skips some requests to a URL, or gets further than the last attempt, has
-        // changed no key.
-        let replaces_a_key = |index: &usize| {
-            let is_same_request = |other: &&Fingerprint| other.request == current[*index].request;
-            let position = current[..*index].iter().filter(is_same_request).count();
-            let replaced = earlier.iter().filter(is_same_request).nth(position);
-            !is_among(earlier, &current[*index]) && replaced.is_some_and(|replaced| !is_among(&current, replaced))
-        };
-        let changes_its_body = |fingerprint: &Fingerprint| {
-            let earlier_bodies = || earlier.iter().filter(|other| other.has_same_request_and_key(fingerprint)).filter_map(|other| other.body);
-            fingerprint.body.is_some_and(|body| earlier_bodies().next().is_some() && earlier_bodies().all(|other| other != body))
-        };
         let line = |index: usize| masked_request_line(&self.sent[index].1);
-        if let Some(line) = (0..current.len()).find(replaces_a_key).map(line) {
+        if let Some(line) = find_changed_key(&current, earlier).map(line) {
             return Some(format!(
                 "the idempotency key of {line} changes on a retry, so the target may act twice; send the SDK's \
                  idempotencyKey(\"NAME\") as the key (idempotency_key in Python, Rust and C)"
@@ -143,12 +135,43 @@ impl SentKeys {
                  first; give each request a name of its own, as in idempotencyKey(`item-${{sku}}`)"
             ));
         }
-        Some(format!(
-            "the body of {} changes on a retry under the same idempotency key, so the target may reject it for good; \
-             take times and IDs from the message, or save them in a checkpoint first",
-            line(current.iter().position(changes_its_body)?)
-        ))
+        if let Some(line) = current.iter().position(|request| has_changed_body(request, earlier)).map(line) {
+            return Some(format!(
+                "the body of {line} changes on a retry under the same idempotency key, so the target may reject it for good; \
+                 take times and IDs from the message, or save them in a checkpoint first"
+            ));
+        }
+        None
     }
+}
+
+/// Returns the position of a `current` request whose key has changed since the `earlier` call.
+///
+/// A request's *counterpart* is the earlier call's first request of the same operation if it is the
+/// first itself, the second if it is the second, and so on. Different keys alone prove nothing,
+/// because a retry may skip requests or get further. So the key must be new, and the counterpart's
+/// key must be gone.
+fn find_changed_key(current: &[Fingerprint], earlier: &[Fingerprint]) -> Option<usize> {
+    for (index, request) in current.iter().enumerate() {
+        let is_same_operation = |other: &&Fingerprint| other.operation == request.operation;
+        let occurrence = current[..index].iter().filter(is_same_operation).count();
+        let Some(counterpart) = earlier.iter().filter(is_same_operation).nth(occurrence) else { continue };
+        let is_key_new = !earlier.iter().any(|other| other.has_same_operation_and_key(request));
+        let is_old_key_gone = !current.iter().any(|other| other.has_same_operation_and_key(counterpart));
+        if is_key_new && is_old_key_gone {
+            return Some(index);
+        }
+    }
+    None
+}
+
+/// Returns whether the `earlier` call sent this request under the same key, but only with other bodies.
+fn has_changed_body(request: &Fingerprint, earlier: &[Fingerprint]) -> bool {
+    let Some(body) = request.body else { return false };
+    let earlier_bodies =
+        || earlier.iter().filter(|other| other.has_same_operation_and_key(request)).filter_map(|other| other.body);
+    let was_sent_before = earlier_bodies().next().is_some();
+    was_sent_before && earlier_bodies().all(|other| other != body)
 }
 
 pub fn is_idempotency_header(name: &str) -> bool {
@@ -171,9 +194,9 @@ pub struct KeyHistory {
 impl KeyHistory {
     /// Records an attempt. Returns a warning if it misused a key, but at most one every ten
     /// minutes.
-    pub fn note(&mut self, message: MessageId, keys: &SentKeys, is_retried: bool, now: Instant) -> Option<String> {
+    pub fn note(&mut self, message: MessageId, keys: &SentKeys, will_be_retried: bool, now: Instant) -> Option<String> {
         let earlier = self.messages.remove(&message);
-        if is_retried {
+        if will_be_retried {
             if self.messages.len() >= MESSAGES_MAX {
                 self.messages.retain(|_, (at, _)| now.duration_since(*at) < AGE_MAX);
             }

@@ -42,10 +42,13 @@ impl LastResponse {
     /// refused a request, which doesn't count as a missing response.
     pub(crate) fn clues(&self, was_refused: bool) -> Option<Box<Clues>> {
         let to_endpoint = self.to_endpoint.lock().clone();
-        let was_accepted = to_endpoint.as_ref().is_some_and(|record| matches!(record.status(), Some(200..300)));
-        let record = to_endpoint.filter(|_| !was_accepted).or_else(|| self.last.lock().clone())?;
+        let endpoint_accepted = to_endpoint.as_ref().is_some_and(|record| matches!(record.status(), Some(200..300)));
+        let record = match to_endpoint {
+            Some(record) if !endpoint_accepted => record,
+            _ => self.last.lock().clone()?,
+        };
         let request = Some(record.masked_line());
-        let unanswered = record.status().is_none() && !was_refused && !was_accepted;
+        let unanswered = record.status().is_none() && !was_refused && !endpoint_accepted;
         Some(Box::new(Clues { request, unanswered, trace_id: None }))
     }
 

@@ -20,6 +20,9 @@ use super::error::EgressError;
 use super::exchanges::{BrokerSend, Exchanges};
 use crate::mock::http::Script;
 
+/// For a failure that no particular part of the request caused. It matches no message.
+const UNKNOWN_PART: Asked<'static> = Asked::Text("");
+
 impl CallEgress {
     /// Returns the redactor for the credentials that this instance has sent or received.
     pub fn redactor(&self) -> Redactor {
@@ -28,7 +31,7 @@ impl CallEgress {
 
     /// Records that a request failed.
     pub fn note(&self, error: &EgressError) {
-        self.note_about(error, Asked::Text(""));
+        self.note_about(error, UNKNOWN_PART);
     }
 
     /// Records that a request failed. `asked` is the part of the request that caused the failure.
@@ -36,20 +39,22 @@ impl CallEgress {
         self.target_status.lock().note(error);
         self.remember(error);
         let supplied_by = |message: &Message| blame::came_from_message(message, &self.gateway.settings, asked);
-        let culprit = if error.is_too_large() || (error.is_caused_by_guest() && self.messages().any(supplied_by)) {
+        let culprit = if error.is_too_large() {
+            // Another message could be small enough.
             Culprit::Message
         } else if error.is_caused_by_guest() {
-            Culprit::Plugin
+            if self.messages().any(supplied_by) { Culprit::Message } else { Culprit::Plugin }
         } else {
             return;
         };
+        // If the call has several refusals, `Plugin` outranks `Message`.
         let mut worst = self.culprit.lock();
         *worst = (*worst).max(Some(culprit));
     }
 
     /// Calls [`Self::note`] and returns the error, for use in `map_err`.
     pub(crate) fn noted(&self, error: EgressError) -> EgressError {
-        self.noted_about(error, Asked::Text(""))
+        self.noted_about(error, UNKNOWN_PART)
     }
 
     /// Records that a request failed because of its part `asked`, and returns the error.
@@ -99,8 +104,12 @@ impl CallEgress {
 
     /// Returns whether the guest contacted any target, including over a connection from an earlier call.
     pub fn has_asked(&self) -> bool {
-        self.requests_left.load(Ordering::Relaxed) < self.requests_max
-            || self.upload_left.load(Ordering::Relaxed) < self.upload_max
+        let has_made_request = self.requests_left.load(Ordering::Relaxed) < self.requests_max;
+        has_made_request || self.has_uploaded()
+    }
+
+    fn has_uploaded(&self) -> bool {
+        self.upload_left.load(Ordering::Relaxed) < self.upload_max
     }
 
     /// Returns whether the call may have changed something at a target. The host can't tell what raw TCP does, so any
@@ -114,13 +123,13 @@ impl CallEgress {
     #[doc(hidden)]
     pub fn writes(&self) -> Option<usize> {
         let writes = self.effect_count.load(Ordering::Relaxed).saturating_sub(self.rejected_count.load(Ordering::Relaxed));
-        (!self.may_have_used_tcp()).then_some(writes as usize)
+        if self.may_have_used_tcp() { None } else { Some(writes as usize) }
     }
 
     /// The upload budget doesn't distinguish raw TCP from other traffic, so any uploaded byte
     /// counts if TCP is granted.
     pub(crate) fn may_have_used_tcp(&self) -> bool {
-        self.grants_tcp() && self.upload_left.load(Ordering::Relaxed) < self.upload_max
+        self.grants_tcp() && self.has_uploaded()
     }
 
     /// Removes and returns the origins, credentials, brokers and endpoints that the call has used.
@@ -166,7 +175,8 @@ impl CallEgress {
     /// Returns the status and the redacted start of the last response. If the message is for a
     /// customer endpoint, the customer sees this, so only requests to the endpoint count.
     pub fn last_response(&self) -> (Option<u16>, Option<String>) {
-        if self.recipient.is_some() { self.last_response.shown_to_customer() } else { self.last_response.status_and_excerpt() }
+        let is_for_endpoint = self.recipient.is_some();
+        if is_for_endpoint { self.last_response.shown_to_customer() } else { self.last_response.status_and_excerpt() }
     }
 }
 

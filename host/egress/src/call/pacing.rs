@@ -29,8 +29,12 @@ impl CallEgress {
     /// Records that the last response means "slow down", which only the handler could recognize.
     /// `after` acts like `Retry-After`.
     pub fn report_throttled(&self, after: Option<Duration>) {
-        self.pacing.get().inspect(|pacing| pacing.report_throttled());
-        self.at_most_once_writes.iter().for_each(|writes| writes.lock().report_throttled());
+        if let Some(pacing) = self.pacing.get() {
+            pacing.report_throttled();
+        }
+        if let Some(writes) = &self.at_most_once_writes {
+            writes.lock().report_throttled();
+        }
         if let Some(after) = after.filter(|after| !after.is_zero()) {
             self.target_status.lock().update(HealthSignal { target: Target::AsksForRest(after), retry_after: Some(after) });
         }
@@ -53,11 +57,16 @@ impl CallEgress {
         until: Option<Instant>,
     ) -> Option<RequestId> {
         let pacing = self.pacing.get()?;
-        let message = self.claim.as_ref().filter(|_| self.batch.get().is_none()).map(|claim| &claim.message);
-        let to = destination_for_key(message.and_then(|message| message.key.as_deref()));
-        let ends = self.call_deadline().at();
-        let time_left = until.unwrap_or(ends).min(ends).saturating_duration_since(Instant::now());
-        Some(pacing.begin(to, is_write, time_left / 2).await)
+        let is_batch = self.batch.get().is_some();
+        let key = match &self.claim {
+            Some(claim) if !is_batch => claim.message.key.as_deref(),
+            _ => None,
+        };
+        let destination = destination_for_key(key);
+        let call_ends = self.call_deadline().at();
+        let request_ends = until.map_or(call_ends, |until| until.min(call_ends));
+        let time_left = request_ends.saturating_duration_since(Instant::now());
+        Some(pacing.begin(destination, is_write, time_left / 2).await)
     }
 
     /// Reports how the target responded to a request.

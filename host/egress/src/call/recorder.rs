@@ -65,18 +65,24 @@ impl Transcripts {
 
     /// Removes from the shared exchanges whatever may be about another message of the batch:
     /// contents, errors, and all but the origin of a destination if the destinations differ or
-    /// contain an `@`.
+    /// may contain an email address.
     fn strip_shared_exchanges(&mut self) {
         let exchanges = std::mem::take(&mut self.shared.exchanges);
         let has_one_destination = exchanges.windows(2).all(|pair| pair[0].to == pair[1].to);
         for mut exchange in exchanges {
             exchange.drop_content();
             exchange.drop_response();
+            // This is the checksum of the request's body.
             exchange.sent = None;
-            exchange.failure.iter_mut().for_each(|failure| failure.error.clear());
-            if !has_one_destination || exchange.to.contains('@') || exchange.to.contains("%40") {
-                exchange.to = format!("{}…", split_origin(&exchange.to).0);
+            if let Some(failure) = &mut exchange.failure {
+                failure.error.clear();
             }
+            let may_have_email_address = exchange.to.contains('@') || exchange.to.contains("%40");
+            if !has_one_destination || may_have_email_address {
+                let (origin, _) = split_origin(&exchange.to);
+                exchange.to = format!("{origin}…");
+            }
+            // At the limit, replace the last exchange, so that the call's final one is kept.
             if self.shared.exchanges.len() == SHARED_MAX {
                 self.shared.exchanges.pop();
                 self.shared.exchanges_omitted += 1;
@@ -87,7 +93,8 @@ impl Transcripts {
 }
 
 impl CallEgress {
-    /// Returns whether the record has headers, bodies and log lines.
+    /// Returns whether the record has headers, bodies and log lines. A stored batch has none,
+    /// because they may be about any of its messages.
     #[doc(hidden)]
     pub fn records_in_full(&self) -> bool {
         self.gateway.records_in_full && !self.is_stored_batch()
@@ -98,6 +105,7 @@ impl CallEgress {
     pub fn set_step(&self, step: u32) {
         let mut recorder = self.recorder.lock();
         recorder.step = step;
+        // A handler that saves a checkpoint without having read one has no prelude.
         recorder.prelude_len.get_or_insert(0);
     }
 
@@ -116,6 +124,7 @@ impl CallEgress {
         headers: Option<&HeaderMap>,
         is_for_endpoint: bool,
     ) -> Arc<RequestRecord> {
+        // A placeholder may have a random form. `shown_url` turns it into `{{secret:NAME}}`.
         let with_plain_placeholders = |(name, value): (String, String)| (name, self.shown_url(&value).into_owned());
         let mut record = RequestRecord::new(method, url, &self.redactor, self.single_claim().cloned());
         if let Some(headers) = headers {
@@ -123,7 +132,10 @@ impl CallEgress {
             record.set_headers(headers, recorded_headers);
         }
         let record = Arc::new(record);
-        self.gateway.exchanges.iter().for_each(|exchanges| exchanges.add(&record));
+        // The `plugin` commands also list each request for display.
+        if let Some(displayed) = &self.gateway.exchanges {
+            displayed.add(&record);
+        }
         self.add_entry(Entry::Request { record: record.clone(), is_for_endpoint });
         record
     }
@@ -168,7 +180,8 @@ impl CallEgress {
         let shared = Transcript { exchanges: Vec::with_capacity(entries.len()), exchanges_omitted: omitted };
         let mut transcripts = Transcripts { shared, per_message: BTreeMap::new() };
         // A broker message names its outbox message by the ID that the handler saw, which may
-        // differ from the ID of the row.
+        // differ from the ID of the row. Without a stored batch, this map from one to the other
+        // stays empty, so every exchange is shared.
         let mut row_ids = BTreeMap::new();
         if self.is_stored_batch() {
             row_ids.extend(self.messages().map(|message| (message.shown_id(), message.id)));
@@ -181,17 +194,15 @@ impl CallEgress {
                 _ if index + 1 == count => Position::Last,
                 _ => Position::Earlier,
             };
-            let (exchange, message_id) = match entry {
-                Entry::Request { record, is_for_endpoint } => (
-                    Exchange {
-                        endpoint: is_for_endpoint,
-                        ..record.to_exchange(&redactor, &self.gateway.request_lines, has_failed, position)
-                    },
-                    None,
-                ),
+            let (exchange, shown_id) = match entry {
+                Entry::Request { record, is_for_endpoint } => {
+                    let mut exchange = record.to_exchange(&redactor, &self.gateway.request_lines, has_failed, position);
+                    exchange.endpoint = is_for_endpoint;
+                    (exchange, None)
+                }
                 Entry::Send(record) => (record.to_exchange(self.payload(), &redactor), record.message_id),
             };
-            let exchanges = match message_id.and_then(|id| row_ids.get(&id)) {
+            let exchanges = match shown_id.and_then(|id| row_ids.get(&id)) {
                 Some(row_id) => transcripts.per_message.entry(*row_id).or_default(),
                 None => &mut transcripts.shared.exchanges,
             };
@@ -214,7 +225,8 @@ impl CallEgress {
     /// works because a relay sorts a batch by ID.
     fn payload_in_batch(&self, send: &Outgoing) -> Option<&[u8]> {
         let batch = self.batch.get()?;
-        let index = batch.binary_search_by_key(&outbox_message_id(send)?, |claim| claim.message.shown_id()).ok()?;
+        let shown_id = outbox_message_id(send)?;
+        let index = batch.binary_search_by_key(&shown_id, |claim| claim.message.shown_id()).ok()?;
         Some(batch[index].message.payload.as_bytes())
     }
 
@@ -229,7 +241,8 @@ impl CallEgress {
     /// Returns whether this is a batch whose record is stored with each of its messages. The
     /// `plugin` commands store nothing, so they can show the whole batch.
     fn is_stored_batch(&self) -> bool {
-        self.messages().len() > 1 && self.gateway.exchanges.is_none()
+        let is_plugin_command = self.gateway.exchanges.is_some();
+        self.messages().len() > 1 && !is_plugin_command
     }
 
     /// Adds an entry. At the limit it replaces the last one, because a call usually ends with the

@@ -28,9 +28,8 @@ use crate::http::compression::Compression;
 /// shown with the outcome.
 const EXCERPT_BYTES_MAX: usize = 1 << 10;
 
-/// How much of a response a summary keeps after a failure. It is enough for a list of validation
-/// errors.
-const FAILED_BYTES_MAX: usize = 2 << 10;
+/// The most that a summary keeps of a response. It is enough for a list of validation errors.
+const SUMMARY_BYTES_MAX: usize = 2 << 10;
 
 const LINE_BYTES_MAX: usize = 500;
 
@@ -100,14 +99,16 @@ impl RequestRecord {
     /// it.
     pub(crate) fn capture_request_body(&self, data: &[u8], is_last: bool) {
         let mut body = self.request_body.lock();
-        let was_searched = body.has_ended || body.prefix.len() == BODY_BYTES_MAX;
+        // The captured prefix is searched once, as soon as it can't grow any more.
+        let is_prefix_final = |body: &CapturedBody| body.has_ended || body.prefix.len() == BODY_BYTES_MAX;
+        let was_searched = is_prefix_final(&body);
         body.push_sent(data, self.payload());
         body.has_ended |= is_last;
-        if !was_searched && (is_last || body.prefix.len() == BODY_BYTES_MAX) {
+        if !was_searched && is_prefix_final(&body) {
             self.redactor.watch_body(&body.decompressed(BODY_BYTES_MAX).prefix);
         }
         // Data beyond the limit isn't captured, but it may contain a credential from an earlier
-        // response.
+        // response. So it is searched chunk by chunk, unless it is just the message's payload.
         if body.total_bytes > BODY_BYTES_MAX && body.differs_from_payload {
             self.redactor.watch_body(data);
         }
@@ -122,12 +123,15 @@ impl RequestRecord {
     /// include the time.
     pub(super) fn stable_checksum(&self) -> Option<u32> {
         let body = self.request_body.lock();
-        let is_multipart = || body.prefix.starts_with(b"--");
+        if body.is_payload(self.payload()) {
+            // The payload is the same on every attempt, so any constant will do.
+            return Some(0);
+        }
+        let checksum = body.checksum(self.payload())?;
+        let is_multipart = body.prefix.starts_with(b"--");
+        // The claims of a JWT follow a dot, and start with `{"` in base64.
         let has_jwt = || memchr::memmem::find(&body.prefix, b".eyJ").is_some();
-        let is_stable = || !is_multipart() && !has_jwt();
-        // The payload is the same on every attempt, so any constant will do.
-        let payload_checksum = (body.has_ended && body.is_payload(self.payload())).then_some(0);
-        payload_checksum.or_else(|| body.checksum(self.payload()).filter(|_| body.compression.is_none() && is_stable()))
+        if body.compression.is_some() || is_multipart || has_jwt() { None } else { Some(checksum) }
     }
 
     /// Records the result. Only the first call counts.
@@ -153,13 +157,18 @@ impl RequestRecord {
             return None;
         }
         let location = redactor.text(&String::from_utf8_lossy(location.as_bytes()));
+        // Mask it as a request line without a method. In `//host/path`, the slashes are set aside,
+        // because the host would otherwise be read as part of the path.
         let (slashes, url) = location.split_at(if location.starts_with("//") { 2 } else { 0 });
-        Some(safe_text(&format!("{slashes}{}", redactor.request_line("", url).trim_start()), LINE_BYTES_MAX))
+        let masked = redactor.request_line("", url);
+        Some(safe_text(&format!("{slashes}{}", masked.trim_start()), LINE_BYTES_MAX))
     }
 
     /// Captures the next chunk of the response's body, and lets the redactor find the tokens in its
     /// start.
     pub(crate) fn capture_response_body(&self, data: &[u8]) {
+        // A success is searched more widely, because it has no validation errors that could be
+        // mistaken for passwords.
         let watch = match self.completion.get() {
             Some((Ok(Some(status)), _)) if status.is_success() => Redactor::watch_successful_response,
             _ => Redactor::watch_response,
@@ -193,7 +202,8 @@ impl RequestRecord {
     /// Returns the status and the redacted start of the response's body.
     pub(super) fn status_and_excerpt(&self) -> (Option<u16>, Option<String>) {
         let response = self.response_body.lock();
-        (self.status(), (response.total_bytes > 0).then(|| safe_text(self.excerpt(&response), EXCERPT_BYTES_MAX)))
+        let has_body = response.total_bytes > 0;
+        (self.status(), has_body.then(|| safe_text(self.excerpt(&response), EXCERPT_BYTES_MAX)))
     }
 
     fn excerpt(&self, response: &CapturedBody) -> &str {
@@ -232,19 +242,22 @@ impl RequestRecord {
         position: Position,
     ) -> Exchange {
         let status = self.status();
+        let is_full_record = self.request_headers.is_some();
+        let is_success = matches!(status, Some(..300));
         // The summary of a successful request in a successful attempt keeps only a little of the
         // response.
-        let is_brief = matches!(status, Some(..300)) && !has_failed && self.request_headers.is_none();
-        let response_bytes_max = if self.request_headers.is_some() { BODY_BYTES_MAX } else { FAILED_BYTES_MAX };
+        let is_brief = is_success && !has_failed && !is_full_record;
+        let response_bytes_max = if is_full_record { BODY_BYTES_MAX } else { SUMMARY_BYTES_MAX };
         let response = match status {
             None => RedactedBody::default(),
             Some(_) if is_brief && position == Position::Only => self.excerpt_for_record(redactor),
             Some(_) => self.response_body.lock().decompressed(response_bytes_max).redacted(redactor),
         };
-        let sent = self.request_body.lock().public_checksum(self.payload(), |text| redactor.text(text) == text);
+        let has_no_secret = |text: &str| redactor.text(text) == text;
+        let body_checksum = self.request_body.lock().public_checksum(self.payload(), has_no_secret);
         let mut exchange = Exchange {
             to: lines.get_or_redact(redactor.request_line(self.method.as_str(), &self.url), redactor),
-            sent,
+            sent: body_checksum,
             ms: self.ms(),
             status,
             failure: self.failure(redactor),
@@ -258,10 +271,11 @@ impl RequestRecord {
             exchange.cut_response(RESPONSE_BYTES_MIN);
         }
         // The headers of a response may decide what the handler sends next, so a summary keeps them
-        // if another exchange follows.
-        if position == Position::Earlier && exchange.content.is_none() && !exchange.cut {
+        // if another exchange follows and the response wasn't truncated.
+        if position == Position::Earlier && !is_full_record && !exchange.cut {
             exchange.response_headers = self.response_headers(redactor);
-            // A URL's query may have a token that no rule recognizes.
+            // A URL's query may have a token that no rule recognizes. So if a header may have a
+            // query, drop the headers again, which also marks the response as truncated.
             if exchange.response_headers.iter().any(|(_, value)| value.contains('?')) {
                 exchange.drop_content();
             }
@@ -274,11 +288,14 @@ impl RequestRecord {
     fn excerpt_for_record(&self, redactor: &RecordRedactor<'_>) -> RedactedBody {
         let response = self.response_body.lock();
         let content = response.decompressed(EXCERPT_BYTES_MAX);
-        let text = content.text().map(|text| match self.excerpt(&response) {
-            excerpt if excerpt.contains(MASK) => redactor.text(&text),
-            excerpt => excerpt.to_owned(),
+        let text = content.text().map(|text| {
+            // The excerpt also masks values from the message, which the history may show. So it can
+            // be reused only if it has no masks.
+            let excerpt = self.excerpt(&response);
+            if excerpt.contains(MASK) { redactor.text(&text) } else { excerpt.to_owned() }
         });
-        RedactedBody { is_truncated: !content.is_lossless() || text.is_none() && content.total_bytes > 0, text, masks: Vec::new() }
+        let is_binary = text.is_none() && content.total_bytes > 0;
+        RedactedBody { is_truncated: !content.is_lossless() || is_binary, text, masks: Vec::new() }
     }
 
     /// Returns the parts that only a full record has.
@@ -293,7 +310,9 @@ impl RequestRecord {
     fn response_headers(&self, redactor: &RecordRedactor<'_>) -> Headers {
         let received = Vec::from_iter(self.response_headers.get().into_iter().flat_map(header_texts));
         let mut headers = content::redact_headers(&received, redactor);
-        headers.extend(self.location(redactor).map(|location| (LOCATION.to_string(), location)));
+        if let Some(masked_location) = self.location(redactor) {
+            headers.insert(LOCATION.to_string(), masked_location);
+        }
         Vec::from_iter(headers)
     }
 
@@ -320,15 +339,17 @@ pub(super) fn header_texts(headers: &HeaderMap) -> impl Iterator<Item = (String,
 
 /// Splits a request line into the part before its path or query, and the remainder.
 pub(super) fn split_origin(line: &str) -> (&str, &str) {
-    let host_start = line.find("://").map(|at| at + "://".len());
-    let end_of_host = |start: usize| line[start..].find(['/', '?']).map_or(line.len(), |at| start + at);
-    line.split_at(host_start.map_or(0, end_of_host))
+    let Some(scheme_end) = line.find("://") else { return ("", line) };
+    let host_start = scheme_end + "://".len();
+    let host_end = line[host_start..].find(['/', '?']).map_or(line.len(), |at| host_start + at);
+    line.split_at(host_end)
 }
 
 /// Redacts and truncates a request line.
 fn redact_line(line: &str, redactor: &RecordRedactor<'_>) -> String {
     let (origin, path) = split_origin(line);
-    // A plugin that may read a secret can put it into the method or the host too.
+    // A plugin that may read a secret can put it into the method or the host too. So that part is
+    // redacted as well, but not for the call's own values, which could hide the host's name.
     let mut line = format!("{}{}", outboxd_base::redact::text(origin), redactor.text(path));
     truncate(&mut line, LINE_BYTES_MAX);
     line

@@ -30,7 +30,7 @@ pub(crate) struct SendRecord {
 
 impl SendRecord {
     pub(super) fn new(broker: &str, message: &Outgoing, payload: &[u8], is_email: bool, is_full: bool) -> SendRecord {
-        let recipients = is_email.then(|| recipients(message.body())).flatten();
+        let recipients = if is_email { recipients(message.body()) } else { None };
         let to = match recipients {
             Some(recipients) => format!("{recipients} (from {})", message.destination),
             None => message.destination.clone(),
@@ -38,7 +38,8 @@ impl SendRecord {
         let checksum = if message.body() == payload {
             None
         } else {
-            capture_body(message, payload).public_checksum(payload, |text| outboxd_base::redact::text(text) == text)
+            let has_no_secret = |text: &str| outboxd_base::redact::text(text) == text;
+            capture_body(message, payload).public_checksum(payload, has_no_secret)
         };
         SendRecord {
             broker: broker.into(),

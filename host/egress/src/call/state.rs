@@ -53,6 +53,7 @@ pub struct SharedState {
     /// All messages of the call, if it is a batch call.
     pub(crate) batch: OnceLock<Arc<[Arc<Claim>]>>,
     pub(crate) pacing: OnceLock<Arc<outboxd_base::plugins::pacing::CallPacing>>,
+    /// The time at which the call really times out: `ends`, plus any extension.
     call_deadline: OnceLock<CallDeadline>,
     /// The time at which the call times out, before any extension for waiting for a CPU core.
     pub ends: Instant,
@@ -93,9 +94,10 @@ pub struct SharedState {
     pub(crate) unavailable_reasons: Mutex<Vec<String>>,
     /// The origins, credentials, brokers and endpoints that the call has used.
     pub(crate) contacts: Mutex<Contacts>,
-    /// Counts the requests and broker messages that may have changed something at their target.
+    /// Counts the *writes*: the requests and broker messages that may have changed something at
+    /// their target.
     pub(crate) effect_count: AtomicU32,
-    /// How many of those requests their target rejected as invalid.
+    /// How many of those writes their target rejected as invalid.
     pub(crate) rejected_count: AtomicU32,
     /// Tracks whether each write may have arrived. `None` without `retry.at_most_once`.
     pub(crate) at_most_once_writes: Option<Mutex<Writes>>,
@@ -207,7 +209,9 @@ impl CallEgress {
     pub fn reveal(&self, name: &str) -> Result<String, EgressError> {
         if let Transport::Mock(script) = &self.gateway.transport {
             self.received_placeholders.lock().insert(name.into());
-            return Ok(plain_placeholder(name) + script.replay.map_or("", |replay| replay.salt));
+            // A replay can add a salt, which shows what in a request depends on a secret's value.
+            let salt = script.replay.map_or("", |replay| replay.salt);
+            return Ok(plain_placeholder(name) + salt);
         }
         let secret = self.secret(name)?;
         self.redactor.watch_secret(&secret);

@@ -38,13 +38,16 @@ impl HealthSignal {
         }
         let requested_delay = headers.get_all(RETRY_AFTER).iter().find_map(|value| parse_retry_after(value, now));
         let used_up = quota::used_up(headers, now);
-        let reply = Reply::of_http(status.as_u16(), requested_delay.is_some() || used_up.is_some());
+        let asks_to_wait = requested_delay.is_some() || used_up.is_some();
+        let reply = Reply::of_http(status.as_u16(), asks_to_wait);
         let is_throttled = reply == Reply::Throttled;
-        let retry_after = requested_delay.or(used_up.filter(|_| is_throttled).and_then(|used_up| used_up.resets_in));
-        let target = match retry_after.filter(|_| is_throttled) {
-            Some(time) => Target::AsksForRest(time),
-            None if status.is_server_error() => Target::Failed,
-            None => Target::Answered,
+        // Any response may report a used-up quota. Only a throttled request must wait for its reset.
+        let quota_resets_in = if is_throttled { used_up.and_then(|used_up| used_up.resets_in) } else { None };
+        let retry_after = requested_delay.or(quota_resets_in);
+        let target = match retry_after {
+            Some(time) if is_throttled => Target::AsksForRest(time),
+            _ if status.is_server_error() => Target::Failed,
+            _ => Target::Answered,
         };
         (HealthSignal { target, retry_after }, reply)
     }
@@ -136,6 +139,7 @@ impl TargetStatus {
         }
     }
 
+    /// Returns the combined health. A response that is still pending counts as a failure.
     pub(crate) fn target(&self) -> Target {
         let last = if self.pending_responses > 0 || self.tcp_failed { Target::Failed } else { self.last };
         self.requested_pause.map_or(last, Target::AsksForRest)
@@ -161,6 +165,7 @@ impl PendingResponse {
 
     /// Ends the wait with the response's signal. Pass `Unseen` if it is inconclusive or its error is already recorded.
     pub(crate) fn end(mut self, signal: impl Into<HealthSignal>) {
+        // `self` is dropped on return, which records the signal.
         self.signal = signal.into();
     }
 }

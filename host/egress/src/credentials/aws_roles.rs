@@ -5,10 +5,9 @@ use std::time::{Duration, SystemTime};
 
 use http::header::AUTHORIZATION;
 use http::{Method, Request};
-use outboxd_core::one_line;
 use serde_json::Value;
 
-use super::client::{FetchError, TokenClient, error_description, xml_text};
+use super::client::{FetchError, TokenClient, describe_missing_field, xml_text};
 use super::options::{AwsRole, Endpoint};
 use super::token::AuthData;
 
@@ -63,10 +62,7 @@ pub(super) fn parse_keys(endpoint: &Endpoint, body: &str, now: SystemTime) -> Re
     let json: Value = serde_json::from_str(body).unwrap_or_default();
     let field = |name: &str| {
         let text = json[name].as_str().map(str::to_owned).or_else(|| xml_text(body, name));
-        text.filter(|text| !text.is_empty()).ok_or_else(|| {
-            let advice = Some(one_line(&error_description(body), 300)).filter(|text| !text.is_empty());
-            format!("the response of {endpoint} has no {name}; {}", advice.as_deref().unwrap_or("check the URL"))
-        })
+        text.filter(|text| !text.is_empty()).ok_or_else(|| describe_missing_field(endpoint, body, name))
     };
     let (key_id, secret_key) = (field("AccessKeyId")?, field("SecretAccessKey")?);
     let session_token = field("Token").or_else(|_| field("SessionToken"))?;

@@ -23,13 +23,16 @@ const BACKOFF_MAX: Duration = Duration::from_secs(30);
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(3600);
 
 pub(super) type FetchResult = Result<Arc<Token>, String>;
+/// The two ends of a fetch's channel, which holds `None` until the fetch has ended.
+pub(super) type FetchSender = watch::Sender<Option<FetchResult>>;
+type FetchReceiver = watch::Receiver<Option<FetchResult>>;
 
 #[derive(Default)]
 pub(super) struct Cache {
     token: Option<Arc<Token>>,
     /// Receives the result of the fetch in flight. The channel is closed if the fetch was
     /// abandoned, because its tokio runtime has ended.
-    fetch: Option<watch::Receiver<Option<FetchResult>>>,
+    fetch: Option<FetchReceiver>,
     /// The last error, and the earliest time for another fetch.
     last_failure: Option<(FetchError, Instant)>,
     /// The number of fetches in a row that have failed.
@@ -47,7 +50,7 @@ pub(super) struct Cache {
 /// The result of asking the cache for a token: a token or an error now, or a fetch to wait for.
 pub(super) enum TokenLookup {
     Ready(FetchResult),
-    Pending(watch::Receiver<Option<FetchResult>>),
+    Pending(FetchReceiver),
 }
 
 impl Cache {
@@ -57,26 +60,22 @@ impl Cache {
         &mut self,
         except: Option<&Arc<Token>>,
         now: Instant,
-    ) -> (TokenLookup, Option<watch::Sender<Option<FetchResult>>>) {
+    ) -> (TokenLookup, Option<FetchSender>) {
         let freshness = self.token.as_ref().map_or(Freshness::Expired, |token| token.freshness());
         let is_excepted = except.is_some_and(|token| self.is_current(token));
-        let usable = self.token.clone().filter(|_| freshness != Freshness::Expired && !is_excepted);
+        let is_usable = freshness != Freshness::Expired && !is_excepted;
+        let usable_token = if is_usable { self.token.clone() } else { None };
+        let needs_refresh = freshness != Freshness::Fresh || self.needs_early_refresh;
         let backoff = self.last_failure.as_ref().filter(|(_, until)| now < *until);
-        match (usable, backoff) {
-            (Some(token), _) if freshness == Freshness::Fresh && !self.needs_early_refresh => (TokenLookup::Ready(Ok(token)), None),
-            // A refresh is due, but has to wait for the backoff delay.
+        match (usable_token, backoff) {
+            (Some(token), _) if !needs_refresh => (TokenLookup::Ready(Ok(token)), None),
+            // A fetch is needed, but has to wait for the backoff delay.
             (Some(token), Some(_)) => (TokenLookup::Ready(Ok(token)), None),
             (None, Some((error, _))) => (TokenLookup::Ready(Err(error.why.clone())), None),
-            // A fetch is needed. The request waits for it only if there is no usable token.
-            (usable, None) => {
-                let (receiver, sender) = match self.fetch.clone().filter(|fetch| fetch.has_changed().is_ok()) {
-                    Some(receiver) => (receiver, None),
-                    None => {
-                        let (sender, receiver) = watch::channel(None);
-                        (self.fetch.insert(receiver).clone(), Some(sender))
-                    }
-                };
-                match usable {
+            // A fetch is needed now. The request waits for it only if there is no usable token.
+            (usable_token, None) => {
+                let (receiver, sender) = self.join_or_create_fetch();
+                match usable_token {
                     Some(token) => (TokenLookup::Ready(Ok(token)), sender),
                     None => (TokenLookup::Pending(receiver), sender),
                 }
@@ -84,20 +83,34 @@ impl Cache {
         }
     }
 
+    /// Returns the receiver of the fetch in flight. If there is none, it creates the channel for a
+    /// new fetch, and also returns its sender.
+    fn join_or_create_fetch(&mut self) -> (FetchReceiver, Option<FetchSender>) {
+        // `has_changed` fails if the channel is closed, which means that the fetch was abandoned.
+        if let Some(receiver) = self.fetch.clone().filter(|fetch| fetch.has_changed().is_ok()) {
+            return (receiver, None);
+        }
+        let (sender, receiver) = watch::channel(None);
+        self.fetch = Some(receiver.clone());
+        (receiver, Some(sender))
+    }
+
     /// Records the result of a fetch. After a failure, the current token stays in use until it expires.
     pub(super) fn record(&mut self, fetched: &Result<Arc<Token>, FetchError>, now: Instant) {
         self.fetch = None;
-        self.needs_early_refresh &= fetched.is_err();
         match fetched {
             Ok(token) => {
                 self.token = Some(token.clone());
+                self.needs_early_refresh = false;
                 self.end_backoff();
             }
             Err(error) => {
-                let delay = BACKOFF_MIN.saturating_mul(1 << self.failure_count.min(16)).min(BACKOFF_MAX);
-                let until = if error.is_rejection { self.login_backoff.note(now) } else { now + delay };
-                let requested = now + error.retry_after.min(RETRY_AFTER_MAX);
-                self.last_failure = Some((error.clone(), until.max(requested)));
+                // The cap only keeps the shift from overflowing.
+                let doublings = self.failure_count.min(16);
+                let delay = BACKOFF_MIN.saturating_mul(1 << doublings).min(BACKOFF_MAX);
+                let backoff_ends = if error.is_rejection { self.login_backoff.note(now) } else { now + delay };
+                let retry_after_ends = now + error.retry_after.min(RETRY_AFTER_MAX);
+                self.last_failure = Some((error.clone(), backoff_ends.max(retry_after_ends)));
                 self.failure_count = self.failure_count.saturating_add(1);
             }
         }
@@ -109,14 +122,18 @@ impl Cache {
         if !self.is_current(token) {
             return true;
         }
-        self.needs_early_refresh = self.needs_early_refresh || self.replacements.admit(resource, now);
+        // `admit` limits how often a 401 causes a refresh. One that is already due isn't counted again.
+        if !self.needs_early_refresh {
+            self.needs_early_refresh = self.replacements.admit(resource, now);
+        }
         self.needs_early_refresh
     }
 
     /// Records a failure that `token` may or may not have caused. This triggers an early refresh,
     /// at most once per [`replacements::INTERVAL_MIN`].
     pub(super) fn note_possible_revocation(&mut self, token: &Arc<Token>, now: Instant) {
-        if self.is_current(token) && self.revocation_noted_at.is_none_or(|last| now >= last + replacements::INTERVAL_MIN) {
+        let has_interval_passed = self.revocation_noted_at.is_none_or(|last| now >= last + replacements::INTERVAL_MIN);
+        if self.is_current(token) && has_interval_passed {
             (self.needs_early_refresh, self.revocation_noted_at) = (true, Some(now));
         }
     }
@@ -137,7 +154,7 @@ impl Cache {
 
     /// The current token, if it is about to be replaced because it may have been revoked.
     pub(super) fn token_to_replace(&self) -> Option<Arc<Token>> {
-        self.token.clone().filter(|_| self.needs_early_refresh)
+        if self.needs_early_refresh { self.token.clone() } else { None }
     }
 
     /// Whether the endpoint rejected the credential's secret in the last fetch.

@@ -77,6 +77,7 @@ impl LazyConnector {
         if let Some(connector) = self.connector.get() {
             return Ok(connector.clone());
         }
+        // Grant every network, so that SSRF protection allows any address.
         let private_networks = ["0.0.0.0/0", "::/0"].iter().filter_map(|network| network.parse().ok()).collect();
         let connector = Connector {
             guard: Arc::new(AddressGuard { private_networks, ..AddressGuard::default() }),
@@ -152,6 +153,7 @@ impl TokenClient {
         let mut bytes = Vec::new();
         loop {
             let frame = poll_fn(|cx| {
+                // The connection has no task of its own, so it reads only while it is driven.
                 connection.drive(cx);
                 Pin::new(&mut body).poll_frame(cx)
             });
@@ -180,8 +182,15 @@ fn describe_failure(endpoint: &Endpoint, status: StatusCode, description: &str) 
     format!("{endpoint} responded {}{description}{advice}", status.as_u16())
 }
 
+/// Describes a successful response that lacks the field `name`.
+pub(super) fn describe_missing_field(endpoint: &Endpoint, body: &str, name: &str) -> String {
+    let description = one_line(&error_description(body), DESCRIPTION_CHARS_MAX);
+    let advice = if description.is_empty() { "check the URL" } else { description.as_str() };
+    format!("the response of {endpoint} has no {name}; {advice}")
+}
+
 /// Returns the error code and description in a response. The rest of a body is never quoted: it may contain a token.
-pub(super) fn error_description(body: &str) -> String {
+fn error_description(body: &str) -> String {
     let json: Value = serde_json::from_str(body).unwrap_or_default();
     let fields = ["error", "error_description", "Code", "code", "Message", "message"];
     let in_json = fields.into_iter().filter_map(|name| json[name].as_str().map(str::to_owned));

@@ -17,11 +17,10 @@ use outboxd_base::outage::Outage;
 use outboxd_base::problems::Reports;
 use outboxd_base::redact::Redactor;
 use parking_lot::Mutex;
-use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 use tracing::{debug, info, warn};
 
-use super::cache::{Cache, FetchResult, TokenLookup};
+use super::cache::{Cache, FetchResult, FetchSender, TokenLookup};
 use super::certificate::ClientCertificate;
 use super::client::{FetchError, LazyConnector, TokenClient};
 use super::google::AccountKey;
@@ -45,7 +44,7 @@ pub(crate) struct Credential {
     /// The options with the files' contents as they were last read, which may be invalid.
     last_read: Mutex<CredentialOptions>,
     cache: Mutex<Cache>,
-    /// Reports failing fetches as a problem of the relay.
+    /// Reports failing fetches as a problem of the relay, until one succeeds.
     outage: Mutex<Outage>,
     /// The number of tokens in a row that arrived with a lifetime of zero.
     zero_lifetime_count: AtomicU32,
@@ -72,41 +71,53 @@ impl CredentialOptions {
 
 impl LoadedCredential {
     fn of(options: CredentialOptions) -> Result<LoadedCredential, String> {
-        static LOADS: AtomicU64 = AtomicU64::new(1);
-        let (auth_data, endpoint) = match &options.method {
-            None => (None, None),
-            Some(Method::Bearer(token)) => (Some(AuthData::header("Bearer", token.expose())?), None),
-            Some(Method::Basic { user, password }) => {
-                let pair = format!("{}:{}", user.expose(), password.as_ref().map_or("", SecretValue::expose));
-                (Some(AuthData::header("Basic", &STANDARD.encode(pair))?), None)
-            }
-            Some(Method::AwsKeys { key_id, secret_key, session_token }) => {
-                let session_token = session_token.as_ref().map(SecretValue::expose);
-                (Some(AuthData::aws(key_id.expose(), secret_key.expose(), session_token)?), None)
-            }
-            Some(Method::OAuth2(client)) => {
-                if let ClientAuth::Assertion(assertion) = &client.client_auth {
-                    // Only checks that the key is valid.
-                    oauth2::assertion_key(assertion)?;
-                }
-                (None, Some(client.endpoint.clone()))
-            }
-            Some(Method::Google(google)) => match &google.account {
-                GoogleAccount::Key { file, endpoint, .. } => {
-                    (None, Some(AccountKey::parse(file.expose(), endpoint.as_ref())?.endpoint))
-                }
-                GoogleAccount::Instance(endpoint) => (None, Some(endpoint.clone())),
-            },
-            Some(Method::AwsRole(
-                AwsRole::WebIdentity { endpoint, .. }
-                | AwsRole::Container { endpoint, .. }
-                | AwsRole::Instance(endpoint),
-            )) => (None, Some(endpoint.clone())),
-        };
+        static NEXT_REVISION: AtomicU64 = AtomicU64::new(1);
+        let auth_data = static_auth_data(&options)?;
+        let endpoint = token_endpoint(&options)?;
         let static_token = auth_data.map(|auth_data| Arc::new(Token::new(auth_data, Duration::MAX, (Instant::now(), SystemTime::now()))));
         let certificate = options.identity.as_ref().map(ClientCertificate::parse).transpose()?.map(Arc::new);
-        Ok(LoadedCredential { options, revision: LOADS.fetch_add(1, Ordering::Relaxed), static_token, endpoint, certificate })
+        let revision = NEXT_REVISION.fetch_add(1, Ordering::Relaxed);
+        Ok(LoadedCredential { options, revision, static_token, endpoint, certificate })
     }
+}
+
+/// Returns what authenticates a request, if the method needs no fetch for it.
+fn static_auth_data(options: &CredentialOptions) -> Result<Option<AuthData>, String> {
+    let auth_data = match &options.method {
+        Some(Method::Bearer(token)) => AuthData::header("Bearer", token.expose())?,
+        Some(Method::Basic { user, password }) => {
+            let pair = format!("{}:{}", user.expose(), password.as_ref().map_or("", SecretValue::expose));
+            AuthData::header("Basic", &STANDARD.encode(pair))?
+        }
+        Some(Method::AwsKeys { key_id, secret_key, session_token }) => {
+            let session_token = session_token.as_ref().map(SecretValue::expose);
+            AuthData::aws(key_id.expose(), secret_key.expose(), session_token)?
+        }
+        Some(Method::OAuth2(_) | Method::Google(_) | Method::AwsRole(_)) | None => return Ok(None),
+    };
+    Ok(Some(auth_data))
+}
+
+/// Returns the token endpoint, if the method has one. Fails if the key for its requests is invalid.
+fn token_endpoint(options: &CredentialOptions) -> Result<Option<Endpoint>, String> {
+    let endpoint = match &options.method {
+        Some(Method::OAuth2(client)) => {
+            if let ClientAuth::Assertion(assertion) = &client.client_auth {
+                // Only checks that the key is valid.
+                oauth2::assertion_key(assertion)?;
+            }
+            client.endpoint.clone()
+        }
+        Some(Method::Google(google)) => match &google.account {
+            GoogleAccount::Key { file, endpoint, .. } => AccountKey::parse(file.expose(), endpoint.as_ref())?.endpoint,
+            GoogleAccount::Instance(endpoint) => endpoint.clone(),
+        },
+        Some(Method::AwsRole(
+            AwsRole::WebIdentity { endpoint, .. } | AwsRole::Container { endpoint, .. } | AwsRole::Instance(endpoint),
+        )) => endpoint.clone(),
+        Some(Method::Bearer(_) | Method::Basic { .. } | Method::AwsKeys { .. }) | None => return Ok(None),
+    };
+    Ok(Some(endpoint))
 }
 
 impl Credential {
@@ -137,17 +148,20 @@ impl Credential {
     /// Checks that a grant suits this kind of credential.
     pub(crate) fn check_grant(&self, grant: &CredentialGrant) -> Result<(), String> {
         let (name, loaded) = (&self.name, self.loaded.load());
-        let has_plain_http_origin = || grant.origins.iter().any(|origin| origin.is_plain_http());
-        match (loaded.options.is_aws(), grant.services.is_empty()) {
-            (true, true) => Err(format!(
+        let is_aws = loaded.options.is_aws();
+        if is_aws && grant.services.is_empty() {
+            return Err(format!(
                 "a grant of AWS keys must list their services; write `{name} = {{ hosts = […], services = [\"s3\"] }}` in [grants.credentials]"
-            )),
-            (false, false) => Err("its grant lists services, but it is not an AWS credential".into()),
-            _ if loaded.options.method.is_none() && has_plain_http_origin() => {
-                Err("a client certificate requires TLS; grant it only for https:// origins".into())
-            }
-            _ => Ok(()),
+            ));
         }
+        if !is_aws && !grant.services.is_empty() {
+            return Err("its grant lists services, but it is not an AWS credential".into());
+        }
+        let is_only_certificate = loaded.options.method.is_none();
+        if is_only_certificate && grant.origins.iter().any(|origin| origin.is_plain_http()) {
+            return Err("a client certificate requires TLS; grant it only for https:// origins".into());
+        }
+        Ok(())
     }
 
     /// Returns whether a request would reach this credential's own token endpoint. Its response
@@ -156,7 +170,8 @@ impl Credential {
         let loaded = self.loaded.load();
         let endpoint = loaded.endpoint.as_ref().filter(|endpoint| endpoint.destination == *destination);
         endpoint.is_some_and(|endpoint| match loaded.options.method {
-            // An emulator serves STS and the other services at one URL.
+            // An emulator serves STS and the other services at one URL, so the path can't tell them
+            // apart. The AWS service that the request is signed for does.
             Some(Method::AwsRole(AwsRole::WebIdentity { .. })) => service == Some("sts"),
             _ => may_route_to(endpoint.uri.path(), path),
         })
@@ -165,7 +180,10 @@ impl Credential {
     /// Returns the client certificate, if there is one. Fails if it has expired or isn't valid yet.
     pub(crate) fn certificate(&self) -> Result<Option<Arc<ClientCertificate>>, String> {
         let certificate = self.loaded.load().certificate.clone();
-        certificate.map(|certificate| certificate.check_dates(SystemTime::now()).map(|()| certificate)).transpose()
+        if let Some(certificate) = &certificate {
+            certificate.check_dates(SystemTime::now())?;
+        }
+        Ok(certificate)
     }
 
     /// Returns the current token, or waits for one. A credential that is only a certificate has none. Safe to cancel:
@@ -190,11 +208,14 @@ impl Credential {
         if let Some(sender) = sender {
             tokio::spawn(self.clone().refresh(sender));
         }
-        let fetched = match lookup {
-            TokenLookup::Ready(fetched) => Some(fetched),
-            TokenLookup::Pending(mut fetch) => fetch.wait_for(Option::is_some).await.ok().and_then(|result| result.clone()),
-        };
-        fetched.ok_or("the token request was interrupted")?
+        match lookup {
+            TokenLookup::Ready(result) => result,
+            TokenLookup::Pending(mut fetch) => {
+                // This is `None` if the fetch's task ended without sending a result.
+                let result = fetch.wait_for(Option::is_some).await.ok().and_then(|result| result.clone());
+                result.unwrap_or_else(|| Err("the token request was interrupted".into()))
+            }
+        }
     }
 
     /// Records that `resource` responded 401 to `token`. Returns whether the request should wait
@@ -244,7 +265,7 @@ impl Credential {
     }
 
     /// Fetches a token, stores the result in the cache, and sends it to the waiting requests.
-    async fn refresh(self: Arc<Self>, waiters: watch::Sender<Option<FetchResult>>) {
+    async fn refresh(self: Arc<Self>, waiters: FetchSender) {
         // Read the files first, because an identity token in one of them may have just been
         // rotated.
         let credential = self.clone();
@@ -308,6 +329,7 @@ impl Credential {
             self.zero_lifetime_count.store(0, Ordering::Relaxed);
             return stated;
         }
+        // The cap of 16 only keeps the shift from overflowing.
         let doublings = self.zero_lifetime_count.fetch_add(1, Ordering::Relaxed).min(16);
         (LIFETIME_MIN * (1 << doublings)).min(oauth2::LIFETIME_DEFAULT)
     }
@@ -318,6 +340,7 @@ impl Credential {
         let (mut last_read, mut has_changed) = (self.last_read.lock(), false);
         for value in last_read.values_mut() {
             if value.reread() {
+                // Keep the new secret out of logs and errors.
                 value.redact();
                 has_changed = true;
             }
@@ -328,6 +351,7 @@ impl Credential {
         match LoadedCredential::of(last_read.clone()) {
             Ok(loaded) => {
                 self.loaded.store(Arc::new(loaded));
+                // Earlier failures say nothing about the new secrets, so reset both backoffs.
                 let mut cache = self.cache.lock();
                 cache.end_backoff();
                 cache.replacements = Replacements::default();

@@ -78,13 +78,15 @@ async fn from_metadata(
     };
     let endpoint = server.join(&format!("/computeMetadata/v1/instance/service-accounts/default/{resource}"))?;
     let body = client.send(&endpoint, Request::builder().header("metadata-flavor", "Google"), String::new()).await?;
-    match google.audience {
-        Some(_) if body.trim().is_empty() => Err(format!("the response of {endpoint} is empty").into()),
-        Some(_) => {
-            Ok((AuthData::header("Bearer", &body)?, lifetime_of(&body, SystemTime::now()).unwrap_or(LIFETIME_DEFAULT)))
-        }
-        None => Ok(parse_token_response(&endpoint, &body, "access_token")?),
+    let is_id_token = google.audience.is_some();
+    if !is_id_token {
+        return Ok(parse_token_response(&endpoint, &body, "access_token")?);
     }
+    // An ID token is the whole body, without JSON around it.
+    if body.trim().is_empty() {
+        return Err(format!("the response of {endpoint} is empty").into());
+    }
+    Ok((AuthData::header("Bearer", &body)?, lifetime_of(&body, SystemTime::now()).unwrap_or(LIFETIME_DEFAULT)))
 }
 
 /// Reads from an ID token's `exp` claim how long it stays valid. The metadata server may return a

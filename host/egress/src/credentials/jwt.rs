@@ -90,6 +90,7 @@ fn fixed_width(der: &[u8], width: usize) -> Option<Vec<u8>> {
     let (mut remaining, mut fixed) = (der.get(2..)?, Vec::new());
     while let [0x02, length, after @ ..] = remaining {
         let (integer, after) = after.split_at_checked(usize::from(*length))?;
+        // DER may have added a leading zero or left some out. Trim it, or pad with zeros.
         let integer = &integer[integer.len().saturating_sub(width)..];
         fixed.resize(fixed.len() + width - integer.len(), 0);
         fixed.extend_from_slice(integer);

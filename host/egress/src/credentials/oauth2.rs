@@ -6,11 +6,10 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use http::Request;
 use http::header::{ACCEPT, AUTHORIZATION};
-use outboxd_core::one_line;
 use serde_json::{Value, json};
 use uuid::Uuid;
 
-use super::client::{FetchError, TokenClient, error_description};
+use super::client::{FetchError, TokenClient, describe_missing_field};
 use super::jwt::JwtKey;
 use super::options::{Assertion, ClientAuth, Endpoint, OAuth2};
 use super::token::AuthData;
@@ -33,7 +32,9 @@ pub(super) async fn fetch(client: &TokenClient, options: &OAuth2) -> Result<(Aut
     let encoding_matters = [options.client_id.as_str(), secret.expose()].iter().any(|part| encoded(part) != *part);
     match fetched {
         Err(error) if error.is_rejection && encoding_matters => {
-            request_token(client, options, str::to_owned).await.or(Err(error))
+            let without_encoding = request_token(client, options, str::to_owned).await;
+            // If that fails too, report the first error.
+            without_encoding.or(Err(error))
         }
         fetched => fetched,
     }
@@ -89,17 +90,15 @@ pub(super) fn assertion_key(assertion: &Assertion) -> Result<JwtKey, String> {
 
 /// Reads the token in `field` of a token response, and its lifetime.
 pub(super) fn parse_token_response(endpoint: &Endpoint, body: &str, field: &str) -> Result<(AuthData, Duration), String> {
-    let Ok(json) = serde_json::from_str::<Value>(body.trim_start_matches('\u{feff}')) else {
+    const BYTE_ORDER_MARK: char = '\u{feff}';
+    let Ok(json) = serde_json::from_str::<Value>(body.trim_start_matches(BYTE_ORDER_MARK)) else {
         return Err(format!("the response of {endpoint} is not JSON; check the URL"));
     };
     let Some(token) = json[field].as_str().filter(|token| !token.trim().is_empty()) else {
-        let advice = Some(one_line(&error_description(body), 300)).filter(|text| !text.is_empty());
-        return Err(format!(
-            "the response of {endpoint} has no {field}; {}",
-            advice.as_deref().unwrap_or("check the URL")
-        ));
+        return Err(describe_missing_field(endpoint, body, field));
     };
     // Some servers send the number as a string, and some send -1 for a token that does not expire.
+    // Such a token gets the default lifetime.
     let seconds = json["expires_in"].as_f64().or_else(|| json["expires_in"].as_str()?.trim().parse().ok());
     let lifetime = seconds
         .filter(|seconds| *seconds != -1.0)

@@ -62,14 +62,15 @@ impl Credentials {
 
     fn set(&self, options: BTreeMap<String, CredentialOptions>) {
         let old = self.all.load_full();
-        let new = options.into_iter().filter_map(|(name, options)| {
-            let credential = match old.get(&name).filter(|old| old.loaded().options == options) {
-                Some(unchanged) => unchanged.clone(),
-                None => Arc::new(Credential::new(&name, options, self.lazy_connector.clone()).ok()?),
-            };
-            Some((name, credential))
-        });
-        self.all.store(Arc::new(new.collect()));
+        let mut new = BTreeMap::new();
+        for (name, options) in options {
+            if let Some(unchanged) = old.get(&name).filter(|old| old.loaded().options == options) {
+                new.insert(name, unchanged.clone());
+            } else if let Ok(credential) = Credential::new(&name, options, self.lazy_connector.clone()) {
+                new.insert(name, Arc::new(credential));
+            }
+        }
+        self.all.store(Arc::new(new));
     }
 
     /// Reads every credential's files again, and applies any changes. This blocks.
@@ -100,7 +101,7 @@ impl Credentials {
 
     /// Returns a bearer token, and how long it stays valid.
     pub async fn token(&self, name: &str) -> Result<(SecretString, Duration), String> {
-        let (token, valid_for) = self.current(name).await?;
+        let (token, valid_for) = self.token_with_validity(name).await?;
         match &token.auth_data {
             AuthData::Header { header, secret } if header.as_bytes().starts_with(b"Bearer ") => {
                 Ok((secret.clone(), valid_for))
@@ -111,7 +112,7 @@ impl Credentials {
 
     /// Returns AWS keys, and how long they stay valid.
     pub async fn aws_keys(&self, name: &str) -> Result<(AwsKeys, Duration), String> {
-        let (token, valid_for) = self.current(name).await?;
+        let (token, valid_for) = self.token_with_validity(name).await?;
         match &token.auth_data {
             AuthData::Aws(keys) => Ok((keys.clone(), valid_for)),
             AuthData::Header { .. } => Err(credential_error(name, "it is not an AWS credential")),
@@ -146,7 +147,8 @@ impl Credentials {
         self.get(name).map_or(0, |credential| credential.loaded().revision)
     }
 
-    async fn current(&self, name: &str) -> Result<(Arc<Token>, Duration), String> {
+    /// Returns a credential's token of any kind, and how long it stays valid.
+    async fn token_with_validity(&self, name: &str) -> Result<(Arc<Token>, Duration), String> {
         let credential = self.get(name)?;
         let token = credential.token().await.map_err(|why| credential_error(name, &why))?;
         let token = token.ok_or_else(|| credential_error(name, "it is only a client certificate"))?;

@@ -39,14 +39,16 @@ impl AddressGuard {
     /// Checks that a connection to `destination` may be opened at `address`; the error says why not.
     pub fn check_for(&self, destination: &Destination, address: SocketAddr) -> Result<(), String> {
         let is_literal = matches!(destination.host, Host::Ip(_));
-        if is_literal && self.literals.iter().any(|pattern| pattern.matches(destination)) {
+        let is_granted_literally = is_literal && self.literals.iter().any(|pattern| pattern.matches(destination));
+        if is_granted_literally {
             return self.check_refused(address);
         }
         self.check(address)
     }
 
-    /// Filters the addresses that a name resolved to, as [`usable`] describes. Fails if any of them
-    /// is the relay's own listener or its database.
+    /// Returns those addresses of a name that may be tried. Fails if any of them is the relay's own
+    /// listener or its database. One that fails `check` also refuses the whole name, with an
+    /// exception for internal dual-stack names (see [`usable`]).
     pub(crate) fn usable(
         &self,
         addresses: Vec<SocketAddr>,
@@ -59,6 +61,7 @@ impl AddressGuard {
     /// Fails if the address is the relay's own listener or its database. This is the only check for
     /// an address that is granted literally.
     pub(crate) fn check_refused(&self, address: SocketAddr) -> Result<(), String> {
+        // `embedded_ipv4` also returns the address itself.
         if embedded_ipv4(address.ip()).into_iter().any(|ip| self.is_refused(ip, address.port())) {
             return Err(format!("{address} is the relay's own listener or its database"));
         }

@@ -52,6 +52,7 @@ impl Host {
             return Ok(Host::Ip(IpAddr::V6(ip)));
         }
         let name = text.to_ascii_lowercase();
+        // DNS limits a name to 253 characters, and each label between its dots to 63.
         if name.is_empty() || name.len() > 253 {
             return Err(format!("a host has 1 to 253 characters, not {}", name.len()));
         }
@@ -65,9 +66,10 @@ impl Host {
                 "{text:?} is not a valid host name: letters, digits, \"-\", \"_\" and single dots between them"
             ));
         }
-        let last = name.rsplit('.').next().unwrap_or_default();
-        let looks_numeric = last.bytes().all(|b| b.is_ascii_digit())
-            || last.strip_prefix("0x").is_some_and(|hex| hex.bytes().all(|b| b.is_ascii_hexdigit()));
+        // No top-level domain is a number, so a host that ends with one must be an IPv4 address.
+        let last_label = name.rsplit('.').next().unwrap_or_default();
+        let looks_numeric = last_label.bytes().all(|b| b.is_ascii_digit())
+            || last_label.strip_prefix("0x").is_some_and(|hex| hex.bytes().all(|b| b.is_ascii_hexdigit()));
         if looks_numeric {
             let ip: Ipv4Addr = name
                 .parse()
@@ -149,11 +151,10 @@ pub(crate) fn has_ambiguous_chars(text: &str) -> bool {
 
 pub(crate) fn parse_port(digits: &str) -> Result<u16, String> {
     let is_plain_number = (1..=5).contains(&digits.len()) && digits.bytes().all(|b| b.is_ascii_digit());
-    digits
-        .parse()
-        .ok()
-        .filter(|port| is_plain_number && *port > 0)
-        .ok_or_else(|| format!("{digits:?} is not a port from 1 to 65535"))
+    match digits.parse::<u16>() {
+        Ok(port) if is_plain_number && port > 0 => Ok(port),
+        _ => Err(format!("{digits:?} is not a port from 1 to 65535")),
+    }
 }
 
 /// The destinations that one grant allows. Examples:
@@ -217,7 +218,7 @@ impl HostPattern {
         Ok(HostPattern { scheme: Some(scheme), host, port })
     }
 
-    /// A URL that the pattern matches.
+    /// Returns a URL that the pattern matches, by replacing its wildcards.
     pub(crate) fn example(&self) -> String {
         self.to_string().replace("://*.", "://any.").replace("://*", "://any.example").replace(":*", "")
     }
@@ -255,26 +256,28 @@ impl HostPattern {
     }
 
     pub fn matches(&self, destination: &Destination) -> bool {
-        let host = match (&self.host, &destination.host) {
+        let matches_host = match (&self.host, &destination.host) {
             (HostMatch::Any, _) => true,
             (HostMatch::Suffix(suffix), Host::Name(name)) => name.ends_with(suffix.as_str()),
             (HostMatch::Suffix(_), Host::Ip(_)) => false,
             (HostMatch::Exact(granted_host), host) => granted_host == host,
         };
-        host && self.scheme.is_none_or(|scheme| scheme == destination.scheme)
+        matches_host
+            && self.scheme.is_none_or(|scheme| scheme == destination.scheme)
             && self.port.is_none_or(|port| port == destination.port)
     }
 
     /// Returns whether this pattern matches everything that `other` matches.
     pub fn covers(&self, other: &HostPattern) -> bool {
-        let host = match (&self.host, &other.host) {
+        let covers_host = match (&self.host, &other.host) {
             (HostMatch::Any, _) => true,
             (HostMatch::Suffix(wide), HostMatch::Suffix(narrow)) => narrow.ends_with(wide.as_str()),
             (HostMatch::Suffix(suffix), HostMatch::Exact(Host::Name(name))) => name.ends_with(suffix.as_str()),
             (HostMatch::Exact(a), HostMatch::Exact(b)) => a == b,
             _ => false,
         };
-        host && self.scheme.is_none_or(|scheme| other.scheme == Some(scheme))
+        covers_host
+            && self.scheme.is_none_or(|scheme| other.scheme == Some(scheme))
             && self.port.is_none_or(|port| other.port == Some(port))
     }
 }

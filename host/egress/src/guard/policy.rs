@@ -69,7 +69,8 @@ impl EgressPolicy {
         }
         // The path goes into the request line, where an absolute URL would name another host than the one that is
         // checked.
-        if !(path.is_empty() || path.starts_with('/') || path.starts_with('?')) {
+        let is_relative = path.is_empty() || path.starts_with(['/', '?']);
+        if !is_relative {
             return refuse(format!("{:?} is not a valid path", shorten(path)));
         }
         let destination = Destination::of(uri).map_err(EgressError::Denied)?;
@@ -124,16 +125,17 @@ pub fn is_reserved_header(name: &HeaderName) -> bool {
         || name.as_str().starts_with("proxy-")
 }
 
-/// Returns the guest's headers without the reserved ones. Fails if there are too many.
+/// Returns the guest's headers without the reserved ones. Fails if they are too many or too large.
 pub(crate) fn strip_reserved_headers(headers: HeaderMap) -> Result<HeaderMap, EgressError> {
-    let bytes: usize = headers.iter().map(|(name, value)| name.as_str().len() + value.len() + 4).sum();
+    let bytes: usize = headers.iter().map(|(name, value)| name.as_str().len() + value.len() + ": \r\n".len()).sum();
     if headers.len() > HEADERS_MAX || bytes > HEADER_BYTES_MAX {
         return Err(EgressError::HeadersTooLarge);
     }
     if !headers.keys().any(is_reserved_header) {
         return Ok(headers);
     }
-    // A header that `connection` names is hop-by-hop as well.
+    // A header that `connection` names is *hop-by-hop*: it also controls the connection, so it is
+    // removed too.
     let hop_by_hop: Vec<HeaderName> = headers
         .get_all(header::CONNECTION)
         .iter()

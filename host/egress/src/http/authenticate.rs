@@ -46,8 +46,13 @@ impl CallEgress {
     ) -> Result<Option<ChosenCredential>, EgressError> {
         let policy = &self.gateway.policy;
         let Some(grant) = credentials::choose(&policy.credentials, destination, path) else { return Ok(None) };
-        let scope = (!grant.services.is_empty()).then(|| Scope::of(headers, grant, &policy.manifest));
-        Ok(Some(ChosenCredential { grant: grant.clone(), scope: scope.transpose().map_err(EgressError::Denied)? }))
+        // Only the grant of an AWS credential lists services.
+        let scope = if grant.services.is_empty() {
+            None
+        } else {
+            Some(Scope::of(headers, grant, &policy.manifest).map_err(EgressError::Denied)?)
+        };
+        Ok(Some(ChosenCredential { grant: grant.clone(), scope }))
     }
 
     /// Sends a request with its credential, and once more if its token was rejected and replaced.
@@ -60,6 +65,7 @@ impl CallEgress {
         waits: Waits,
     ) -> Result<Response<IncomingBody>, EgressError> {
         let name = grant.name.as_str();
+        let is_aws = scope.is_some();
         let credential = self.gateway.named_credentials.granted(&grant).map_err(EgressError::Unavailable)?;
         let service = scope.as_ref().map(|scope| scope.service.as_str());
         if credential.is_own_endpoint(destination, request.uri().path(), service) {
@@ -67,6 +73,8 @@ impl CallEgress {
                 "this is the token endpoint of credential {name:?}; the relay fetches its tokens, so give the SDK a dummy token instead"
             )));
         }
+
+        // A client certificate needs connections of its own.
         let certificate = credential.certificate().map_err(|why| unavailable(name, &why))?;
         let has_certificate = certificate.is_some();
         let (pool, connector) = match certificate {
@@ -81,22 +89,24 @@ impl CallEgress {
             }
             error => error,
         };
-        let exchange = |request| self.send_on_network(&pool, &connector, destination, request, waits).map_err(add_certificate_hint);
+        let send_once = |request| self.send_on_network(&pool, &connector, destination, request, waits).map_err(add_certificate_hint);
+
         // A credential that is only a client certificate has no token.
         let Some(token) = self.wait_for_token(name, credential.token(), waits).await? else {
-            return exchange(request).await;
+            return send_once(request).await;
         };
         let (mut head, body) = request.into_parts();
         // A static header needs neither a signature nor a second try, so the body can be streamed.
-        if scope.is_none() && !credential.has_token_endpoint() {
+        if !is_aws && !credential.has_token_endpoint() {
             self.authorize(&mut head, &[], &token, None)?;
-            return exchange(Request::from_parts(head, body)).await;
+            return send_once(Request::from_parts(head, body)).await;
         }
 
         // Buffer the body, because a signature covers it, and because a rejected request is sent
         // again.
         let mut body = buffer_body(body).await?;
-        if scope.is_some() {
+        if is_aws {
+            // An SDK may have signed each chunk with its dummy key, so the chunks are merged.
             body = resign::decode_aws_chunked(&mut head.headers, body)?;
         }
         let authorized_request = |token: &Token| {
@@ -104,24 +114,31 @@ impl CallEgress {
             self.authorize(&mut head, &body, token, scope.as_ref())?;
             Ok::<_, EgressError>(Request::from_parts(head, full(Bytes::clone(&body))))
         };
-        let (response, resource) = (exchange(authorized_request(&token)?).await?, Resource::of(destination, head.uri.path()));
+        let (response, resource) = (send_once(authorized_request(&token)?).await?, Resource::of(destination, head.uri.path()));
         if response.status().is_success() {
             credential.note_success(resource);
         }
-        // AWS reports expired and revoked keys with the same statuses as many other errors.
-        if scope.is_some() && matches!(response.status().as_u16(), 400 | 403) {
+        // AWS reports expired and revoked keys with the same statuses as many other errors. So
+        // they only cause a refresh for later requests, and this one isn't sent again.
+        if is_aws && matches!(response.status().as_u16(), 400 | 403) {
             credential.note_possible_revocation(&token);
         }
-        if response.status() != StatusCode::UNAUTHORIZED || !credential.reject(&token, resource) {
+        // `reject` records the 401, and returns whether a new token may be fetched for it.
+        let should_resend = response.status() == StatusCode::UNAUTHORIZED && credential.reject(&token, resource);
+        if !should_resend {
             return Ok(response);
         }
+
         debug!(%destination, "{destination} rejected the token of credential {name:?}; resending with a new one");
-        // The rejected request had no effect, so the call doesn't have to use an attempt if there
-        // is no new token.
-        self.effect_count.fetch_sub(u32::from(!head.method.is_safe()), Ordering::Relaxed);
+        // A write was counted as an effect when it was sent, but a rejected one had none. Take that
+        // back, so that the call doesn't have to use an attempt if there is no new token.
+        let is_write = !head.method.is_safe();
+        if is_write {
+            self.effect_count.fetch_sub(1, Ordering::Relaxed);
+        }
         let replacement = credential.replacement(&token).map_err(|why| format!("{destination} responded 401, and {why}"));
         let replacement = self.wait_for_token(name, replacement, waits).await?;
-        let response = exchange(authorized_request(&replacement)?).await?;
+        let response = send_once(authorized_request(&replacement)?).await?;
         if response.status().is_success() {
             credential.note_replacement_helped(resource);
         }
@@ -132,24 +149,25 @@ impl CallEgress {
     async fn wait_for_token<T>(
         &self,
         name: &str,
-        token: impl Future<Output = Result<T, String>>,
+        fetch: impl Future<Output = Result<T, String>>,
         waits: Waits,
     ) -> Result<T, EgressError> {
-        let mut token = pin!(token);
-        if let Some(token) = token.as_mut().now_or_never() {
-            return token.map_err(|why| unavailable(name, &why));
+        let mut fetch = pin!(fetch);
+        if let Some(result) = fetch.as_mut().now_or_never() {
+            return result.map_err(|why| unavailable(name, &why));
         }
         // Record the error in advance and remove it afterwards, because the call's deadline or the
         // guest's own timeout may cancel this wait.
         let timeout_error = unavailable(name, "its token endpoint did not respond in time");
         let timeout_reason = timeout_error.to_string();
         self.unavailable_reasons.lock().push(timeout_reason.clone());
-        let token = timeout_at(waits.head_until(Instant::now()), token).await;
+        let waited = timeout_at(waits.head_until(Instant::now()), fetch).await;
         let mut reasons = self.unavailable_reasons.lock();
         if let Some(index) = reasons.iter().position(|text| *text == timeout_reason) {
             reasons.remove(index);
         }
-        token.map_err(|_| timeout_error)?.map_err(|why| unavailable(name, &why))
+        let result = waited.map_err(|_| timeout_error)?;
+        result.map_err(|why| unavailable(name, &why))
     }
 
     /// Sets the `authorization` header from the token. It replaces whatever the guest wrote there.

@@ -117,12 +117,14 @@ impl ResponseBody {
         }
     }
 
+    /// Returns the next frame. Its data is charged to the download budget, and recorded.
     fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, EgressError>>> {
         loop {
             if self.is_over_budget {
                 return Poll::Ready(Some(Err(EgressError::DownloadSpent)));
             }
             let Poll::Ready(frame) = Pin::new(&mut self.body).poll_frame(cx) else {
+                // Nothing has arrived. Stay pending until the timer fires, and then fail.
                 let timer = self.timer.get_or_insert_with(|| Box::pin(sleep_until(self.due)));
                 std::task::ready!(timer.as_mut().poll(cx));
                 return Poll::Ready(Some(Err(EgressError::BetweenBytesTimeout)));
@@ -140,6 +142,7 @@ impl ResponseBody {
                         Err(trailers) => return Poll::Ready(Some(Ok(trailers))),
                     };
                     if !take(&self.download_left, data.len()) {
+                        // Pass on what still fits. The next poll returns the error.
                         self.is_over_budget = true;
                         let bytes_that_fit = self.download_left.swap(0, Ordering::AcqRel);
                         data.truncate(usize::try_from(bytes_that_fit).unwrap_or(usize::MAX));
@@ -168,6 +171,7 @@ impl Body for ResponseBody {
         if polled.is_pending() {
             this.pending.get_or_insert_with(|| PendingResponse::new(&this.target_status));
         } else if let Some(pending) = this.pending.take() {
+            // The wait is over. `Unseen` leaves the target's health as it was before the wait.
             pending.end(Target::Unseen);
         }
         polled

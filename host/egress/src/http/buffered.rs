@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use http::HeaderMap;
-use http_body_util::{BodyExt, Full};
+use http_body_util::BodyExt;
 use tokio::time::{Instant, timeout_at};
 
-use super::body::{ResponseBody, take};
+use super::body::{ResponseBody, full, take};
 use super::receipt::{is_receipt, mark_truncated};
 use super::send::AdmittedRequest;
 use super::timeouts::{Timeouts, Waits};
@@ -23,9 +23,9 @@ const TRUNCATED_BYTES_MAX: usize = 64 << 10;
 impl CallEgress {
     /// Implements `http.send` of the plugin interface.
     ///
-    /// If the response's body is too large or incomplete, that is an error only for a successful
-    /// read. Otherwise the status is enough, so the body is truncated and the `outboxd-cut` header
-    /// gives the reason.
+    /// If the response's body is too large or incomplete, that is an error only if a read
+    /// request, such as a GET, has succeeded. Otherwise the status is enough, so the body is
+    /// truncated and the `outboxd-cut` header gives the reason. `total` is the request's timeout.
     pub async fn send_buffered(
         &self,
         mut admitted: AdmittedRequest,
@@ -33,31 +33,35 @@ impl CallEgress {
         total: Option<Duration>,
     ) -> Result<(u16, HeaderMap, Bytes), EgressError> {
         admitted.record.capture_request_body(&body, true);
-        if !take(&self.upload_left, body.len()) {
+        let fits_upload_budget = take(&self.upload_left, body.len());
+        if !fits_upload_budget {
             let error = self.noted(EgressError::UploadSpent);
             admitted.abandon(&error);
             return Err(error);
         }
         if self.may_have_placeholders() {
+            // This makes `send` check the body for placeholders, whatever its content type is.
             admitted.mark_as_buffered();
         }
         let method = admitted.method().clone();
         let waits = Waits::new(Timeouts { total, ..Timeouts::default() }, self.deadline, self.call_deadline().at());
-        let body = Full::new(body).map_err(|never| match never {}).boxed_unsync();
-        let (mut head, body) = self.send(admitted, body, waits).await?.into_parts();
+        let (mut head, response_body) = self.send(admitted, full(body), waits).await?.into_parts();
         let may_truncate = is_receipt(&method, head.status);
         // A body too large for the guest's memory would abort the call, and a delivered message would be sent again.
+        // So a body that may be truncated gets only a quarter of that memory.
         let guest_max = if may_truncate { self.memory_max / 4 } else { self.memory_max };
         let bytes_max = self.download_left.load(Ordering::Acquire).min(guest_max);
-        let (mut bytes, read_error) = read_body(body, usize::try_from(bytes_max).unwrap_or(usize::MAX), waits.until).await;
+        let (mut bytes, read_error) = read_body(response_body, usize::try_from(bytes_max).unwrap_or(usize::MAX), waits.until).await;
         if let Some(error) = read_error {
             if !may_truncate {
                 return Err(self.noted(error));
             }
+            // Keep the error for the outcome's message, without counting the target as failed.
             self.remember(&error);
             bytes.truncate(TRUNCATED_BYTES_MAX);
             mark_truncated(&mut head.headers, &error);
         }
+        // A placeholder in this response must not be filled in if the plugin sends it on.
         self.note_received(&bytes);
         Ok((head.status.as_u16(), head.headers, bytes.freeze()))
     }

@@ -77,17 +77,19 @@ impl Connection {
         request: Request<RequestBody>,
         mut reconnect: Option<impl FnOnce() -> BoxFuture<'a, Result<Socket, EgressError>>>,
     ) -> Result<Response<Incoming>, SendError> {
-        let mut head = pin!(self.sender.try_send_request(self.progress.track(request, reconnect.is_some())));
+        let may_resend = reconnect.is_some();
+        let mut pending_response = pin!(self.sender.try_send_request(self.progress.track(request, may_resend)));
         loop {
             // Wait for the result (`Break`), or for the news that the socket is dead and these
             // bytes must be sent again (`Continue`).
             let step = poll_fn(|cx| {
                 self.drive(cx);
-                match head.as_mut().poll(cx) {
-                    Poll::Ready(head) => Poll::Ready(Break(head)),
-                    Poll::Pending => {
-                        self.progress.take_copy().map_or(Poll::Pending, |request_bytes| Poll::Ready(Continue(request_bytes)))
-                    }
+                if let Poll::Ready(result) = pending_response.as_mut().poll(cx) {
+                    return Poll::Ready(Break(result));
+                }
+                match self.progress.take_copy() {
+                    Some(request_bytes) => Poll::Ready(Continue(request_bytes)),
+                    None => Poll::Pending,
                 }
             });
             let request_bytes = match step.await {
@@ -101,12 +103,14 @@ impl Connection {
                         true => EgressError::Protocol(failure::ONLY_HTTP2.into()),
                         false => failure::of_exchange(error.error(), "before it responded"),
                     };
+                    // hyper returns the request only if it has written none of it.
                     return Err(match error.take_message() {
                         Some(request) => SendError::Unwritten(Box::new(request.map(TrackedBody::into_inner)), cause),
                         None => SendError::Failed(cause),
                     });
                 }
             };
+            // The next round waits for the same response, which now arrives on the new socket.
             if let Some(reconnect) = reconnect.take() {
                 Box::pin(self.resend(request_bytes, reconnect())).await.map_err(SendError::Failed)?;
             }
@@ -149,10 +153,9 @@ impl Connection {
         self.io.is_none()
     }
 
-    /// Returns the time at which the connection must no longer be used, given the time `since`
-    /// which it has been idle.
-    pub(crate) fn expires(&self, since: Instant) -> Instant {
-        self.idle_max.map_or(self.retires_at, |idle_max| self.retires_at.min(since + idle_max))
+    /// Returns the time from which this idle connection must no longer be used.
+    pub(crate) fn expires(&self, idle_since: Instant) -> Instant {
+        self.idle_max.map_or(self.retires_at, |idle_max| self.retires_at.min(idle_since + idle_max))
     }
 
     pub(crate) fn progress(&self) -> Progress {
@@ -168,6 +171,7 @@ impl Connection {
     /// Lets hyper read and write, and notices if the connection has closed. Errors are reported
     /// through the affected request or body.
     pub(crate) fn drive(&mut self, cx: &mut Context<'_>) {
+        // The future completes when the connection closes, and is then dropped.
         self.io.take_if(|io| Pin::new(io).poll(cx).is_ready());
     }
 }
@@ -181,6 +185,7 @@ impl Drop for Connection {
     }
 }
 
+/// Returns the end of a new connection's maximum age. Jitter keeps connections from ending together.
 fn retirement_time() -> Instant {
     Instant::now() + age_max(Jitter::new(fastrand::f64()))
 }
@@ -188,10 +193,11 @@ fn retirement_time() -> Instant {
 /// Reads `Keep-Alive: timeout=N` and subtracts a margin, so that a request isn't on its way just
 /// when the target closes the connection.
 fn keep_alive_timeout(headers: &HeaderMap) -> Option<Duration> {
-    let parameters = headers.get(KEEP_ALIVE)?.to_str().ok()?.split(',').filter_map(|pair| pair.split_once('='));
-    let mut timeouts = parameters.filter(|(name, _)| name.trim().eq_ignore_ascii_case("timeout"));
-    let timeout = Duration::from_secs(timeouts.next()?.1.trim().parse::<u32>().ok()?.into());
-    Some(timeout - (timeout / 2).min(Duration::from_secs(1)))
+    let mut parameters = headers.get(KEEP_ALIVE)?.to_str().ok()?.split(',').filter_map(|pair| pair.split_once('='));
+    let (_, seconds) = parameters.find(|(name, _)| name.trim().eq_ignore_ascii_case("timeout"))?;
+    let timeout = Duration::from_secs(seconds.trim().parse::<u32>().ok()?.into());
+    let margin = (timeout / 2).min(Duration::from_secs(1));
+    Some(timeout - margin)
 }
 
 /// Moves the host and port of a request's URL into the `host` header. The request line keeps the
@@ -203,6 +209,7 @@ pub(crate) fn to_origin_form<B>(request: &mut Request<B>, destination: &Destinat
     if let Some(host) = host.and_then(|host| HeaderValue::from_str(host).ok()) {
         request.headers_mut().entry(HOST).or_insert(host);
     }
+    // `take` has left the URI `/` in the request, so only another path has to be set.
     if let Some(path) = uri.into_parts().path_and_query.filter(|path| path != "/") {
         *request.uri_mut() = Uri::from(path);
     }

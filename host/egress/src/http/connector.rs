@@ -43,7 +43,7 @@ impl Connector {
     /// take `limit`.
     pub(crate) async fn connect(&self, destination: &Destination, limit: Duration) -> Result<Socket, EgressError> {
         let until = Instant::now() + limit;
-        let tcp = self.open(destination, until).await?;
+        let tcp = self.connect_tcp(destination, until).await?;
         // If this fails, it only costs some latency.
         tcp.set_nodelay(true).ok();
         Ok(match destination.scheme {
@@ -54,7 +54,7 @@ impl Connector {
 
     /// Opens a connection to the destination without TLS, and closes it.
     pub async fn check_route(&self, destination: &Destination, limit: Duration) -> Result<(), EgressError> {
-        self.open(destination, Instant::now() + limit).await.map(drop)
+        self.connect_tcp(destination, Instant::now() + limit).await.map(drop)
     }
 
     /// Opens a connection to the proxy, and closes it.
@@ -63,7 +63,8 @@ impl Connector {
     }
 
     /// Opens a TCP connection to the destination, directly or through the proxy.
-    async fn open(&self, destination: &Destination, until: Instant) -> Result<TcpStream, EgressError> {
+    async fn connect_tcp(&self, destination: &Destination, until: Instant) -> Result<TcpStream, EgressError> {
+        // A proxy that resolves names gets the name, and must check its addresses itself.
         if let Some(proxy) = self.proxies.for_name(destination) {
             return Ok(self.connect_through_proxy(proxy, format!("{}:{}", destination.host, destination.port), until).await?);
         }
@@ -71,7 +72,7 @@ impl Connector {
         let open = |address| async move {
             match self.proxies.for_address(destination, address) {
                 Some(proxy) => self.connect_through_proxy(proxy, address.to_string(), until).await,
-                None => connect(address, until).await,
+                None => connect_directly(address, until).await,
             }
         };
         Ok(connect_first(&addresses, open).await?)
@@ -89,7 +90,7 @@ impl Connector {
         if !self.proxy_responds(proxy, until).await {
             return Err(ConnectFailure::of_proxy(proxy, "closes connections without a response; check its log"));
         }
-        // The proxy may have recovered just now.
+        // The proxy may have recovered just now, so try once more before blaming the target.
         self.try_tunnel(proxy, &target, until).await?.ok_or_else(|| {
             let why = format!("closed the connection instead of connecting to {target}; check its log");
             tunnel::target_failure(proxy, why)
@@ -100,25 +101,25 @@ impl Connector {
     /// a response.
     async fn try_tunnel(&self, proxy: &Proxy, target: &str, until: Instant) -> Result<Option<TcpStream>, ConnectFailure> {
         let tcp = self.connect_to_proxy(proxy, until).await?;
-        let mut opened = pin!(timeout_at(until, tunnel::open(proxy, tcp, target)));
+        let mut opening = pin!(timeout_at(until, tunnel::open(proxy, tcp, target)));
         // If there is no tunnel after half of the time, check whether the proxy responds at all.
         // That decides who is blamed for a timeout.
         let check = async {
             sleep(until.saturating_duration_since(Instant::now()) / 2).await;
             self.proxy_responds(proxy, until).await
         };
-        let (opened, responds) = tokio::select! {
+        let (opened, has_proxy_responded) = tokio::select! {
             biased;
-            opened = &mut opened => (opened, false),
-            responds = check => (opened.await, responds),
+            opened = &mut opening => (opened, false),
+            responds = check => (opening.await, responds),
         };
-        opened.map_err(|_| {
-            if responds {
-                tunnel::target_failure(proxy, format_args!("did not connect to {target} in time"))
+        opened.unwrap_or_else(|_timeout| {
+            if has_proxy_responded {
+                Err(tunnel::target_failure(proxy, format_args!("did not connect to {target} in time")))
             } else {
-                ConnectFailure::of_proxy(proxy, "accepts connections but does not respond; check its log")
+                Err(ConnectFailure::of_proxy(proxy, "accepts connections but does not respond; check its log"))
             }
-        })?
+        })
     }
 
     async fn proxy_responds(&self, proxy: &Proxy, until: Instant) -> bool {
@@ -135,7 +136,7 @@ impl Connector {
         };
         let ips = self.resolve(&proxy.host, until.saturating_duration_since(Instant::now())).await.map_err(unreachable_proxy)?;
         let addresses: Vec<_> = ips.into_iter().take(ADDRESSES_MAX).map(|ip| SocketAddr::new(ip, proxy.port)).collect();
-        connect_first(&addresses, |address| connect(address, until)).await.map_err(|failure| unreachable_proxy(failure.into()))
+        connect_first(&addresses, |address| connect_directly(address, until)).await.map_err(|failure| unreachable_proxy(failure.into()))
     }
 
     /// Resolves the destination, and returns the addresses that pass SSRF protection.
@@ -196,24 +197,26 @@ where
     F: Future<Output = Result<TcpStream, ConnectFailure>>,
 {
     let (mut untried, mut in_flight) = (addresses.iter(), FuturesUnordered::new());
-    let mut failure = ConnectFailure::Target(EgressError::ConnectTimeout);
+    let mut last_failure = ConnectFailure::Target(EgressError::ConnectTimeout);
     loop {
         match untried.next() {
             Some(address) => in_flight.push(open(*address)),
-            None if in_flight.is_empty() => return Err(failure),
+            None if in_flight.is_empty() => return Err(last_failure),
             None => {}
         }
         match timeout(NEXT_ADDRESS_AFTER, in_flight.next()).await {
-            // A failure of the proxy ends the search too. Repeating a rejected password for each
+            Ok(Some(Ok(tcp))) => return Ok(tcp),
+            // A failure of the proxy ends the search. Repeating a rejected password for each
             // address could lock the account.
-            Ok(Some(result @ (Ok(_) | Err(ConnectFailure::Proxy(_))))) => return result,
-            Ok(Some(Err(error))) => failure = error,
+            Ok(Some(Err(error @ ConnectFailure::Proxy(_)))) => return Err(error),
+            Ok(Some(Err(error))) => last_failure = error,
+            // No attempt has ended in time, so the next address joins them.
             Ok(None) | Err(_) => {}
         }
     }
 }
 
-async fn connect(address: SocketAddr, until: Instant) -> Result<TcpStream, ConnectFailure> {
+async fn connect_directly(address: SocketAddr, until: Instant) -> Result<TcpStream, ConnectFailure> {
     let connected = timeout_at(until, TcpStream::connect(address)).await;
     let connected = connected.map_err(|_| ConnectFailure::Target(EgressError::ConnectTimeout))?;
     connected.map_err(|error| ConnectFailure::Target(EgressError::Connect(format!("{address}: {error}"))))

@@ -36,6 +36,7 @@ pub(crate) async fn finish_upload(
     if head.status.is_success() {
         ahead.drive(connection, waits.upload_until(), |_, connection| connection.is_uploading()).await;
         if connection.is_uploading() {
+            // The time ran out, or the connection closed, before the upload was complete.
             return Err(connection.progress().body_error().unwrap_or(EgressError::UploadCut(head.status.as_u16())));
         }
         // Read the response to its end too. Closing a socket that is still receiving resets it, and
@@ -99,9 +100,11 @@ impl ReadAhead {
             return;
         }
         let mut length = data.len();
-        if !take(&self.download_left, length) {
+        let fits_budget = take(&self.download_left, length);
+        if !fits_budget {
             self.error = Some(EgressError::DownloadSpent);
-            length = length.min(usize::try_from(self.download_left.swap(0, Ordering::AcqRel)).unwrap_or(usize::MAX));
+            let bytes_that_fit = self.download_left.swap(0, Ordering::AcqRel);
+            length = length.min(usize::try_from(bytes_that_fit).unwrap_or(usize::MAX));
         }
         self.bytes.extend_from_slice(&data[..length]);
     }
@@ -113,12 +116,16 @@ impl ReadAhead {
     /// Returns a body that yields the buffered bytes, and then the error or the unread part.
     fn into_body(self) -> IncomingBody {
         let ReadAhead { unread, bytes, error, download_left } = self;
-        let start = stream::once(async move {
+        let buffered = stream::once(async move {
             // Refund the bytes, because they are charged again when the guest reads them.
             download_left.fetch_add(bytes.len() as u64, Ordering::AcqRel);
             Ok(Frame::data(bytes.freeze()))
         });
-        let unread = unread.filter(|_| error.is_none()).unwrap_or_else(empty);
-        StreamBody::new(start.chain(stream::iter(error.map(Err))).chain(BodyStream::new(unread))).boxed_unsync()
+        let unread = match unread {
+            Some(unread) if error.is_none() => unread,
+            _ => empty(),
+        };
+        let error_if_any = stream::iter(error.map(Err));
+        StreamBody::new(buffered.chain(error_if_any).chain(BodyStream::new(unread))).boxed_unsync()
     }
 }

@@ -47,24 +47,23 @@ pub struct EndpointOptions {
 impl Gateway {
     /// Returns a gateway that sends to endpoints with these options.
     pub fn with_endpoints(&self, options: EndpointOptions) -> Arc<Self> {
-        let route = |private_networks| {
-            let Transport::Network(pool) = &self.transport else { return None };
-            let manifest = ManifestName(format!("{}, under [grants.endpoints]", self.policy.manifest));
-            let guard = AddressGuard {
-                private_networks,
-                literals: self.policy.endpoint_hosts.iter().filter(|host| host.literal().is_some()).cloned().collect(),
-                manifest: manifest.clone(),
-                ..AddressGuard::clone(&self.connector.guard)
-            };
-            let connector = Connector { guard: Arc::new(guard), ..self.connector.clone() };
-            Some(EndpointRoute {
-                policy: EgressPolicy { manifest, ..self.policy.clone() },
-                connector,
-                pool: pool.sibling(),
-            })
-        };
-        let endpoint_route = options.private_networks.and_then(route);
+        let endpoint_route = options.private_networks.and_then(|networks| self.route_to_endpoints(networks));
         Arc::new(Gateway { endpoint_route, endpoint_signature: options.signature, ..self.clone() })
+    }
+
+    /// Builds the policy, connector and pool for endpoints that have grants of their own. A mock
+    /// transport opens no connections, so it gets `None`.
+    fn route_to_endpoints(&self, private_networks: Vec<IpNet>) -> Option<EndpointRoute> {
+        let Transport::Network(pool) = &self.transport else { return None };
+        let manifest = ManifestName(format!("{}, under [grants.endpoints]", self.policy.manifest));
+        let guard = AddressGuard {
+            private_networks,
+            literals: self.policy.endpoint_hosts.iter().filter(|host| host.literal().is_some()).cloned().collect(),
+            manifest: manifest.clone(),
+            ..AddressGuard::clone(&self.connector.guard)
+        };
+        let connector = Connector { guard: Arc::new(guard), ..self.connector.clone() };
+        Some(EndpointRoute { policy: EgressPolicy { manifest, ..self.policy.clone() }, connector, pool: pool.sibling() })
     }
 }
 
@@ -76,7 +75,8 @@ impl CallEgress {
 
     /// Returns whether a request is addressed to the current endpoint.
     pub(crate) fn is_for_endpoint(&self, url: &Url) -> bool {
-        !self.gateway.policy.endpoint_hosts.is_empty() && url.uri == ENDPOINT_URL
+        let has_endpoints = !self.gateway.policy.endpoint_hosts.is_empty();
+        has_endpoints && url.uri == ENDPOINT_URL
     }
 
     /// Checks a request to the current endpoint. Returns its real destination and URL, and its
@@ -91,12 +91,13 @@ impl CallEgress {
             // A test case has no endpoint, so its mock target gets the request as the plugin wrote
             // it.
             let is_mocked = matches!(self.gateway.transport, Transport::Mock(_));
-            let destination = Destination::of(&url.uri).ok().filter(|_| is_mocked).ok_or_else(|| {
-                let why = "only a running relay sends to endpoints; simulate a response, or send a test event";
-                self.noted(EgressError::Denied(why.into()))
-            })?;
-            return Ok((destination, url.uri.clone(), headers));
+            if is_mocked && let Ok(destination) = Destination::of(&url.uri) {
+                return Ok((destination, url.uri.clone(), headers));
+            }
+            let why = "only a running relay sends to endpoints; simulate a response, or send a test event";
+            return Err(self.noted(EgressError::Denied(why.into())));
         };
+        // The request counts as unanswered until a response arrives, also if it is refused below.
         *endpoint.contact.lock() = Contact::Unanswered;
         let admit = || -> Result<_, EgressError> {
             let invalid =
@@ -107,6 +108,7 @@ impl CallEgress {
             add_headers(&mut headers, endpoint)?;
             Ok((destination, uri, policy::strip_reserved_headers(headers)?))
         };
+        // Record a refusal as caused by the endpoint, so that the plugin isn't blamed for it.
         admit().map_err(|error| self.noted_about(error, Asked::Endpoint))
     }
 
@@ -131,6 +133,7 @@ impl CallEgress {
         let id = self.claim.as_ref().map(|claim| claim.message.id.to_string()).unwrap_or_default();
         let timestamp = SystemTime::UNIX_EPOCH.elapsed().map_or(0, |since| since.as_secs()).to_string();
         static STANDARD: LazyLock<SignatureFormat> = LazyLock::new(SignatureFormat::standard);
+        // Sign in the standard format, and also in the manifest's own if it has one.
         for format in [&*STANDARD].into_iter().chain(&self.gateway.endpoint_signature) {
             let headers = format
                 .sign(&endpoint.secrets, (&id, &timestamp), &body)

@@ -34,22 +34,24 @@ pub(super) fn of_handshake(host: &Host, error: &io::Error) -> EgressError {
 /// Explains an error from hyper. `when` is appended to a sentence such as "the target closed the
 /// connection".
 pub(crate) fn of_exchange(error: &hyper::Error, when: &str) -> EgressError {
+    // Look through the error's causes for one of our own errors, or for an I/O or TLS error.
     let mut innermost: &(dyn Error + 'static) = error;
     while let Some(source) = innermost.source() {
         if let Some(egress_error) = source.downcast_ref::<EgressError>() {
             return egress_error.clone();
         }
-        if let Some(error) = source.downcast_ref::<io::Error>() {
-            return match (tls_error(error), error.kind()) {
-                (Some(error), _) if follows_renegotiation(error) => EgressError::Tls(format!(
+        if let Some(io_error) = source.downcast_ref::<io::Error>() {
+            return match (tls_error(io_error), io_error.kind()) {
+                (Some(tls), _) if follows_renegotiation(tls) => EgressError::Tls(format!(
                     "{}; if it asks for a client certificate only on some paths, make it ask in the first handshake, since TLS \
                      renegotiation is not supported",
-                    describe(error)
+                    describe(tls)
                 )),
                 // With TLS 1.3, a target rejects a client only after the client has finished its handshake.
-                (Some(error), _) => EgressError::Tls(describe(error)),
-                (None, ErrorKind::InvalidData | ErrorKind::InvalidInput) => EgressError::Protocol(error.to_string()),
-                (None, _) => EgressError::Closed(format!("{} {when}", describe_io(error))),
+                // So such an error arrives here, and not in `of_handshake`.
+                (Some(tls), _) => EgressError::Tls(describe(tls)),
+                (None, ErrorKind::InvalidData | ErrorKind::InvalidInput) => EgressError::Protocol(io_error.to_string()),
+                (None, _) => EgressError::Closed(format!("{} {when}", describe_io(io_error))),
             };
         }
         innermost = source;
@@ -82,6 +84,7 @@ pub(super) fn is_rejected_certificate(error: &EgressError) -> bool {
         CertificateUnknown,
         UnknownCA,
     ];
+    // The error has only the alert's description, so compare it with that of each of these alerts.
     matches!(error, EgressError::Tls(why) if alerts.into_iter().any(|alert| describe_alert(alert) == *why))
 }
 
@@ -185,7 +188,8 @@ fn describe_certificate(error: &CertificateError) -> String {
     }
 }
 
-/// rustls lists the names as `DnsName("a.example")` and `IpAddress(10.0.0.1)`.
+/// Describes the names that a certificate is valid for. rustls lists them as
+/// `DnsName("a.example")` and `IpAddress(10.0.0.1)`.
 fn describe_names(presented: &[String]) -> String {
     let plain = |name: &String| {
         let inner = name.split_once('(').map_or(name.as_str(), |(_, rest)| rest);

@@ -65,13 +65,14 @@ impl<C> IdleSet<C> {
     }
 
     fn evict(&mut self) -> Option<C> {
-        // Among equal counts, the one with the oldest connection is evicted.
-        let oldest = |queue: &VecDeque<(Instant, C)>| queue.front().map(|(since, _)| Reverse(*since));
+        // Among equal counts, the one with the oldest connection is evicted. An earlier time is a
+        // greater age, hence `Reverse`.
+        let oldest_age = |queue: &VecDeque<(Instant, C)>| queue.front().map(|(since, _)| Reverse(*since));
         let queues = self.owners.values_mut().max_by_key(|queues| {
             let count = queues.values().map(VecDeque::len).sum::<usize>();
-            (count, queues.values().filter_map(oldest).max())
+            (count, queues.values().filter_map(oldest_age).max())
         })?;
-        let queue = queues.values_mut().max_by_key(|queue| (queue.len(), oldest(queue)))?;
+        let queue = queues.values_mut().max_by_key(|queue| (queue.len(), oldest_age(queue)))?;
         let (_, connection) = queue.pop_front()?;
         queues.retain(|_, queue| !queue.is_empty());
         self.len -= 1;

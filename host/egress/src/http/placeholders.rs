@@ -59,10 +59,15 @@ fn split<'a>(text: &'a str, open: &str, close: &str) -> Option<Vec<Piece<'a>>> {
         pieces.extend([Piece::Text(before), Piece::Secret(name)]);
         remaining = after;
     }
-    (!pieces.is_empty()).then(|| pieces.into_iter().chain([Piece::Text(remaining)]).collect())
+    if pieces.is_empty() {
+        return None;
+    }
+    pieces.push(Piece::Text(remaining));
+    Some(pieces)
 }
 
-/// Returns whether the text contains `wanted`, as it is or percent-encoded.
+/// Returns whether the text contains `wanted`, as it is or percent-encoded. `wanted` has braces, so
+/// only a text with an escaped brace needs decoding.
 pub(super) fn contains_raw_or_encoded(text: &[u8], wanted: &str) -> bool {
     let contains = |text: &[u8]| memmem::find(text, wanted.as_bytes()).is_some();
     let has_escaped_brace = || memmem::find(text, ESCAPED_BRACE.as_bytes()).is_some();
@@ -73,6 +78,10 @@ impl CallEgress {
     /// Implements `secrets.set-marker` of the plugin interface.
     pub fn set_marker(&self, marker: String) {
         *self.marker.lock() = Some(marker);
+    }
+
+    fn uses_marker(&self) -> bool {
+        self.marker.lock().is_some()
     }
 
     /// Splits a string at its placeholders, in the form that this call uses. Returns `None` if
@@ -94,7 +103,7 @@ impl CallEgress {
     /// Records the placeholders in a response or a checkpoint, which the plugin may copy into a request.
     pub fn note_received(&self, text: &[u8]) {
         let granted = &self.gateway.policy.secrets;
-        if !granted.is_empty() && self.marker.lock().is_none() && contains_raw_or_encoded(text, OPEN) {
+        if !granted.is_empty() && !self.uses_marker() && contains_raw_or_encoded(text, OPEN) {
             let named = granted.keys().filter(|name| contains_raw_or_encoded(text, &plain_placeholder(name)));
             self.received_placeholders.lock().extend(named.cloned());
         }
@@ -114,29 +123,32 @@ impl CallEgress {
     }
 
     /// Checks that the placeholder of the secret `name` was written by the plugin or its settings,
-    /// and wasn't copied from outside. `header` is the header that contains it, or `None` for the
-    /// URL.
+    /// and wasn't copied from outside. `header` is the name and value of the header that contains
+    /// it, or `None` for the URL.
     pub(super) fn check_placeholder_source(&self, name: &str, header: Option<(&HeaderName, &str)>) -> Result<(), EgressError> {
-        if self.marker.lock().is_some() {
+        if self.uses_marker() {
             return Ok(());
         }
         // Test cases are exempt, because there the guest also receives a placeholder when it reads
         // a secret.
-        if self.received_placeholders.lock().contains(name) && matches!(self.gateway.transport, Transport::Network(_)) {
+        let is_test_case = matches!(self.gateway.transport, Transport::Mock(_));
+        if self.received_placeholders.lock().contains(name) && !is_test_case {
             return Err(EgressError::Denied("a response or a checkpoint cannot supply a secret's placeholder".into()));
         }
         let placeholder = plain_placeholder(name);
         // A payload that merely mentions the placeholder must not keep the plugin from
-        // authenticating. So a credential header is suspect only if it contains that whole value of
-        // the message.
-        let may_be_copied = |(header, text): (&HeaderName, &str)| {
-            !is_credential_name(header.as_str())
-                || self.any_message_value(|value| value.contains(&placeholder) && text.contains(value))
-        };
-        let is_in_settings = || self.gateway.settings.iter().any(|setting| setting.contains(&placeholder));
-        let is_in_message =
-            || !is_in_settings() && (self.message_supplies_placeholder(&placeholder) || self.message_could_spell(&placeholder));
-        if header.is_none_or(may_be_copied) && is_in_message() {
+        // authenticating. So a credential header is accepted, unless it contains a whole value of the
+        // message that has the placeholder in it.
+        if let Some((header_name, header_value)) = header
+            && is_credential_name(header_name.as_str())
+            && !self.any_message_value(|value| value.contains(&placeholder) && header_value.contains(value))
+        {
+            return Ok(());
+        }
+        if self.gateway.settings.iter().any(|setting| setting.contains(&placeholder)) {
+            return Ok(());
+        }
+        if self.message_supplies_placeholder(&placeholder) || self.message_could_spell(&placeholder) {
             return Err(EgressError::Denied("a message cannot supply a secret's placeholder".into()));
         }
         Ok(())
@@ -153,19 +165,22 @@ impl CallEgress {
     /// Restores each `{{secret:NAME}}` that a URL library has percent-encoded, unless it may have
     /// come from outside the plugin.
     pub(super) fn unescape_placeholders<'a>(&self, url: &'a str) -> Cow<'a, str> {
-        let is_escaped = url.contains("%7B%7Bsecret") && self.marker.lock().is_none();
+        let is_escaped = url.contains("%7B%7Bsecret") && !self.uses_marker();
         if !is_escaped {
             return url.into();
         }
-        let names = self
-            .gateway
-            .policy
-            .secrets
-            .keys()
-            .filter(|name| !self.came_from_outside(name) && !self.message_could_spell(&plain_placeholder(name)));
-        let replacements = names
-            .flat_map(|name| [":", "%3A"].map(|colon| (format!("%7B%7Bsecret{colon}{name}%7D%7D"), plain_placeholder(name))));
-        replacements.fold(url.to_owned(), |url, (escaped, placeholder)| url.replace(&escaped, &placeholder)).into()
+        let mut url = url.to_owned();
+        for name in self.gateway.policy.secrets.keys() {
+            let placeholder = plain_placeholder(name);
+            if self.came_from_outside(name) || self.message_could_spell(&placeholder) {
+                continue;
+            }
+            // Only some libraries encode the colon.
+            for colon in [":", "%3A"] {
+                url = url.replace(&format!("%7B%7Bsecret{colon}{name}%7D%7D"), &placeholder);
+            }
+        }
+        url.into()
     }
 }
 

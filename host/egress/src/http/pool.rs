@@ -81,11 +81,15 @@ impl Pool {
     }
 
     /// Takes the connection that was used last and has not expired. Its target may have closed it since.
+    /// Unsuitable connections that it finds first are closed.
     pub(crate) fn take(&self, destination: &Destination, is_resendable: bool) -> Option<Connection> {
         let now = Instant::now();
         loop {
-            let (since, connection) = self.pools.idle.lock().connections.pop(self.owner, destination)?;
-            if now < connection.expires(since) && (is_resendable || now < since + IDLE_MAX_WITHOUT_RESEND) {
+            let (idle_since, connection) = self.pools.idle.lock().connections.pop(self.owner, destination)?;
+            // The longer a connection is idle, the more likely it is dead. Only a request that can be
+            // resent may take that risk.
+            let is_safe_to_use = is_resendable || now < idle_since + IDLE_MAX_WITHOUT_RESEND;
+            if now < connection.expires(idle_since) && is_safe_to_use {
                 return Some(connection);
             }
         }
@@ -125,11 +129,11 @@ impl Pool {
     fn add_idle(&self, destination: Destination, connection: Connection) {
         let mut idle = self.pools.idle.lock();
         let evicted = idle.connections.push(self.owner, destination, Instant::now(), connection);
-        let has_sweeper = std::mem::replace(&mut idle.has_sweeper, true);
+        let had_sweeper = std::mem::replace(&mut idle.has_sweeper, true);
         // Closing takes system calls, which other plugins should not wait for.
         drop(idle);
         drop(evicted);
-        if !has_sweeper {
+        if !had_sweeper {
             tokio::spawn(sweep_until_empty(Arc::downgrade(&self.pools)));
         }
     }

@@ -80,7 +80,7 @@ impl Progress {
     pub(crate) fn track(&self, request: Request<RequestBody>, may_resend: bool) -> Request<TrackedBody> {
         let sends_no_body = match request.body().size_hint().exact() {
             Some(length) => length == 0,
-            // hyper never reads such a body.
+            // hyper never reads a body of unknown length for these methods.
             None => matches!(*request.method(), Method::GET | Method::HEAD),
         };
         let mut state = self.0.lock();
@@ -97,6 +97,7 @@ impl Progress {
     pub(crate) fn note_write(&self, bytes: &[u8]) -> bool {
         let mut state = self.0.lock();
         state.written_bytes = state.written_bytes.saturating_add(bytes.len());
+        // From now on, whatever the target sends is the response to this request.
         state.response.get_or_insert_default();
         let is_resendable = state.resend == Resend::Possible && state.written_bytes <= REQUEST_BYTES_MAX;
         if is_resendable {
@@ -119,10 +120,11 @@ impl Progress {
     /// Returns the bytes to resend if a resend was requested. It returns them only once.
     pub(crate) fn take_copy(&self) -> Option<Vec<u8>> {
         let mut state = self.0.lock();
-        (state.resend == Resend::Needed).then(|| {
-            state.resend = Resend::Impossible;
-            std::mem::take(&mut state.copy)
-        })
+        if state.resend != Resend::Needed {
+            return None;
+        }
+        state.resend = Resend::Impossible;
+        Some(std::mem::take(&mut state.copy))
     }
 
     /// Gives the stream the new socket, after the copy was written to it.
@@ -139,11 +141,14 @@ impl Progress {
     /// Records that the buffers of hyper and TLS were flushed to the socket.
     pub(crate) fn note_flush(&self) {
         let mut state = self.0.lock();
-        if matches!(state.upload, Upload::Buffered) && state.response.is_some() {
+        // A flush before the request's first write says nothing about this request.
+        let has_begun_writing = state.response.is_some();
+        if matches!(state.upload, Upload::Buffered) && has_begun_writing {
             state.upload = Upload::Written;
         }
     }
 
+    /// Records bytes from the target. It may have seen the request, so they rule out a resend.
     pub(crate) fn note_read(&self, bytes: &[u8]) {
         let mut state = self.0.lock();
         state.resend = Resend::Impossible;
@@ -186,6 +191,7 @@ impl Progress {
     /// Returns whether the target began with an HTTP/2 frame of the type SETTINGS (4) or GOAWAY
     /// (7).
     pub(crate) fn is_http2(&self) -> bool {
+        // A frame's header has 3 bytes of length, the type, the flags, and 4 bytes of stream ID.
         matches!(self.0.lock().first_bytes[..], [0, _, _, 4 | 7, 0, 0, 0, 0, 0])
     }
 
@@ -215,7 +221,8 @@ impl Body for TrackedBody {
         let frame = ready!(Pin::new(&mut self.body).poll_frame(cx));
         self.progress.0.lock().upload = match &frame {
             Some(Err(error)) => Upload::Failed(error.clone()),
-            // hyper stops polling at the announced length.
+            // hyper stops polling at the announced length, so `None` may never come. A frame that
+            // leaves no bytes to send is therefore the end too.
             Some(Ok(_)) if self.body.size_hint().exact() != Some(0) => Upload::Open,
             Some(Ok(_)) | None => Upload::Buffered,
         };

@@ -38,6 +38,7 @@ use crate::call::gateway::Transport;
 use crate::call::target_health::is_target_failure;
 use crate::call::at_most_once::{TrackedSend, arrival_without_response};
 use crate::guard::destination::Destination;
+use crate::mock::http::Script;
 
 /// The result of sending a request on one connection.
 enum SendResult {
@@ -71,45 +72,54 @@ impl CallEgress {
         waits: Waits,
     ) -> Result<Response<IncomingBody>, EgressError> {
         // A body for a customer endpoint may contain `{{secret:NAME}}` as the customer's own data,
-        // so it is only checked if the call uses a marker.
+        // so it is only checked if the call's placeholders use a random marker instead, which no
+        // data can contain (see `placeholders.rs`).
         let may_be_customer_data = request.extensions().get::<ToEndpoint>().is_some() && self.marker.lock().is_none();
         if self.may_have_placeholders() && !may_be_customer_data {
             request = Box::pin(self.check_body(request)).await?;
         }
         if self.gateway.at_most_once && !request.method().is_safe() {
+            // The hash lets the host recognize a write that the call repeats.
             request = Box::pin(Self::with_content_hash(request)).await?;
         }
         let pool = match &self.gateway.transport {
             Transport::Network(pool) => pool,
-            Transport::Mock(script) => {
-                let credential = request.extensions().get::<ChosenCredential>().map(|chosen| chosen.grant.name.clone());
-                let tracked_send = self.begin_request(&request, destination)?;
-                let sent = Box::pin(script.respond(request, credential, self.gateway.endpoint_signature.as_ref())).await;
-                match &sent {
-                    Ok(response) => tracked_send.end_with_response(response),
-                    Err(EgressError::Dns(_) | EgressError::Connect(_) | EgressError::Tls(_)) => {
-                        tracked_send.end(|| Arrival::No)
-                    }
-                    Err(error) => tracked_send.end(|| arrival_without_response(error)),
-                }
-                return sent;
-            }
+            Transport::Mock(script) => return Box::pin(self.send_to_mock(script, destination, request)).await,
         };
         if let Some(ToEndpoint(endpoint)) = request.extensions_mut().remove::<ToEndpoint>() {
             request = Box::pin(self.sign_for_endpoint(&endpoint, request)).await?;
-            let route = self.gateway.endpoint_route.as_ref();
-            let (pool, connector) =
-                route.map_or((pool, &self.gateway.connector), |route| (&route.pool, &route.connector));
+            // Customer endpoints with grants of their own also have their own connections.
+            let (pool, connector) = match &self.gateway.endpoint_route {
+                Some(route) => (&route.pool, &route.connector),
+                None => (pool, &self.gateway.connector),
+            };
             return Box::pin(self.send_on_network(pool, connector, destination, request, waits)).await;
         }
-        let chosen = request.extensions_mut().remove::<ChosenCredential>();
+        let credential = request.extensions_mut().remove::<ChosenCredential>();
         if let Some(signer) = request.extensions_mut().remove::<AwsSigner>() {
             request = Box::pin(aws::sign_request(request, &signer)).await?;
         }
-        match chosen {
-            Some(chosen) => Box::pin(self.send_authenticated(pool, destination, request, chosen, waits)).await,
+        match credential {
+            Some(credential) => Box::pin(self.send_authenticated(pool, destination, request, credential, waits)).await,
             None => self.send_on_network(pool, &self.gateway.connector, destination, request, waits).await,
         }
+    }
+
+    async fn send_to_mock(
+        &self,
+        script: &Script,
+        destination: &Destination,
+        request: Request<RequestBody>,
+    ) -> Result<Response<IncomingBody>, EgressError> {
+        let credential = request.extensions().get::<ChosenCredential>().map(|chosen| chosen.grant.name.clone());
+        let tracked_send = self.begin_request(&request, destination)?;
+        let sent = script.respond(request, credential, self.gateway.endpoint_signature.as_ref()).await;
+        match &sent {
+            Ok(response) => tracked_send.end_with_response(response),
+            Err(EgressError::Dns(_) | EgressError::Connect(_) | EgressError::Tls(_)) => tracked_send.end(|| Arrival::No),
+            Err(error) => tracked_send.end(|| arrival_without_response(error)),
+        }
+        sent
     }
 
     /// Sends a finished request on a connection from `pool`, or on a new one from `connector`.
@@ -125,6 +135,7 @@ impl CallEgress {
         announce_empty_body(&mut request);
         // Without this header a target may compress its response (RFC 9110, 12.5.3), and not every plugin decompresses.
         request.headers_mut().entry(ACCEPT_ENCODING).or_insert(HeaderValue::from_static("identity"));
+        let is_write = !request.method().is_safe();
         let is_resendable = resend::is_resendable(&request);
         let connect = || connector.connect(destination, waits.connect).boxed();
         let reconnect = || {
@@ -133,10 +144,12 @@ impl CallEgress {
             connect()
         };
         loop {
-            // With `retry.at_most_once`, a write gets a new connection. On a reused one, a write
-            // that was lost looks the same as one that has arrived.
-            let needs_new_connection = self.gateway.at_most_once && !request.method().is_safe();
-            let pooled = pool.take(destination, is_resendable).filter(|_| !needs_new_connection);
+            let mut pooled = pool.take(destination, is_resendable);
+            // With `retry.at_most_once`, a write replaces the pooled connection with a new one. On
+            // a reused one, a write that was lost looks the same as one that has arrived.
+            if self.gateway.at_most_once && is_write {
+                pooled = None;
+            }
             let is_reused = pooled.is_some();
             let mut connection = match pooled {
                 Some(connection) => connection,
@@ -145,29 +158,32 @@ impl CallEgress {
             let tracked_send = self.begin_request(&request, destination)?;
             // A write counts as an effect from now on, unless it turns out that none of it was
             // sent.
-            self.effect_count.fetch_add(u32::from(!request.method().is_safe()), Ordering::Relaxed);
-            let reconnect = (is_reused && is_resendable).then_some(&reconnect);
-            let sent = send_on_connection(&mut connection, request, reconnect, waits).await;
+            self.effect_count.fetch_add(u32::from(is_write), Ordering::Relaxed);
+            let may_resend = is_reused && is_resendable;
+            let sent = send_on_connection(&mut connection, request, may_resend.then_some(&reconnect), waits).await;
             sent.record_arrival(tracked_send);
             let (mut response, is_reusable) = match sent {
                 SendResult::Response(response) => (response, true),
                 SendResult::StatusOnly(response, error) => {
+                    // The guest gets a response, but the attempt can still report the error.
                     self.remember(&error);
                     (response, false)
                 }
                 // The target had closed the idle connection. Nothing was sent, so try another one.
                 SendResult::Unwritten(unwritten, _) if is_reused => {
-                    self.effect_count.fetch_sub(u32::from(!unwritten.method().is_safe()), Ordering::Relaxed);
+                    self.effect_count.fetch_sub(u32::from(is_write), Ordering::Relaxed);
                     request = *unwritten;
                     continue;
                 }
                 SendResult::Unwritten(_, error) | SendResult::Failed(error) => {
+                    // Whatever broke this connection has probably broken the other idle ones too.
                     if is_reused && is_target_failure(&error) {
                         pool.clear(destination);
                     }
                     return Err(error);
                 }
             };
+            // The target may have responded before it had the whole body.
             if connection.progress().may_be_early() {
                 let download_left = self.download_left.clone();
                 response =
@@ -176,7 +192,8 @@ impl CallEgress {
             if is_reusable && !connection.is_uploading() {
                 // The pool may close the connection only after the call has timed out. Otherwise
                 // the call would blame its target for the closed connection.
-                pool.put_back(destination.clone(), connection, self.call_deadline().later_by(self.deadline));
+                let well_after_deadline = self.call_deadline().later_by(self.deadline);
+                pool.put_back(destination.clone(), connection, well_after_deadline);
             }
             return Ok(response);
         }
@@ -192,6 +209,7 @@ fn announce_empty_body(request: &mut Request<RequestBody>) {
 }
 
 /// Sends a request on one connection, and waits for the head of the response until the timeout.
+/// With `reconnect`, the request is resent on a new socket if the connection turns out to be dead.
 async fn send_on_connection<'a>(
     connection: &mut Connection,
     request: Request<RequestBody>,
@@ -200,13 +218,14 @@ async fn send_on_connection<'a>(
 ) -> SendResult {
     let method = request.method().clone();
     let progress = connection.progress();
-    let receipt_status = || progress.status().filter(|status| is_receipt(&method, *status));
+    // The status, if it has arrived and the guest needs no more than that (see `receipt.rs`).
+    let sufficient_status = || progress.status().filter(|status| is_receipt(&method, *status));
     let until = waits.head_until(Instant::now());
-    let mut head = pin!(connection.send(request, reconnect));
+    let mut pending_head = pin!(connection.send(request, reconnect));
     // If a sufficient status has arrived, stop waiting for the remaining head at `receipt_until`,
     // so that the guest still has time to use it. Otherwise wait for the full timeout.
-    let head = match timeout_at(until.min(waits.receipt_until), &mut head).await {
-        Err(_) if receipt_status().is_none() && waits.receipt_until < until => timeout_at(until, head).await,
+    let head = match timeout_at(until.min(waits.receipt_until), &mut pending_head).await {
+        Err(_) if sufficient_status().is_none() && waits.receipt_until < until => timeout_at(until, pending_head).await,
         head => head,
     };
     let error = match head {
@@ -222,13 +241,13 @@ async fn send_on_connection<'a>(
         Ok(Err(SendError::Failed(error))) => error,
         Err(_) => EgressError::FirstByteTimeout,
     };
-    match receipt_status().filter(|_| is_target_failure(&error)) {
-        Some(status) => {
+    match sufficient_status() {
+        Some(status) if is_target_failure(&error) => {
             let mut response = Response::new(empty());
             *response.status_mut() = status;
             mark_truncated(response.headers_mut(), &error);
             SendResult::StatusOnly(response, error)
         }
-        None => SendResult::Failed(error),
+        _ => SendResult::Failed(error),
     }
 }

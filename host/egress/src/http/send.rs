@@ -6,6 +6,9 @@
 //!
 //! What `admit` decides, such as the credential or the customer endpoint, is attached to the
 //! request as `http` extensions.
+//!
+//! Errors pass through [`CallEgress::noted`], which records them for the call's outcome, whatever
+//! the guest does with them.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -69,16 +72,22 @@ impl CallEgress {
     /// filled in last.
     pub fn admit(&self, method: Method, url: Url, headers: HeaderMap) -> Result<AdmittedRequest, EgressError> {
         self.watch_headers(&headers);
+        // For `retry.at_most_once`: the latest response no longer belongs to an earlier write.
         self.set_last_response(None);
+
+        // Start the record before the checks, so that it shows a refused request too.
         let is_for_endpoint = self.is_for_endpoint(&url);
-        let endpoint =
-            self.recipient.as_ref().filter(|_| is_for_endpoint).inspect(|endpoint| self.watch_endpoint(endpoint));
+        let endpoint = if is_for_endpoint { self.recipient.as_ref() } else { None };
+        if let Some(endpoint) = endpoint {
+            self.watch_endpoint(endpoint);
+        }
         let recorded_url = endpoint.map_or(&url.written, |endpoint| &endpoint.url);
         let record = self.record_request(&method, recorded_url, Some(&headers), endpoint.is_some());
         self.last_response.set(&record);
         if endpoint.is_some() {
             self.last_response.mark_as_to_endpoint(&record);
         }
+
         let admitted = if is_for_endpoint {
             self.try_admit_to_endpoint(method, url, headers)
         } else {
@@ -104,8 +113,10 @@ impl CallEgress {
     /// made with dummy keys is left out. It isn't secret, and redacting it would mask the names of
     /// the signed headers in AWS's errors.
     fn watch_headers(&self, headers: &HeaderMap) {
-        let is_signed = || headers.get(AUTHORIZATION).is_some_and(|value| value.as_bytes().starts_with(b"AWS4-"));
-        if self.gateway.policy.credentials.is_empty() || !is_signed() {
+        let has_credentials = !self.gateway.policy.credentials.is_empty();
+        let is_aws_signature = |value: &HeaderValue| value.as_bytes().starts_with(b"AWS4-");
+        let has_dummy_signature = has_credentials && headers.get(AUTHORIZATION).is_some_and(is_aws_signature);
+        if !has_dummy_signature {
             return self.redactor.watch_headers(headers);
         }
         let mut others = headers.clone();
@@ -123,17 +134,19 @@ impl CallEgress {
         let destination = self.gateway.policy.admit(&method, &url.uri).map_err(|error| {
             // If the URL contains a secret, the host may come from that secret, so the message
             // isn't blamed for it.
-            let host = url.uri.host().filter(|_| url.secrets.is_empty());
-            self.noted_about(error, Asked::Host(host.unwrap_or_default()))
+            let host = if url.secrets.is_empty() { url.uri.host().unwrap_or_default() } else { "" };
+            self.noted_about(error, Asked::Host(host))
         })?;
-        let admitted = self.admit_headers(&destination, url.uri.path(), headers).map_err(|error| self.noted(error));
-        let (headers, in_flight) = admitted?;
-        let chosen =
+        let (headers, in_flight) =
+            self.admit_headers(&destination, url.uri.path(), headers).map_err(|error| self.noted(error))?;
+        let credential =
             self.choose_credential(&destination, url.uri.path(), &headers).map_err(|error| self.noted(error))?;
-        // An AWS credential takes precedence over the keys that a placeholder names.
-        let signer = match &chosen {
-            Some(chosen) if chosen.scope.is_some() => None,
-            _ => self.aws_signer(&headers, &destination).map_err(|error| self.noted(error))?,
+        // An AWS credential takes precedence over the AWS keys that a placeholder in the headers names.
+        let is_aws_credential = credential.as_ref().is_some_and(|credential| credential.scope.is_some());
+        let signer = if is_aws_credential {
+            None
+        } else {
+            self.aws_signer(&headers, &destination).map_err(|error| self.noted(error))?
         };
         let mut request = Request::new(());
         *request.method_mut() = method;
@@ -145,8 +158,8 @@ impl CallEgress {
         if let Some(signer) = signer {
             request.extensions_mut().insert(signer);
         }
-        if let Some(chosen) = chosen {
-            request.extensions_mut().insert(chosen);
+        if let Some(credential) = credential {
+            request.extensions_mut().insert(credential);
         }
         Ok((destination, request, in_flight))
     }
@@ -157,10 +170,12 @@ impl CallEgress {
         url: Url,
         headers: HeaderMap,
     ) -> Result<(Destination, Request<()>, OwnedSemaphorePermit), EgressError> {
-        // No placeholder is filled in for a customer. `{{secret:NAME}}` may be part of the customer's own data.
-        if self.marker.lock().is_some() {
+        // No placeholder is filled in for a customer. `{{secret:NAME}}` may be part of the customer's own data,
+        // so it passes. A placeholder with the call's random marker can only be the plugin's mistake.
+        let uses_marker = self.marker.lock().is_some();
+        if uses_marker {
             let mut values = headers.values().map(HeaderValue::as_bytes);
-            if values.any(|value| self.check_unfilled(value, Place::Encoded).is_err()) {
+            if values.any(|value| self.check_unfilled(value, Place::UrlOrHeader).is_err()) {
                 return Err(self.noted(EgressError::Denied("a secret is never sent to a customer endpoint".into())));
             }
         }
@@ -198,18 +213,21 @@ impl CallEgress {
         let is_replaced = |name: &HeaderName| {
             name == AUTHORIZATION && credentials::choose(&self.gateway.policy.credentials, destination, path).is_some()
         };
-        for (name, value) in
-            headers.iter_mut().filter(|(_, value)| may_have_placeholders || value.as_bytes().contains(&b'{'))
-        {
+        for (name, value) in headers.iter_mut() {
+            // A call that can't use placeholders may still have written `{{secret:NAME}}` by mistake,
+            // so only its headers without a brace can skip the checks.
+            if !may_have_placeholders && !value.as_bytes().contains(&b'{') {
+                continue;
+            }
             let text = String::from_utf8_lossy(value.as_bytes());
-            let is_basic = text.get(..6).is_some_and(|scheme| scheme.eq_ignore_ascii_case("basic "));
-            let place = if is_basic { Place::BasicHeader } else { Place::Encoded };
-            self.check_unfilled(name.as_str().as_bytes(), Place::Encoded)?;
+            let is_basic = text.get(.."basic ".len()).is_some_and(|scheme| scheme.eq_ignore_ascii_case("basic "));
+            let place = if is_basic { Place::BasicHeader } else { Place::UrlOrHeader };
+            self.check_unfilled(name.as_str().as_bytes(), Place::UrlOrHeader)?;
             if text.contains('{') && is_credential_name(name.as_str()) {
                 self.check_credential_header(&text)?;
             }
             match self.split_at_placeholders(&text) {
-                Some(_) if text.as_bytes() != value.as_bytes() => {
+                Some(_) if str::from_utf8(value.as_bytes()).is_err() => {
                     return Err(EgressError::Denied("a header with a secret's placeholder must be valid UTF-8".into()));
                 }
                 Some(pieces) => {
@@ -239,6 +257,7 @@ impl CallEgress {
                     self.check_placeholder_source(name, Some(header))?;
                     let secret = self.secret(name)?;
                     match self.gateway.transport {
+                        // A mock target never sees a secret.
                         Transport::Mock(_) => filled.push_str(&placeholders::plain_placeholder(name)),
                         Transport::Network(_) => {
                             self.redactor.watch_secret(&secret);
@@ -266,22 +285,33 @@ impl CallEgress {
         let started = Instant::now();
         let method = request.method().clone();
         let endpoint = request.extensions().get::<ToEndpoint>().cloned();
+
+        // Record what the call depends on, and wait if the destination is paced.
         let (target, credential) = self.dependencies(&destination, request.uri().path(), endpoint.as_ref());
-        credential.into_iter().chain([target]).for_each(|dependency| self.contacts.lock().add(dependency));
+        if let Some(credential) = credential {
+            self.contacts.lock().add(credential);
+        }
+        self.contacts.lock().add(target);
         let paced_as = |key: Option<&str>| match endpoint {
             Some(_) => pacing::Destination::endpoint(target),
             None => pacing::Destination::new(target, credential, request.uri().path(), key),
         };
-        let pacing_id = self.wait_for_pacing(paced_as, !method.is_safe(), waits.until).await;
+        let is_write = !method.is_safe();
+        let pacing_id = self.wait_for_pacing(paced_as, is_write, waits.until).await;
+
         let body = if record.is_request_body_pending() { recorded(body, &record) } else { body };
+        // Until `pending` ends, the target counts as failed, because the call may time out first.
         let pending = PendingResponse::new(&self.target_status);
         let sent = self.round_trip(&destination, request.map(|()| body), waits).await;
-        let is_unauthorized = match &sent {
+
+        // Report the result to whatever tracks the credential, the endpoint, pacing and health.
+        let is_credential_suspect = match &sent {
             Ok(response) => matches!(response.status(), StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN),
+            // For example, the relay could not get a token.
             Err(error) => matches!(error, EgressError::Unavailable(_)),
         };
         // A failure is blamed on the dependency that was added last, so add the credential again.
-        if is_unauthorized && let Some(credential) = credential {
+        if is_credential_suspect && let Some(credential) = credential {
             self.contacts.lock().add(credential);
         }
         match &sent {
@@ -292,25 +322,28 @@ impl CallEgress {
                 }
                 let (signal, reply) = HealthSignal::of(response.status(), response.headers(), SystemTime::now());
                 self.report_to_pacing(pacing_id, reply);
-                let is_invalid = matches!(status, 400 | 413 | 415 | 422) && !method.is_safe();
-                self.rejected_count.fetch_add(is_invalid.into(), Ordering::Relaxed);
+                let is_rejected_as_invalid = is_write && matches!(status, 400 | 413 | 415 | 422);
+                self.rejected_count.fetch_add(is_rejected_as_invalid.into(), Ordering::Relaxed);
                 pending.end(signal);
                 debug!(%method, %destination, status, ms = started.elapsed().as_millis() as u64, "{method} {destination} responded {status}");
             }
             Err(error) => {
-                // SSRF protection refuses an IP address, but the message can only have supplied the
-                // host name.
+                // To assign the blame, look for the host name in the message. SSRF protection
+                // refuses an IP address, but the message can only have supplied the name.
                 let host = destination.host.to_string();
                 self.note_about(error, if endpoint.is_some() { Asked::Endpoint } else { Asked::Host(&host) });
-                // A refusal says nothing about this target's health, and must not overwrite an earlier result.
+                // `note_about` has recorded any failure of the target, and `Unseen` adds nothing.
+                // So a request that the host refused doesn't overwrite an earlier result.
                 pending.end(Target::Unseen);
                 self.report_to_pacing(pacing_id, Reply::Other);
                 record.fail(error);
                 debug!(%method, %destination, "{method} {destination} got no response: {error}");
             }
         }
+
         let response = sent?;
         if self.may_have_placeholders() {
+            // A placeholder that a target sent must not be filled in if the plugin copies it.
             response.headers().values().for_each(|value| self.note_received(value.as_bytes()));
         }
         record.capture_response_head(response.status(), response.headers());

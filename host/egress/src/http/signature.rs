@@ -110,17 +110,26 @@ impl SignatureFormat {
         body: &[u8],
     ) -> Result<Vec<(HeaderName, Vec<u8>)>, WrongKind> {
         let content = self.signed.fill(id, timestamp, body);
-        let mut macs = secrets.iter().map(|secret| {
+        let mac_with = |secret: &SecretString| {
             let text = secret.expose_secret();
             let is_encoded = self.decodes_secret && text.starts_with(SECRET_PREFIX);
-            let decoded = is_encoded.then(|| webhook_hmac_sha256(secret, &content).ok()).flatten();
-            decoded.map_or_else(|| mac(text.as_bytes(), &content), Ok)
-        });
-        let current = macs.next().ok_or(WrongKind)??;
-        let previous = macs.flatten().filter(|_| self.separator.is_some());
-        let encode = |mac: [u8; 32]| if self.is_hex { hex::encode(mac) } else { STANDARD.encode(mac) };
-        let encoded = [current].into_iter().chain(previous).map(|mac| format!("{}{}", self.prefix, encode(mac)));
-        let signatures = Vec::from_iter(encoded).join(self.separator.as_deref().unwrap_or_default());
+            if is_encoded && let Ok(with_decoded_key) = webhook_hmac_sha256(secret, &content) {
+                return Ok(with_decoded_key);
+            }
+            mac(text.as_bytes(), &content)
+        };
+        let encode = |mac: [u8; 32]| {
+            let digits = if self.is_hex { hex::encode(mac) } else { STANDARD.encode(mac) };
+            format!("{}{digits}", self.prefix)
+        };
+        let (current_secret, previous_secrets) = secrets.split_first().ok_or(WrongKind)?;
+        let mut signatures = encode(mac_with(current_secret)?);
+        if let Some(separator) = &self.separator {
+            for previous_mac in previous_secrets.iter().filter_map(|secret| mac_with(secret).ok()) {
+                signatures.push_str(separator);
+                signatures.push_str(&encode(previous_mac));
+            }
+        }
         Ok(self
             .headers
             .iter()

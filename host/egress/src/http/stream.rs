@@ -29,6 +29,7 @@ pub(crate) struct Stream {
     defers_eof: bool,
     /// Set if the socket is dead. Its replacement will arrive through `progress`.
     is_socket_dead: bool,
+    /// Set while the current request can be resent. See [`Self::set_ack_timeout`].
     has_ack_timeout: bool,
 }
 
@@ -55,7 +56,8 @@ impl Stream {
     /// resendable request may have this timeout, because it also fires when a target is slow to
     /// read a large request.
     fn set_ack_timeout(&mut self, is_wanted: bool) {
-        if std::mem::replace(&mut self.has_ack_timeout, is_wanted) != is_wanted {
+        if self.has_ack_timeout != is_wanted {
+            self.has_ack_timeout = is_wanted;
             platform::set_ack_timeout(self.socket.tcp().as_fd(), is_wanted.then_some(ACK_TIMEOUT)).ok();
         }
     }
@@ -63,8 +65,10 @@ impl Stream {
     /// Pretends that a write on a dead connection has succeeded with the value `discarded`. The
     /// next read then returns the response, or else the failure.
     fn ignore_reset<T>(&self, written: io::Result<T>, discarded: T) -> io::Result<T> {
+        // For a request that can be resent, any error counts, so that the read starts the resend.
+        let is_resendable = self.has_ack_timeout;
         match written {
-            Err(error) if is_reset(&error) || self.has_ack_timeout => {
+            Err(error) if is_reset(&error) || is_resendable => {
                 self.progress.note_reset();
                 Ok(discarded)
             }
@@ -79,10 +83,11 @@ fn is_reset(error: &io::Error) -> bool {
 
 impl AsyncRead for Stream {
     fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        let (this, before) = (self.get_mut(), buffer.filled().len());
+        let (this, filled_before) = (self.get_mut(), buffer.filled().len());
         let read = ready!(ready!(this.poll_socket()).poll_read(cx, buffer));
-        let bytes = &buffer.filled()[before..];
-        // A read without bytes means that the connection has ended or failed.
+        let bytes = &buffer.filled()[filled_before..];
+        // A read without bytes means that the connection has ended or failed. If the request can
+        // be resent, hide that from hyper, and wait for the new socket.
         if bytes.is_empty() && this.progress.ask_for_resend() {
             this.is_socket_dead = true;
             return Poll::Pending;
@@ -96,6 +101,7 @@ impl AsyncRead for Stream {
             }
             Err(error) => error.kind() == ErrorKind::UnexpectedEof,
         };
+        // A target that accepted the request and closed its own side must still get the body.
         this.defers_eof =
             is_eof && this.progress.is_uploading() && this.progress.status().is_some_and(|status| status.is_success());
         if this.defers_eof { Poll::Pending } else { Poll::Ready(read) }
@@ -117,6 +123,7 @@ impl AsyncWrite for Stream {
         let flushed = ready!(ready!(this.poll_socket()).poll_flush(cx));
         this.ignore_reset(flushed, ())?;
         this.progress.note_flush();
+        // Once the upload has ended, wake hyper, so that it reads the deferred end of the stream.
         if this.defers_eof && !this.progress.is_uploading() {
             this.defers_eof = false;
             cx.waker().wake_by_ref();

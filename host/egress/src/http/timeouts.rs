@@ -47,19 +47,25 @@ impl Waits {
     pub fn new(timeouts: Timeouts, deadline: Duration, ends: Instant) -> Self {
         let Timeouts { connect, first_byte, between_bytes, total } = timeouts;
         let margin = MARGIN_MAX.min(deadline / 3);
-        // The cap is longer than the deadline, which may be extended. A timeout of exactly the
-        // deadline's length would race with it.
+        // The longest timeout is well beyond the deadline, which may be extended. A timeout of
+        // exactly the deadline's length would race with it.
         let longest = 2 * deadline;
-        let effective = |requested: Option<Duration>| requested.or(total).unwrap_or(deadline - margin).min(longest).max(WAIT_MIN);
+        let bounded = |timeout: Duration| timeout.min(longest).max(WAIT_MIN);
+        let default_timeout = total.unwrap_or(deadline - margin);
+        // Connecting times out well before the deadline, so that an unreachable target is reported
+        // as such, and not as a plugin that missed its deadline.
+        let connect_default = total.unwrap_or(deadline * 2 / 3);
+        let connect_max = deadline * 5 / 6;
+        // After these two waits, the guest only has to return, so part of the margin is enough.
+        let receipt_margin = margin / 2;
+        let upload_margin = (deadline / 30).min(margin / 4);
         Waits {
-            // Connecting times out well before the deadline, so that an unreachable target is
-            // reported as such, and not as a plugin that missed its deadline.
-            connect: effective(connect.or(total).or(Some(deadline * 2 / 3))).min(deadline * 5 / 6),
-            first_byte: effective(first_byte),
-            between_bytes: effective(between_bytes),
-            until: total.map(|_| Instant::now() + effective(None)),
-            receipt_until: ends - margin / 2,
-            upload_until: ends - (deadline / 30).min(margin / 4),
+            connect: bounded(connect.unwrap_or(connect_default)).min(connect_max),
+            first_byte: bounded(first_byte.unwrap_or(default_timeout)),
+            between_bytes: bounded(between_bytes.unwrap_or(default_timeout)),
+            until: total.map(|total| Instant::now() + bounded(total)),
+            receipt_until: ends - receipt_margin,
+            upload_until: ends - upload_margin,
         }
     }
 
@@ -74,11 +80,12 @@ impl Waits {
         self.capped(self.upload_until)
     }
 
-    /// Returns when to stop waiting for the body of an early response.
+    /// Returns when to stop waiting for the body of a response that began during the upload.
     pub(crate) fn read_ahead_until(&self) -> Instant {
         self.capped(self.receipt_until.min(Instant::now() + self.between_bytes))
     }
 
+    /// Returns the timeouts of a response's body. `is_receipt` means that its status is enough.
     pub(crate) fn for_body(&self, is_receipt: bool) -> BodyTimeouts {
         BodyTimeouts { between_bytes: self.between_bytes, until: is_receipt.then_some(self.receipt_until) }
     }

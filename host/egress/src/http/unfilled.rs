@@ -4,6 +4,9 @@
 //! plugin puts one into a body, or encodes it, the target would get the placeholder instead of the
 //! secret. Its 401 wouldn't say why, and some targets respond 200 and drop the event. So the host
 //! fails the request with an error that says how to fix the plugin.
+//!
+//! A placeholder is `{{secret:NAME}}`, unless the call's SDK has chosen a random *marker*. Then it
+//! is the marker, the name, and the marker again.
 
 use std::sync::LazyLock;
 
@@ -29,7 +32,7 @@ pub(crate) enum Place {
     /// A header with Basic authentication, whose value is base64.
     BasicHeader,
     /// A URL or any other header. A placeholder stays unfilled there if it was encoded.
-    Encoded,
+    UrlOrHeader,
     Form,
     Body,
     BrokerMessage,
@@ -59,7 +62,7 @@ impl CallEgress {
             Place::Form => {
                 ("inside a form body", format!("for a token request, {}; otherwise {use_read_secret}", use_credential("an `oauth2`")))
             }
-            Place::Encoded => ("once it is encoded", use_read_secret),
+            Place::UrlOrHeader => ("once it is encoded", use_read_secret),
             Place::Body => ("inside a body", use_read_secret),
             Place::Stored => ("in a later call", "store the secret's name instead".into()),
             Place::BrokerMessage => ("inside a broker message", use_read_secret),
@@ -70,11 +73,11 @@ impl CallEgress {
     /// Fails if a checkpoint or a follow-up contains a placeholder with the call's marker.
     pub fn check_stored(&self, text: &[u8]) -> Result<(), String> {
         let has_marker = self.marker.lock().is_some();
-        if has_marker {
-            self.check_unfilled(text, Place::Stored).map_err(|error| error.to_string().replace("denied: ", ""))
-        } else {
-            Ok(())
+        if !has_marker {
+            return Ok(());
         }
+        // No request was denied, so that word is removed from the error.
+        self.check_unfilled(text, Place::Stored).map_err(|error| error.to_string().replace("denied: ", ""))
     }
 
     /// Fails if a call that uses a marker has `{{secret:NAME}}` in a credential header, unless that
@@ -82,7 +85,10 @@ impl CallEgress {
     /// placeholder from the SDK instead of writing it.
     pub(super) fn check_credential_header(&self, value: &str) -> Result<(), EgressError> {
         let is_suspect = value.contains(OPEN) && self.marker.lock().is_some();
-        let mut granted = self.gateway.policy.secrets.keys().filter(|_| is_suspect);
+        if !is_suspect {
+            return Ok(());
+        }
+        let mut granted = self.gateway.policy.secrets.keys();
         match granted.find(|name| value.contains(&plain_placeholder(name)) && !self.came_from_outside(name)) {
             Some(name) => Err(EgressError::Denied(format!(
                 "the placeholder of secret {name:?} must come from secret() or setting()"
@@ -112,16 +118,19 @@ impl CallEgress {
         }
         let (head, body) = request.into_parts();
         let body = buffer_body(body).await?;
-        let decoded = Compression::of(&head.headers).map(|compression| compression.decode(&body, INFLATED_BYTES_MAX));
-        let inflated = decoded.and_then(|(content, is_valid)| is_valid.then_some(content));
+        let mut inflated = None;
+        if let Some(compression) = Compression::of(&head.headers) {
+            let (content, is_valid) = compression.decode(&body, INFLATED_BYTES_MAX);
+            inflated = is_valid.then_some(content);
+        }
         self.check_unfilled(inflated.as_deref().unwrap_or(&body), if is_form { Place::Form } else { Place::Body })?;
         Ok(Request::from_parts(head, full(body)))
     }
 
-    /// Returns whether the call can use placeholders at all: with a marker that isn't empty, or
-    /// without a marker if it has granted secrets.
+    /// Returns whether the call can use placeholders at all.
     pub(super) fn may_have_placeholders(&self) -> bool {
         match self.marker.lock().as_deref() {
+            // An SDK sets an empty marker to say that it has handed out no placeholder yet.
             Some(marker) => !marker.is_empty(),
             None => !self.gateway.policy.secrets.is_empty(),
         }
@@ -145,8 +154,10 @@ impl CallEgress {
                 return None;
             }
             let name = granted.find(|name| is_in_text(&format!("{marker}{name}{marker}")));
+            // The marker alone proves a placeholder, even if it names no granted secret.
             return Some(name.map_or("NAME", String::as_str).to_owned());
         }
+        // Without a marker, look for `{{secret:NAME}}`.
         if !OPENINGS.is_match(text) {
             return None;
         }
@@ -154,7 +165,8 @@ impl CallEgress {
         // forward.
         let is_forwarded = |name: &str| {
             let forms = base64_forms(&plain_placeholder(name));
-            self.came_from_outside(name) || self.any_message_value(|value| forms.iter().any(|form| value.contains(form)))
+            let has_it_in_base64 = |value: &str| forms.iter().any(|form| value.contains(form));
+            self.came_from_outside(name) || self.any_message_value(has_it_in_base64)
         };
         granted.find(|name| is_in_text(&plain_placeholder(name)) && !is_forwarded(name)).cloned()
     }

@@ -61,6 +61,7 @@ pub async fn pump<B>(
                 continue;
             }
         }
+        // The target has stopped reading, so the chunk is discarded.
         drained += bytes as u64;
         if drained > DRAIN_BYTES_MAX {
             return;
@@ -96,14 +97,13 @@ impl Body for UploadBody {
         Poll::Ready(match std::task::ready!(polled) {
             Some(Ok(end)) if end.is_empty() && !is_short => None,
             Some(Ok(end)) if end.is_empty() => Some(Err(EgressError::BodyLength)),
-            Some(Ok(data)) => match self.length_left.map(|left| left.checked_sub(data.len() as u64)) {
+            Some(Ok(data)) => match self.length_left {
                 // The guest wrote more than it announced.
-                Some(None) => Some(Err(EgressError::BodyLength)),
-                Some(left) => {
-                    self.length_left = left;
+                Some(left) if left < data.len() as u64 => Some(Err(EgressError::BodyLength)),
+                length_left => {
+                    self.length_left = length_left.map(|left| left - data.len() as u64);
                     Some(Ok(Frame::data(data)))
                 }
-                None => Some(Ok(Frame::data(data))),
             },
             Some(Err(error)) => Some(Err(error)),
             None if self.length_left == Some(0) => None,

@@ -41,7 +41,7 @@ pub(crate) fn parse(text: &str) -> Option<Uri> {
 }
 
 impl CallEgress {
-    /// Parses a URL and fills in its secrets.
+    /// Parses a URL and fills in its secrets. An error is also noted for the call's outcome.
     pub fn url(&self, written: &str) -> Result<Url, EgressError> {
         if let Some(url) = self.url_with_secrets(written).map_err(|error| self.noted(error))? {
             return Ok(url);
@@ -65,11 +65,13 @@ impl CallEgress {
         let text = self.unescape_placeholders(text);
         let Some(pieces) = self.split_at_placeholders(&text) else {
             self.redactor.watch_url(&text);
-            return self.check_unfilled(text.as_bytes(), unfilled::Place::Encoded).map(|()| None);
+            // A placeholder that is still encoded can't be filled in, which is an error.
+            self.check_unfilled(text.as_bytes(), unfilled::Place::UrlOrHeader)?;
+            return Ok(None);
         };
         let written = placeholders::join_pieces(&pieces);
         self.redactor.watch_url(&written);
-        self.check_pieces(&pieces, unfilled::Place::Encoded)?;
+        self.check_pieces(&pieces, unfilled::Place::UrlOrHeader)?;
         self.fill_in_url(&written, &pieces).map(Some)
     }
 
@@ -121,7 +123,13 @@ impl UrlPart {
             return Some(UrlPart::Start);
         }
         let (_, rest) = text.split_once("://")?;
-        rest.contains(['/', '?']).then(|| if rest.contains('?') { UrlPart::Query } else { UrlPart::Path })
+        if rest.contains('?') {
+            Some(UrlPart::Query)
+        } else if rest.contains('/') {
+            Some(UrlPart::Path)
+        } else {
+            None
+        }
     }
 
     /// Encodes a secret for its position. A whole URL is unchanged. Elsewhere, characters that would end the component

@@ -76,14 +76,15 @@ impl Verifier {
     /// has changed.
     fn trusted(&self) -> Arc<Trusted> {
         let (versions, mut current) = (file_versions(&self.extra_ca), self.current.lock());
-        if current.0 != versions {
-            current.0 = versions;
+        let (last_versions, trusted) = &mut *current;
+        if *last_versions != versions {
+            *last_versions = versions;
             match Trusted::read(&self.base, &self.extra_ca) {
-                Ok(trusted) => current.1 = Arc::new(trusted),
+                Ok(reread) => *trusted = Arc::new(reread),
                 Err(error) => warn!("{error}; the certificates that were read before stay in use"),
             }
         }
-        current.1.clone()
+        Arc::clone(trusted)
     }
 }
 
@@ -112,7 +113,8 @@ impl ServerCertVerifier for Verifier {
         let (certificate, trusted) = (ParsedCertificate::try_from(end_entity)?, self.trusted());
         let algorithms = self.algorithms.all;
         match verify_server_cert_signed_by_trust_anchor(&certificate, &trusted.roots, intermediates, now, algorithms) {
-            // webpki has checked the dates before it returns this error.
+            // Accept a CA's certificate if it is itself in `extra_ca`. An expired one doesn't get
+            // here, because webpki checks the dates before it returns this error.
             Err(Error::InvalidCertificate(why))
                 if matches!(webpki_error(&why), Some(webpki::Error::CaUsedAsEndEntity))
                     && trusted.extra.iter().any(|extra| extra.as_ref() == end_entity.as_ref()) => {}

@@ -41,6 +41,7 @@ pub struct Script {
     recorded: Option<Vec<(String, ScriptedReply)>>,
     /// For each request so far, the index in `recorded` of the response that it got.
     used: Mutex<Vec<Option<usize>>>,
+    /// Set only in a comparison of two plugin versions, not in a dry run.
     pub(crate) replay: Option<Replay>,
 }
 
@@ -60,7 +61,8 @@ pub struct Replay {
 #[derive(Clone)]
 pub struct Received {
     pub request: SentRequest,
-    /// The headers, including each value of a repeated header, and an endpoint's second signature.
+    /// The headers, including each value of a repeated header, and those of the manifest's own
+    /// signature format for endpoints.
     pub headers: Vec<(String, String)>,
     /// The name of the credential that the host would add.
     pub credential: Option<String>,
@@ -118,21 +120,27 @@ impl Script {
     fn next_reply(&self, line: &str) -> Option<ScriptedReply> {
         let Some(recorded) = &self.recorded else { return self.replies.lock().pop_front() };
         // A value is masked as `***` if it looks like a token, or as `[secret]` if it is a known
-        // secret. That may differ from one call to the next.
-        let same_masks = |line: &str| line.replace(outboxd_base::redact::MASK, "***");
+        // secret. That may differ from one call to the next, so treat the two alike.
+        let with_same_masks = |line: &str| line.replace(outboxd_base::redact::MASK, "***");
+        // A record may lack the values that came from the message, and a new version may send other
+        // values, so ignore them.
+        let without_values = |line: &str| masked_request_line(&with_same_masks(line));
+        // A path may contain a timestamp. Only a comparison ignores digits, because it then checks
+        // that nothing else differs.
+        let without_digits = |line: &str| without_values(line).replace(|char: char| char.is_ascii_digit(), "0");
+        let is_comparison = self.replay.is_some();
+
         let mut used = self.used.lock();
-        let find = |normalize: &dyn Fn(&str) -> String| {
+        let find_unused = |normalize: &dyn Fn(&str) -> String| {
             let wanted = normalize(line);
             (0..recorded.len()).find(|index| !used.contains(&Some(*index)) && normalize(&recorded[*index].0) == wanted)
         };
-        // A record may lack the values that came from the message, and a new version may send other
-        // values.
-        let masked = |line: &str| masked_request_line(&same_masks(line));
-        // A path may contain a timestamp. This is only used in a comparison, which then checks that
-        // nothing else differs.
-        let without_digits = |line: &str| masked(line).replace(|char: char| char.is_ascii_digit(), "0");
-        let index = find(&same_masks).or_else(|| find(&masked)).or_else(|| self.replay.and_then(|_| find(&without_digits)));
+        let mut index = find_unused(&with_same_masks).or_else(|| find_unused(&without_values));
+        if index.is_none() && is_comparison {
+            index = find_unused(&without_digits);
+        }
         used.push(index);
+        // Without a match, the response is an empty 200.
         Some(index.map(|index| recorded[index].1.clone()).unwrap_or_default())
     }
 
@@ -146,7 +154,7 @@ impl Script {
         self.received.lock().clone()
     }
 
-    /// The names of the secrets that have signed something in a replay.
+    /// The names of the secrets that have signed something in a comparison.
     #[doc(hidden)]
     pub fn signing_keys(&self) -> BTreeSet<String> {
         self.signing_keys.lock().clone()
@@ -162,7 +170,8 @@ impl Script {
         digest.iter().copied().cycle().take(real.len()).collect()
     }
 
-    /// Records a request, and returns its mock response.
+    /// Records a request, and returns its mock response. `endpoint_signature` is the manifest's own
+    /// signature format for customer endpoints, if it has one.
     pub(crate) async fn respond(
         &self,
         request: Request<RequestBody>,
@@ -179,8 +188,9 @@ impl Script {
             headers: headers.iter().cloned().collect(),
             body,
         };
-        if let Some(format) = endpoint_signature.filter(|_| head.uri == ENDPOINT_URL) {
-            // Sign with two dummy secrets, as during a rotation.
+        let is_for_endpoint = head.uri == ENDPOINT_URL;
+        if is_for_endpoint && let Some(format) = endpoint_signature {
+            // Sign with a dummy ID and timestamp, and with two dummy secrets, as during a rotation.
             let signed = format.sign(&["whsec_bmV3".into(), "whsec_b2xk".into()], ("ID", "0"), &request.body);
             headers.extend(signed.iter().flatten().map(|(name, value)| text(name, value)));
         }

@@ -16,13 +16,13 @@ static COMPONENTS: [(&str, &[u8]); 6] = [
 /// Returns the built-in component that the manifest names, or `None` if the manifest has no `component` key. If the
 /// manifest is invalid, the component is empty, and [`check`] or the manifest parser reports the error.
 pub fn component_of(manifest: &str) -> Option<Bytes> {
-    let name = match plain_table(manifest) {
-        Some(table) => table.get("component")?.as_str().unwrap_or_default().to_owned(),
+    let Some(table) = plain_table(manifest) else {
         // The manifest is not valid TOML, so look for the key as text. Otherwise, a syntax error
         // would make a running plugin's manifest look like an unrelated file.
-        None if manifest.lines().take_while(|line| !line.starts_with('[')).any(is_component_line) => String::new(),
-        None => return None,
+        let mut top_level_lines = manifest.lines().take_while(|line| !line.starts_with('['));
+        return top_level_lines.any(is_component_line).then(Bytes::new);
     };
+    let name = table.get("component")?.as_str().unwrap_or_default();
     let known = COMPONENTS.iter().find(|(known, _)| *known == name);
     Some(known.map_or(Bytes::new(), |(_, component)| Bytes::from_static(component)))
 }

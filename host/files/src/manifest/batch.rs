@@ -33,7 +33,9 @@ pub(super) fn add(reader: &Reader, manifest: &mut Manifest) {
         batch.error("wait", "must not be longer than 10s");
     }
     let Some(count) = count else { return };
-    if !manifest.publish.is_empty() && manifest.schedules.is_empty() {
+    // With a schedule, `grants.publish` may be meant for its ticks instead.
+    let publishes_follow_ups = !manifest.publish.is_empty() && manifest.schedules.is_empty();
+    if publishes_follow_ups {
         batch.error("count", "a batch call cannot publish follow-ups; remove [batch] or grants.publish");
     }
     let bytes = bytes.unwrap_or(BYTES_DEFAULT).min(bytes_max) as usize;

@@ -44,9 +44,10 @@ pub(super) fn grants(
 /// Reads one grant. It is either a list of origins, or a table with `hosts` and optionally the
 /// `services` and `region` for AWS.
 fn grant(table: &Reader, name: &str) -> CredentialGrant {
-    let Some(entry) = table.is_table(name).then(|| table.table(name)).flatten() else {
+    if !table.is_table(name) {
         return CredentialGrant { name: name.into(), origins: origins(table, name), ..CredentialGrant::default() };
-    };
+    }
+    let entry = table.section(name);
     if !entry.has("hosts") {
         entry.error("hosts", r#"is required; write one such as ["https://sqs.eu-west-1.amazonaws.com"]"#);
     }

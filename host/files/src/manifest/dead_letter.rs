@@ -11,13 +11,17 @@ pub(super) fn read(reader: &Reader) -> Option<String> {
     let topic = retry.string(KEY)?;
     let checked = match TopicPattern::parse(&topic) {
         Ok(TopicPattern::Exact(_)) if !CopyTopic::is_for_endpoints(&topic) => {
-            // Validate the topic by checking a sample message, as for a follow-up.
+            // Validate the topic by checking a sample message, as for a follow-up of any size.
             Draft { topic: topic.clone(), payload: "{}".into(), ..Draft::default() }.check(u64::MAX)
         }
         Ok(_) => Err(format!("{topic:?} cannot be published to; name one topic, such as \"orders.dead\"")),
         Err(why) => Err(why),
     };
-    checked.map_err(|why| retry.error(KEY, why)).ok().map(|()| topic)
+    if let Err(why) = checked {
+        retry.error(KEY, why);
+        return None;
+    }
+    Some(topic)
 }
 
 #[cfg(test)]

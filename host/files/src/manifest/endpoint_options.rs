@@ -14,46 +14,56 @@ pub(super) fn read(reader: &Reader) -> EndpointOptions {
     options
 }
 
-/// Reads a custom signature format. `signed` is the template of the text that is signed, and
-/// `headers` has the templates of the headers that carry the signature. Each has a required
-/// placeholder, its *subject*: `{body}` and `{signature}`.
+/// Reads a custom signature format.
 fn signature(reader: &Reader) -> Option<SignatureFormat> {
-    let checked_ascii = |key: &str, text: String| {
-        if !text.bytes().all(|byte| matches!(byte, b' '..=b'~')) {
-            reader.error(key, format!("{text:?} cannot be sent in a header; use printable ASCII"));
-        }
-        text
-    };
-    let header = |(name, value): (String, String)| {
-        let is_reserved =
-            |name: &str| name.starts_with("webhook-") || name.starts_with("proxy-") || RESERVED_HEADERS.contains(&name);
-        let parsed = name.parse().ok().filter(|name: &HeaderName| !is_reserved(name.as_str()));
-        let parsed = parsed.ok_or(format!("{name:?} is not a valid name, or is a header that outboxd sets itself"))?;
-        Ok((parsed, SignatureTemplate::parse(&checked_ascii("headers", value), "signature")?))
-    };
-    let report = |key: &str, problem: String| reader.error(key, problem);
-    let signed = SignatureTemplate::parse(&reader.string("signed").unwrap_or("{body}".into()), "body");
-    let signed = signed.and_then(|signed| {
-        if signed.has_subject() { Ok(signed) } else { Err("must contain {body}, as in \"{timestamp}.{body}\"".into()) }
-    });
-    let headers: Result<Vec<_>, String> = reader.map("headers").unwrap_or_default().into_iter().map(header).collect();
-    let headers = headers.and_then(|headers| {
-        if headers.iter().any(|(_, value)| value.has_subject()) {
-            Ok(headers)
-        } else {
-            Err("must contain {signature}, as in { x-signature = \"{signature}\" }".into())
-        }
-    });
-    let (signed, headers) =
-        (signed.map_err(|why| report("signed", why)), headers.map_err(|why| report("headers", why)));
+    let signed = signed_template(reader);
+    let headers = header_templates(reader);
+    // An error returns only at the end, so that the other keys are still checked.
+    let signed = signed.map_err(|why| reader.error("signed", why));
+    let headers = headers.map_err(|why| reader.error("headers", why));
     Some(SignatureFormat {
         decodes_secret: reader.word("key", &["text", "decoded"]) == Some("decoded"),
         is_hex: reader.word("encoding", &["hex", "base64"]) != Some("base64"),
-        prefix: checked_ascii("prefix", reader.string("prefix").unwrap_or_default()),
-        separator: reader.string("separator").map(|text| checked_ascii("separator", text)),
+        prefix: checked_ascii(reader, "prefix", reader.string("prefix").unwrap_or_default()),
+        separator: reader.string("separator").map(|text| checked_ascii(reader, "separator", text)),
         signed: signed.ok()?,
         headers: headers.ok()?,
     })
+}
+
+/// Reads `signed`, the template of the text that is signed.
+fn signed_template(reader: &Reader) -> Result<SignatureTemplate, String> {
+    let template = SignatureTemplate::parse(&reader.string("signed").unwrap_or("{body}".into()), "body")?;
+    let has_body = template.has_subject();
+    if has_body { Ok(template) } else { Err("must contain {body}, as in \"{timestamp}.{body}\"".into()) }
+}
+
+/// Reads `headers`, the templates of the headers that carry the signature.
+fn header_templates(reader: &Reader) -> Result<Vec<(HeaderName, SignatureTemplate)>, String> {
+    let is_reserved =
+        |name: &str| name.starts_with("webhook-") || name.starts_with("proxy-") || RESERVED_HEADERS.contains(&name);
+    let mut headers = vec![];
+    for (name, value) in reader.map("headers").unwrap_or_default() {
+        let Some(header) = name.parse::<HeaderName>().ok().filter(|header| !is_reserved(header.as_str())) else {
+            return Err(format!("{name:?} is not a valid name, or is a header that outboxd sets itself"));
+        };
+        let template = SignatureTemplate::parse(&checked_ascii(reader, "headers", value), "signature")?;
+        headers.push((header, template));
+    }
+    let has_signature = headers.iter().any(|(_, template)| template.has_subject());
+    if has_signature {
+        Ok(headers)
+    } else {
+        Err("must contain {signature}, as in { x-signature = \"{signature}\" }".into())
+    }
+}
+
+/// Returns `text`, after reporting an error for `key` if a header can't carry it.
+fn checked_ascii(reader: &Reader, key: &str, text: String) -> String {
+    if !text.bytes().all(|byte| matches!(byte, b' '..=b'~')) {
+        reader.error(key, format!("{text:?} cannot be sent in a header; use printable ASCII"));
+    }
+    text
 }
 
 #[cfg(test)]

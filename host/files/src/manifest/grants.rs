@@ -142,7 +142,7 @@ impl Grants {
     }
 
     /// Returns the SSRF check for resolved addresses. An address that is granted literally needs no `private_networks`
-    /// entry.
+    /// entry. `refused` are the relay's own listener and its database, which no grant can allow.
     pub fn guard(&self, refused: &[std::net::SocketAddr]) -> AddressGuard {
         let literals = self.hosts.iter().filter(|pattern| pattern.literal().is_some()).cloned().collect();
         AddressGuard {
@@ -159,19 +159,14 @@ impl Grants {
 /// Reads `[grants]`, and reports grants that `[sandbox]` does not allow.
 pub(super) fn grants(reader: &Reader, sandbox: &Ceiling) -> Grants {
     let (hosts, private_networks) = http_targets(reader, sandbox);
-    let mut tcp = peers(reader);
-    tcp.retain(|peer| sandbox.check_tcp(peer).map_err(|why| reader.error("tcp", why)).is_ok());
-    let hosts_by_secret = reader.lists("secrets").unwrap_or_default();
-    let secrets = hosts_by_secret.into_iter().map(|(name, names)| {
-        let patterns = patterns(reader, "secrets", names);
-        for pattern in &patterns {
-            if !hosts.iter().any(|host| !host.is_everything() && host.covers(pattern)) {
-                reader.error("secrets", format!("{name:?} is bound to {pattern}, which is not in grants.hosts"));
-            }
+    let mut tcp = vec![];
+    for peer in peers(reader) {
+        match sandbox.check_tcp(&peer) {
+            Ok(()) => tcp.push(peer),
+            Err(why) => reader.error("tcp", why),
         }
-        (name, patterns)
-    });
-    let secrets = secrets.collect();
+    }
+    let secrets = secret_hosts(reader, &hosts);
     let (manifest, grantable_networks) = (ManifestName(reader.file().into()), sandbox.private_networks.clone());
     let brokers = reader.lists("brokers").unwrap_or_default();
     let brokers = brokers.into_iter().map(|(name, texts)| (name, destinations(reader, "brokers", &texts))).collect();
@@ -189,6 +184,22 @@ pub(super) fn grants(reader: &Reader, sandbox: &Ceiling) -> Grants {
     }
 }
 
+/// Reads `secrets`: the hosts that each secret may be sent to, which must be among `granted_hosts`.
+fn secret_hosts(reader: &Reader, granted_hosts: &[HostPattern]) -> BTreeMap<String, Vec<HostPattern>> {
+    let mut secrets = BTreeMap::new();
+    for (name, texts) in reader.lists("secrets").unwrap_or_default() {
+        let patterns = host_patterns(reader, "secrets", texts);
+        for pattern in &patterns {
+            // A bare `*` is not a valid grant, so it covers nothing.
+            if !granted_hosts.iter().any(|host| !host.is_everything() && host.covers(pattern)) {
+                reader.error("secrets", format!("{name:?} is bound to {pattern}, which is not in grants.hosts"));
+            }
+        }
+        secrets.insert(name, patterns);
+    }
+    secrets
+}
+
 /// Reads `hosts` and `private_networks`.
 pub(super) fn http_targets(reader: &Reader, sandbox: &Ceiling) -> (Vec<HostPattern>, Vec<IpNet>) {
     let private_networks = networks(reader, "private_networks");
@@ -199,14 +210,14 @@ pub(super) fn http_targets(reader: &Reader, sandbox: &Ceiling) -> (Vec<HostPatte
     }
     // A host that is not allowed stays in the list. Its error rejects the manifest anyway, and
     // removing it would cause further errors for its secrets and credentials.
-    let hosts = patterns(reader, "hosts", reader.strings("hosts").unwrap_or_default());
+    let hosts = host_patterns(reader, "hosts", reader.strings("hosts").unwrap_or_default());
     for why in hosts.iter().filter_map(|pattern| sandbox.check_host(pattern).err()) {
         reader.error("hosts", why);
     }
     (hosts, private_networks)
 }
 
-fn patterns(reader: &Reader, key: &str, texts: Vec<String>) -> Vec<HostPattern> {
+fn host_patterns(reader: &Reader, key: &str, texts: Vec<String>) -> Vec<HostPattern> {
     let parse = |text: &String| HostPattern::parse(text).map_err(|why| reader.error(key, why)).ok();
     texts.iter().filter_map(parse).collect()
 }
@@ -230,6 +241,7 @@ pub fn networks(reader: &Reader, key: &str) -> Vec<IpNet> {
         if network.is_none() {
             reader.error(key, format!("{text:?} is not a network such as \"10.0.0.0/8\" or \"127.0.0.1\""));
         }
+        // Clear the bits after the prefix, so that `10.1.2.3/8` becomes `10.0.0.0/8`.
         network.map(|network| network.trunc())
     };
     reader.strings(key).unwrap_or_default().iter().filter_map(parse).collect()

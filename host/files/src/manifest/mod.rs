@@ -83,15 +83,15 @@ pub struct Manifest {
 
 impl Manifest {
     /// Parses a manifest, and checks it against the global allowlist and limits in `sandbox`.
-    /// Errors cite `file`, and `stem` is the plugin's name.
+    /// Errors cite `file`.
     pub fn parse(
         file: &str,
         text: &str,
-        stem: &str,
+        plugin_name: &str,
         sandbox: &Ceiling,
         default_retry: &RetryPolicy,
     ) -> Result<Manifest, Vec<ConfigError>> {
-        Manifest::read(&Reader::parse(file, text)?, stem, sandbox, default_retry)
+        Manifest::read(&Reader::parse(file, text)?, plugin_name, sandbox, default_retry)
     }
 
     /// Returns which messages the plugin `name` gets.
@@ -121,17 +121,17 @@ impl Manifest {
     /// Returns the manifest key that requires the insert privilege, if there is one.
     pub fn inserts_by(&self) -> Option<&'static str> {
         let keys = [
-            ("[grants] publish", self.publish.len()),
-            ("subscribe", self.subscriptions.len()),
-            ("[schedule]", self.schedules.len()),
-            ("endpoints", usize::from(self.endpoints.is_some())),
+            ("[grants] publish", !self.publish.is_empty()),
+            ("subscribe", !self.subscriptions.is_empty()),
+            ("[schedule]", !self.schedules.is_empty()),
+            ("endpoints", self.endpoints.is_some()),
         ];
-        keys.into_iter().find_map(|(key, topics)| (topics > 0).then_some(key))
+        keys.into_iter().find(|(_, is_set)| *is_set).map(|(key, _)| key)
     }
 
     fn read(
         reader: &Reader,
-        stem: &str,
+        plugin_name: &str,
         sandbox: &Ceiling,
         default_retry: &RetryPolicy,
     ) -> Result<Manifest, Vec<ConfigError>> {
@@ -144,18 +144,19 @@ impl Manifest {
         };
         let mut grants = grants::grants(&reader.section("grants"), sandbox);
         let extras = ManifestExtras::read(reader);
-        // A plugin that may read a secret can also sign with it.
+        // A plugin that may read a secret can also sign with it, which takes a grant without hosts.
         for name in extras.read_secrets {
             grants.secrets.entry(name).or_default();
         }
         if profile == Profile::Minimal && !grants.tcp.is_empty() {
             reader.section("grants").error("tcp", "the profile \"minimal\" has no sockets; leave `profile` out");
         }
-        let (topics, subscriptions) = topics::handled(reader, stem);
+        let (topics, subscriptions) = topics::handled(reader, plugin_name);
         let publish = topics::granted(&reader.section("grants"));
         // A schedule may not publish to the topics of fan-out copies. Those are last in `topics`,
         // one for each subscription.
-        let schedules = schedules::read(reader, stem, &topics[..topics.len() - subscriptions.len()], &publish);
+        let topics_without_copies = &topics[..topics.len() - subscriptions.len()];
+        let schedules = schedules::read(reader, plugin_name, topics_without_copies, &publish);
         let mut manifest = Manifest {
             topics,
             subscriptions,
@@ -165,8 +166,8 @@ impl Manifest {
             profile,
             grants,
             concurrency: reader.section("limits").integer("concurrency", 1..=1000).map(|number| number as usize),
-            limits: limits(&reader.section("limits"), sandbox),
-            retry: retry(&reader.section("retry"), default_retry),
+            limits: read_limits(&reader.section("limits"), sandbox),
+            retry: read_retry(&reader.section("retry"), default_retry),
             order: order::order(reader, &reader.section("limits")),
             spacing: order::per_key_interval(&reader.section("limits")),
             rate: order::rate(&reader.section("limits")),
@@ -175,11 +176,13 @@ impl Manifest {
             batch: None,
             settings: settings::read(reader),
         };
+
+        // The remaining defaults and checks depend on the keys that were read above.
         if sends_only_email(reader, &manifest.grants) && !reader.section("limits").has("deadline") {
             manifest.limits.deadline = EMAIL_DEADLINE_DEFAULT.min(sandbox.deadline);
         }
         batch::add(reader, &mut manifest);
-        endpoints::apply_defaults(&mut manifest, reader, stem, sandbox);
+        endpoints::apply_defaults(&mut manifest, reader, plugin_name, sandbox);
         if let Some(types) = &extras.event_types {
             event_types::add_setting(&mut manifest.settings, reader, types);
         }
@@ -199,13 +202,15 @@ const EMAIL_DEADLINE_DEFAULT: Duration = Duration::from_secs(300);
 /// their destinations are sender addresses, with an `@`. A plugin with other targets doesn't
 /// qualify, because the longer deadline would also lengthen its HTTP timeouts.
 fn sends_only_email(reader: &Reader, grants: &Grants) -> bool {
-    let mut destinations = grants.brokers.values().flatten().peekable();
-    let are_senders = destinations.peek().is_some() && destinations.all(|destination| destination.to_string().contains('@'));
+    let destinations: Vec<String> = grants.brokers.values().flatten().map(ToString::to_string).collect();
+    let are_senders = !destinations.is_empty() && destinations.iter().all(|destination| destination.contains('@'));
     let has_other_targets = !grants.hosts.is_empty() || !grants.tcp.is_empty() || reader.has("endpoints");
-    reader.string("component").as_deref() == Some("builtin:smtp") || (are_senders && !has_other_targets)
+    let is_smtp_plugin = reader.string("component").as_deref() == Some("builtin:smtp");
+    is_smtp_plugin || (are_senders && !has_other_targets)
 }
 
-fn limits(reader: &Reader, sandbox: &Ceiling) -> Limits {
+/// Reads the budgets of one call from `[limits]`.
+fn read_limits(reader: &Reader, sandbox: &Ceiling) -> Limits {
     let mut limits = Limits::default();
     // The defaults must not exceed the global limits either.
     limits.memory = limits.memory.min(sandbox.memory);
@@ -213,21 +218,22 @@ fn limits(reader: &Reader, sandbox: &Ceiling) -> Limits {
     limits.deadline = limits.deadline.min(sandbox.deadline);
     if let Some(memory) = reader.size("memory") {
         let max = sandbox.memory.min(MEMORY_BYTES_MAX);
-        if !(64 << 10..=max).contains(&memory) {
+        let min = 64 << 10;
+        if !(min..=max).contains(&memory) {
             reader.error("memory", format!("must be between 64KiB and [sandbox] memory, {} MiB", max >> 20));
         }
         limits.memory = memory.min(max);
     }
     limits.cpu = bounded_time(reader, "cpu", sandbox.cpu, limits.cpu);
     limits.deadline = bounded_time(reader, "deadline", sandbox.deadline, limits.deadline);
-    let count =
+    let count_up_to =
         |key: &str, max: u64, default: u32| reader.integer(key, 0..=max).map_or(default, |number| number as u32);
-    limits.requests = count("requests", 10_000, limits.requests);
-    limits.requests_at_once = count("requests_at_once", 64, limits.requests_at_once);
-    limits.log_lines = count("log_lines", 100_000, limits.log_lines);
-    limits.publishes = count("publishes", 1000, limits.publishes);
-    limits.hops = count("hops", 1_000_000, limits.hops);
-    let size = |key: &str, max: u64, default: u64| match reader.size(key) {
+    limits.requests = count_up_to("requests", 10_000, limits.requests);
+    limits.requests_at_once = count_up_to("requests_at_once", 64, limits.requests_at_once);
+    limits.log_lines = count_up_to("log_lines", 100_000, limits.log_lines);
+    limits.publishes = count_up_to("publishes", 1000, limits.publishes);
+    limits.hops = count_up_to("hops", 1_000_000, limits.hops);
+    let size_up_to = |key: &str, max: u64, default: u64| match reader.size(key) {
         Some(size) if size > max => {
             reader.error(key, format!("at most {} MiB", max >> 20));
             default
@@ -235,9 +241,9 @@ fn limits(reader: &Reader, sandbox: &Ceiling) -> Limits {
         Some(size) => size,
         None => default,
     };
-    limits.upload = size("upload", 256 << 20, limits.upload);
-    limits.download = size("download", 256 << 20, limits.download);
-    limits.log_bytes = size("log_bytes", 16 << 20, limits.log_bytes);
+    limits.upload = size_up_to("upload", 256 << 20, limits.upload);
+    limits.download = size_up_to("download", 256 << 20, limits.download);
+    limits.log_bytes = size_up_to("log_bytes", 16 << 20, limits.log_bytes);
     limits
 }
 
@@ -251,7 +257,7 @@ fn bounded_time(reader: &Reader, key: &str, max: Duration, default: Duration) ->
     time.min(max)
 }
 
-fn retry(reader: &Reader, default: &RetryPolicy) -> RetryPolicy {
+fn read_retry(reader: &Reader, default: &RetryPolicy) -> RetryPolicy {
     let backoff = Backoff {
         base: reader.duration("base").unwrap_or(default.backoff.base),
         max: reader.duration("max").unwrap_or(default.backoff.max),

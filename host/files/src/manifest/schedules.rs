@@ -14,31 +14,38 @@ pub(super) fn read(root: &Reader, plugin: &str, owned: &[TopicPattern], granted:
     let Some(table) = root.table("schedule") else { return vec![] };
     // Mark the keys as known, so that an error about a misspelt key can suggest them.
     KEYS.iter().for_each(|key| table.skip(key));
-    let named: Vec<_> = table.keys().into_iter().filter(|key| table.is_table(key) && !KEYS.contains(&&**key)).collect();
+    let named: Vec<_> = table.keys().into_iter().filter(|key| table.is_table(key) && !KEYS.contains(&key.as_str())).collect();
     if named.len() > SCHEDULES_MAX {
         root.error("schedule", format!("has {} schedules; the limit is {SCHEDULES_MAX}", named.len()));
     }
-    let unnamed = KEYS.iter().any(|key| table.has(key)).then(|| (plugin.to_owned(), table.clone()));
-    let tables = unnamed.into_iter().chain(named.iter().map(|name| (format!("{plugin}/{name}"), table.section(name))));
-    tables.filter_map(|(name, table)| schedule(&table, name, owned, granted)).collect()
+    let mut schedules = vec![];
+    let has_unnamed_schedule = KEYS.iter().any(|key| table.has(key));
+    if has_unnamed_schedule {
+        schedules.extend(read_schedule(&table, plugin.to_owned(), owned, granted));
+    }
+    for name in named {
+        schedules.extend(read_schedule(&table.section(&name), format!("{plugin}/{name}"), owned, granted));
+    }
+    schedules
 }
 
-fn schedule(table: &Reader, name: String, owned: &[TopicPattern], granted: &[TopicPattern]) -> Option<Schedule> {
+fn read_schedule(table: &Reader, name: String, owned: &[TopicPattern], granted: &[TopicPattern]) -> Option<Schedule> {
     let (timetable, topic) = (timetable(table), topic(table, owned, granted));
     let (payload, expires) = (table.string("payload"), table.duration("expires"));
     if expires.is_some_and(|expires| expires.as_secs() == 0) {
         table.error("expires", "must be at least 1s");
     }
     let outbox = table.string("outbox");
-    let is_name = |name: &str| {
+    let is_outbox_name = |name: &str| {
         name.split('/').all(|part| !part.is_empty())
             && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_-./".contains(&byte))
     };
-    if let Some(name) = outbox.as_ref().filter(|name| !is_name(name)) {
+    if let Some(name) = outbox.as_ref().filter(|name| !is_outbox_name(name)) {
         table.error("outbox", format!("{name:?} is not a name; write that of an outbox or of an entry in [outboxes]"));
     }
     let schedule = Schedule { name, timetable: timetable?, topic: topic?, payload, expires, outbox };
-    // Check a sample tick as any published message is checked, and reword the error for a schedule.
+    // Check a sample tick as any published message is checked, and reword the error for a schedule:
+    // a tick has its own limit for the payload, and its key is the schedule's name.
     if let Err(why) = schedule.message(0).check(PAYLOAD_BYTES_MAX) {
         let why = why.replace("of payload_max", "that a schedule may have").replace("the key", "the schedule's name");
         table.error(if why.contains("payload") { "payload" } else { "topic" }, why);

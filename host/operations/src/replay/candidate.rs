@@ -20,8 +20,8 @@ pub struct Candidate {
     pub is_expired: bool,
     pub is_discarded: bool,
     pub is_in_doubt: bool,
-    /// It has had an attempt, and no lease has expired. After a lease expiry, only a relay can
-    /// decide whether the message is in doubt.
+    /// It has had an attempt, and each attempt reported a result. That is not so after a lease
+    /// expiry, when only a relay can decide whether the message is in doubt.
     pub has_result: bool,
     /// No plugin version ran in its last attempt. The host itself delivered it, by making copies.
     pub was_copied: bool,
@@ -52,9 +52,10 @@ impl Candidate {
         };
         let mut messages =
             Vec::from_iter(store.listed(ids, Extent::CAUSES).await?.into_iter().rev().filter_map(candidate));
-        let expired = expired(store, messages.iter().filter_map(Candidate::delivered_original).collect()).await?;
+        let originals = messages.iter().filter_map(Candidate::delivered_original).collect();
+        let expired_originals = expired(store, originals).await?;
         for message in &mut messages {
-            message.is_expired |= message.delivered_original().is_some_and(|id| expired.contains(&id));
+            message.is_expired |= message.delivered_original().is_some_and(|id| expired_originals.contains(&id));
         }
         Ok(messages)
     }
@@ -75,7 +76,7 @@ impl Candidate {
     /// Returns the original if this is a delivered copy. Cancelling or replacing a delivered
     /// message expires only the original and not its copies, so the original must be checked too.
     pub fn delivered_original(&self) -> Option<MessageId> {
-        self.original().filter(|_| self.state == State::Delivered)
+        if self.state == State::Delivered { self.original() } else { None }
     }
 
     pub fn is_endpoint_copy(&self) -> bool {
@@ -90,6 +91,7 @@ impl Candidate {
             return false;
         }
         match plugins.iter().find(|plugin| plugin.owns(&self.topic)) {
+            // An owner copies its messages only if it has endpoints, which `tenant` configures.
             Some(owner) => owner.tenant.is_some(),
             None => self.was_copied || plugins.iter().any(|plugin| plugin.subscribes_to(&self.topic)),
         }

@@ -54,7 +54,7 @@ pub struct Replay {
     query: Query,
     /// The filters on plugin and endpoint, and whether an event's copies match too. They only
     /// select copies that exist.
-    copies: RecipientSearch,
+    copy_filter: RecipientSearch,
     /// The subscriber or endpoint to replay to. It also gets new copies of the messages that it has
     /// none of.
     recipient: Option<Recipient>,
@@ -75,12 +75,12 @@ impl Replay {
         let invalid = |why: &str| Err(OperationError::Invalid(why.into()));
         request.ids.sort();
         request.ids.dedup();
-        let Filter { query, recipients: mut copies, in_doubt } =
+        let Filter { query, recipients: mut copy_filter, in_doubt } =
             request.terms.filter_at(at_ms, &plugins).map_err(OperationError::Invalid)?;
         // A replay includes an event's copies only if the filter names a recipient. Otherwise,
         // commands that were written for a released version would send more than they did.
         if !request.terms.names_recipient() {
-            copies.copies = Copies::None;
+            copy_filter.copies = Copies::None;
         } else if request.subscriber.is_some() || request.endpoint.is_some() {
             return invalid(
                 "name either a subscriber or an endpoint, or filter by plugin, tenant or endpoint, not both",
@@ -96,12 +96,14 @@ impl Replay {
             (Some(name), None) => Some(Recipient::subscriber(name, &plugins, request.missed)?),
             (None, Some(id)) => {
                 let endpoint = endpoints::find(store, id, request.tenant.as_deref()).await?;
-                Some(Recipient::endpoint(endpoint, &plugins, query.search.states.is_empty())?)
+                // A filter on the state selects only copies that exist.
+                let makes_copies = query.search.states.is_empty();
+                Some(Recipient::endpoint(endpoint, &plugins, makes_copies)?)
             }
         };
         // A replay to one recipient also resends its dead letters and waiting retries.
-        let states = [State::Delivered, State::Dead, State::Pending];
-        let states = if recipient.is_some() { &states } else { &states[..1] };
+        let states: &[State] =
+            if recipient.is_some() { &[State::Delivered, State::Dead, State::Pending] } else { &[State::Delivered] };
         let Some(mut query) = query.within(states) else {
             return invalid(
                 "replay applies to delivered messages; use redrive for dead letters, or retry-now for pending ones",
@@ -109,7 +111,7 @@ impl Replay {
         };
         query.search.oldest_first = true;
         let types = PluginTypes::new(plugins.clone(), |_| None);
-        Ok(Replay { request, query, copies, recipient, plugins, types, in_doubt })
+        Ok(Replay { request, query, copy_filter, recipient, plugins, types, in_doubt })
     }
 
     /// Makes the replay respect the plugins' `event_type` and `subscribe_types`.
@@ -123,11 +125,10 @@ impl Replay {
     #[doc(hidden)]
     pub async fn with_recipients(mut self, store: &dyn OutboxAdmin) -> Result<Replay, StoreError> {
         if self.recipient.is_none() {
-            self.copies.copies = Copies::All;
+            self.copy_filter.copies = Copies::All;
             // A filter that consists of one full ID is treated like naming that ID.
-            if let Some(id) =
-                self.query.id.as_ref().and_then(IdPart::whole).filter(|_| self.request.terms.pairs().count() == 1)
-            {
+            let has_one_term = self.request.terms.pairs().count() == 1;
+            if has_one_term && let Some(id) = self.query.id.as_ref().and_then(IdPart::whole) {
                 self.request.ids.push(row_id(store, id).await?);
             }
             self.request.ids = replace_events_with_copies(store, &self.request.ids, &[State::Delivered]).await?;
@@ -173,7 +174,9 @@ impl Replay {
             let expired = candidate::expired(store, ids_to_check).await.map_err(|error| ChangeError { changed, error })?;
             let unexpired = steps.iter().filter(|step| !step.skip_if_expired.iter().any(|id| expired.contains(id)));
             for (index, step) in unexpired.enumerate() {
-                let after = times(self.request.spacing, changed + index as u64);
+                // Each message becomes due one `spacing` later than the one before it.
+                let messages_before = changed + index as u64;
+                let after = times(self.request.spacing, messages_before);
                 match step.change.clone() {
                     RowChange::Requeue(message) => requeued.push(outboxd_store::Requeue { after, ..message }),
                     RowChange::Copy(copy) => copies.push(outboxd_store::NewCopy { after, ..copy }),

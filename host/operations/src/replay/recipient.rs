@@ -34,7 +34,8 @@ impl Recipient {
         };
         // A replayed copy of this subscriber would be copied for its endpoints again, so each
         // endpoint would have two rows for one message.
-        if plugin.tenant.is_some() && !missed {
+        let has_endpoints = plugin.tenant.is_some();
+        if has_endpoints && !missed {
             let advice = "name one endpoint instead, or replay only what the subscriber missed";
             return Err(OperationError::Invalid(format!("subscriber {name:?} delivers to endpoints; {advice}")));
         }
@@ -44,18 +45,18 @@ impl Recipient {
     /// Checks that the endpoint can be replayed to. `makes_copies` is false if only its existing
     /// copies are selected, which needs no manifest.
     pub fn endpoint(endpoint: Endpoint, plugins: &[Routing], makes_copies: bool) -> Result<Recipient, OperationError> {
-        let plugins: Vec<Routing> = plugins.iter().filter(|plugin| plugin.tenant.is_some()).cloned().collect();
-        let why = if endpoint.state == EndpointState::Disabled {
-            format!(
+        if endpoint.state == EndpointState::Disabled {
+            return Err(OperationError::Invalid(format!(
                 "endpoint {:?} of tenant {:?} is disabled; enable it before you replay to it",
                 endpoint.id, endpoint.tenant
-            )
-        } else if plugins.is_empty() && makes_copies {
-            "no valid manifest in the plugin directory has \"endpoints\", so the tenant's messages are unknown".into()
-        } else {
-            return Ok(Recipient::Endpoint(Box::new(endpoint), plugins));
-        };
-        Err(OperationError::Invalid(why))
+            )));
+        }
+        let plugins_with_endpoints: Vec<Routing> = plugins.iter().filter(|plugin| plugin.tenant.is_some()).cloned().collect();
+        if makes_copies && plugins_with_endpoints.is_empty() {
+            let why = "no valid manifest in the plugin directory has \"endpoints\", so the tenant's messages are unknown";
+            return Err(OperationError::Invalid(why.into()));
+        }
+        Ok(Recipient::Endpoint(Box::new(endpoint), plugins_with_endpoints))
     }
 
     /// Whether the message is one of the recipient's copies.
@@ -77,7 +78,10 @@ impl Recipient {
         let Some(original) = copy.lineage().original() else { return false };
         let wants = |name: &str| endpoint_wants(&endpoint.topics, name);
         match types.owner(&copy.topic) {
-            Some(plugin) => wants(types.name_for_endpoints(plugin, original.topic, &copy.headers).unwrap_or(original.topic)),
+            Some(plugin) => {
+                let type_or_topic = types.name_for_endpoints(plugin, original.topic, &copy.headers);
+                wants(type_or_topic.unwrap_or(original.topic))
+            }
             // Without the manifest, it is unknown which header holds the event type, so try all of
             // them.
             None => wants(original.topic) || copy.headers.iter().any(|(_, value)| wants(value)),
@@ -87,7 +91,7 @@ impl Recipient {
     /// The copies that the recipient would get if the message were published now.
     pub fn copies_of(&self, message: &Candidate, types: &PluginTypes) -> Vec<NewCopy> {
         let (id, topic) = (message.id.to_string(), message.topic.as_str());
-        let copy = |topic: String, key: Option<String>, headers: Vec<(String, String)>| NewCopy {
+        let new_copy = |topic: String, key: Option<String>, headers: Vec<(String, String)>| NewCopy {
             id: id_of_copy(message, &topic, key.as_deref()),
             original: message.id,
             topic,
@@ -99,24 +103,24 @@ impl Recipient {
             Recipient::Subscriber(plugin)
                 if plugin.subscribes_to(topic) && !types.filters_out(plugin, topic, &message.headers) =>
             {
-                vec![copy(plugin.topic_of_copy(topic), None, vec![Lineage::header_of_copies(message.id)])]
+                vec![new_copy(plugin.topic_of_copy(topic), None, vec![Lineage::header_of_copies(message.id)])]
             }
             Recipient::Endpoint(endpoint, plugins) if may_be_copied_for(endpoint, message) => {
                 let key = message.key.as_deref();
-                let delivers = |plugin: &&Routing| {
+                let delivers_to_endpoint = |plugin: &&Routing| {
                     let tenant = plugin.tenant.as_ref().and_then(|source| source.of(key, &message.headers));
-                    let name_to_match = types.name_for_endpoints(plugin, topic, &message.headers);
+                    let type_or_topic = types.name_for_endpoints(plugin, topic, &message.headers);
                     tenant == Some(endpoint.tenant.as_str())
                         && (plugin.subscribes_to(topic) || plugin.owns(topic))
                         && !types.filters_out(plugin, topic, &message.headers)
-                        && name_to_match.is_some_and(|name| endpoint_wants(&endpoint.topics, name))
+                        && type_or_topic.is_some_and(|name| endpoint_wants(&endpoint.topics, name))
                 };
                 let copy_for = |plugin: &Routing| {
                     let original = Original { id: &id, topic, key };
                     let endpoint_copy = EndpointCopy::new(&plugin.plugin, &endpoint.id, &endpoint.tenant, original);
-                    copy(endpoint_copy.topic, Some(endpoint_copy.endpoint), endpoint_copy.headers.into_iter().collect())
+                    new_copy(endpoint_copy.topic, Some(endpoint_copy.endpoint), endpoint_copy.headers.into_iter().collect())
                 };
-                plugins.iter().filter(delivers).map(copy_for).collect()
+                plugins.iter().filter(delivers_to_endpoint).map(copy_for).collect()
             }
             _ => Vec::new(),
         }
@@ -124,6 +128,7 @@ impl Recipient {
 
     /// Narrows a search to the recipient's copies, as far as the database can compare them.
     pub fn narrow_to_copies(&self, mut search: Search) -> Search {
+        // The key of an endpoint's copies is its ID.
         if let Recipient::Endpoint(endpoint, _) = self
             && search.keys.is_empty()
         {

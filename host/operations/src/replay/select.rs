@@ -179,13 +179,29 @@ struct Findings {
     /// The lowest ID that an existing row for one of the planned copies can have.
     lowest_copy_id: Option<Uuid>,
     /// The topics of the planned copies' originals.
-    topics: BTreeSet<String>,
-    /// The messages that are skipped because they have expired. The next two sets are alike.
-    expired: BTreeSet<MessageId>,
-    discarded: BTreeSet<MessageId>,
-    in_doubt: BTreeSet<MessageId>,
+    original_topics: BTreeSet<String>,
+    expired_skipped: BTreeSet<MessageId>,
+    discarded_skipped: BTreeSet<MessageId>,
+    in_doubt_skipped: BTreeSet<MessageId>,
     repeated_topics: BTreeSet<String>,
     fanned_out: LeftOut,
+}
+
+impl Findings {
+    fn plan_copy(&mut self, copy: NewCopy, original: &Candidate) {
+        let lowest_id = lowest_id_of_copy(original);
+        self.lowest_copy_id = Some(self.lowest_copy_id.map_or(lowest_id, |known| known.min(lowest_id)));
+        self.original_topics.insert(original.topic.clone());
+        let original_and_topic = (original.id, copy.topic.clone());
+        self.planned_copies.insert(original_and_topic, Step::new(RowChange::Copy(copy), original));
+    }
+}
+
+/// Returns the lowest ID that a copy of a delivered message can have.
+fn lowest_id_of_copy(original: &Candidate) -> Uuid {
+    // An ID has 48 bits of time, followed by 80 other bits.
+    let earliest_ms = (original.delivered_at_ms - ID_SKEW_MS).clamp(0, (1 << 48) - 1);
+    Uuid::from_u128((earliest_ms as u128) << 80).min(original.id.0)
 }
 
 impl Replay {
@@ -195,7 +211,9 @@ impl Replay {
         self.classify_all(store, &self.request.ids, &mut found).await?;
         // With `missed`, planned copies don't count toward the limit, because the recipient may
         // turn out to have received any number of them.
-        let is_full = |found: &Findings| found.steps.len() > limit || !self.request.missed && found.planned_copies.len() > limit;
+        let counts_planned_copies = !self.request.missed;
+        let is_full =
+            |found: &Findings| found.steps.len() > limit || (counts_planned_copies && found.planned_copies.len() > limit);
         for filter in self.filters() {
             let mut scan = Scan::new(store, &filter, None).await?;
             while !is_full(&found)
@@ -211,9 +229,11 @@ impl Replay {
             drop_copies_in_progress(store, recipient, &mut found).await?;
             self.use_existing_copies(store, recipient, &mut found).await?;
         }
-        for step in std::mem::take(&mut found.planned_copies).into_values() {
-            // A filter on the state, or on messages in doubt, selects only copies that exist.
-            if self.request.terms.values("state").is_empty() && !self.in_doubt {
+        // The remaining planned copies are new. A filter on the state, or on messages in doubt,
+        // selects only copies that exist.
+        let makes_copies = self.request.terms.values("state").is_empty() && !self.in_doubt;
+        if makes_copies {
+            for step in std::mem::take(&mut found.planned_copies).into_values() {
                 self.add(step, &mut found);
             }
         }
@@ -225,37 +245,25 @@ impl Replay {
             steps,
             more,
             fanned_out: found.fanned_out,
-            expired_skipped: found.expired.len() as u64,
-            discarded_skipped: found.discarded.len() as u64,
-            in_doubt_skipped: found.in_doubt.len() as u64,
+            expired_skipped: found.expired_skipped.len() as u64,
+            discarded_skipped: found.discarded_skipped.len() as u64,
+            in_doubt_skipped: found.in_doubt_skipped.len() as u64,
             repeated_topics: found.repeated_topics,
         })
     }
 
     /// Returns the searches to run. A request with IDs needs none.
     fn filters(&self) -> Vec<Filter> {
-        let search = self.query.search.clone();
+        if !self.request.ids.is_empty() {
+            return Vec::new();
+        }
         let searches = match &self.recipient {
-            _ if self.named().is_some() => Vec::new(),
-            None => vec![search],
-            Some(recipient) => {
-                let mut searches =
-                    recipient.narrow_to_originals(Search { states: vec![State::Delivered], ..search.clone() });
-                // A subscriber's delivered copies are among the matches of the search for originals.
-                let is_subscriber = matches!(recipient, Recipient::Subscriber(_));
-                let is_searched = |state: &State| *state == State::Dead || *state == State::Delivered && !is_subscriber;
-                let finished =
-                    Search { states: search.states.iter().copied().filter(is_searched).collect(), ..search.clone() };
-                let waiting = search.states.iter().copied().filter(|state| *state == State::Pending).collect();
-                let retries = Search { states: waiting, failed: true, ..search.clone() };
-                let copies = [finished, retries].into_iter().filter(|copies| !copies.states.is_empty());
-                searches.extend(copies.map(|copies| recipient.narrow_to_copies(copies)));
-                searches
-            }
+            None => vec![self.query.search.clone()],
+            Some(recipient) => searches_for(recipient, &self.query.search),
         };
         // The searches ignore `in_doubt`, because a copy in doubt can also be found through its
         // original, which is not in doubt. `requeue` applies that filter.
-        let filter = Filter { query: self.query.clone(), recipients: self.copies.clone(), in_doubt: false };
+        let filter = Filter { query: self.query.clone(), recipients: self.copy_filter.clone(), in_doubt: false };
         searches.into_iter().map(|search| filter.with(search)).collect()
     }
 
@@ -282,45 +290,46 @@ impl Replay {
             _ if message.state != State::Delivered => {}
             Some(recipient) => {
                 for copy in recipient.copies_of(message, &self.types) {
-                    // An ID starts with 48 bits of time, so this is the lowest ID at that time.
-                    let ms = (message.delivered_at_ms - ID_SKEW_MS).clamp(0, (1 << 48) - 1);
-                    let first = Uuid::from_u128((ms as u128) << 80).min(message.id.0);
-                    found.lowest_copy_id = Some(found.lowest_copy_id.map_or(first, |lowest| lowest.min(first)));
-                    found.topics.insert(message.topic.clone());
-                    let original_and_topic = (message.id, copy.topic.clone());
-                    found.planned_copies.insert(original_and_topic, Step::new(RowChange::Copy(copy), message));
+                    found.plan_copy(copy, message);
                 }
             }
-            None => {
-                // A broad filter must not reach every subscriber and customer through their copies.
-                // So a copy is replayed only if the filter names a key for an endpoint's copy, or a
-                // topic for a subscriber's.
-                let search = &self.query.search;
-                let names_recipient = if message.is_endpoint_copy() {
-                    !search.keys.is_empty()
-                } else {
-                    message.original().is_none() || !search.topics.is_empty()
-                };
-                let includes_copies = self.copies.copies == Copies::All;
-                if !message.fans_out(&self.plugins) && (names_recipient || includes_copies || self.has_ids()) {
-                    self.requeue(message, found);
-                } else if !includes_copies {
-                    found.fanned_out.count += 1;
-                    found.fanned_out.names.extend(self.plugins_of(message).map(String::from));
-                }
-            }
+            None => self.classify_without_recipient(message, found),
+        }
+    }
+
+    /// Requeues a delivered message, unless that would reach recipients that nobody asked for.
+    fn classify_without_recipient(&self, message: &Candidate, found: &mut Findings) {
+        // A broad filter must not reach every subscriber and customer through their copies. So it
+        // must name a key to replay an endpoint's copy, and a topic to replay a subscriber's.
+        let search = &self.query.search;
+        let is_filter_narrow_enough = if message.is_endpoint_copy() {
+            !search.keys.is_empty()
+        } else if message.original().is_some() {
+            !search.topics.is_empty()
+        } else {
+            true
+        };
+        let includes_copies = self.copy_filter.copies == Copies::All;
+        let is_requested = is_filter_narrow_enough || includes_copies || self.has_ids();
+        if is_requested && !message.fans_out(&self.plugins) {
+            self.requeue(message, found);
+        } else if !includes_copies {
+            found.fanned_out.count += 1;
+            found.fanned_out.names.extend(self.plugins_of(message));
         }
     }
 
     /// Returns the plugins that a fanned-out message or a copy goes to.
-    fn plugins_of<'a>(&'a self, message: &'a Candidate) -> impl Iterator<Item = &'a str> {
-        let plugin_of_copy = message.original().and(CopyTopic::parse(&message.topic)).map(CopyTopic::plugin);
-        let receives_message = move |plugin: &&Routing| {
-            plugin_of_copy.is_none()
-                && (plugin.subscribes_to(&message.topic) || plugin.owns(&message.topic))
+    fn plugins_of(&self, message: &Candidate) -> Vec<String> {
+        let is_copy = message.original().is_some();
+        if is_copy && let Some(topic) = CopyTopic::parse(&message.topic) {
+            return vec![topic.plugin().into()];
+        }
+        let receives_message = |plugin: &&Routing| {
+            (plugin.subscribes_to(&message.topic) || plugin.owns(&message.topic))
                 && !self.types.filters_out(plugin, &message.topic, &message.headers)
         };
-        plugin_of_copy.into_iter().chain(self.plugins.iter().filter(receives_message).map(|plugin| plugin.plugin.as_str()))
+        self.plugins.iter().filter(receives_message).map(|plugin| plugin.plugin.clone()).collect()
     }
 
     /// Replaces each planned copy with the existing row, if there is one. No index leads from an
@@ -340,8 +349,10 @@ impl Replay {
         {
             for ids in ids.chunks(BATCH as usize) {
                 for copy in Candidate::load(store, ids).await? {
-                    let original = copy.original().filter(|_| recipient.owns_copy(&copy));
-                    if original.is_some_and(|original| found.planned_copies.remove(&(original, copy.topic.clone())).is_some()) {
+                    if recipient.owns_copy(&copy)
+                        && let Some(original) = copy.original()
+                        && found.planned_copies.remove(&(original, copy.topic.clone())).is_some()
+                    {
                         self.requeue(&copy, found);
                     }
                 }
@@ -353,7 +364,7 @@ impl Replay {
     /// Adds a step for an existing row, if the replay applies to its state. A message that is in
     /// flight or waits for its first attempt is left alone.
     fn requeue(&self, message: &Candidate, found: &mut Findings) {
-        if self.is_filtered_out(message) || self.in_doubt && !message.is_in_doubt {
+        if self.is_filtered_out(message) || (self.in_doubt && !message.is_in_doubt) {
             return;
         }
         let search = &self.query.search;
@@ -363,18 +374,23 @@ impl Replay {
             State::Pending => message.has_result,
             _ => false,
         };
+        let is_state_requested = search.takes(message.state);
+        // A message in doubt may have arrived, so it is sent only if the operator asks for it.
+        let is_skipped_as_in_doubt = message.is_in_doubt && !self.in_doubt && !self.is_named_by_own_id(message.id);
         if message.is_discarded && !applies {
+            // A redriven message keeps its reason, so only a dead one counts as discarded.
             if message.state == State::Dead {
-                found.discarded.insert(message.id);
+                found.discarded_skipped.insert(message.id);
             }
-        } else if message.is_in_doubt && !self.in_doubt && !self.is_named_by_own_id(message.id) {
-            if search.takes(message.state) {
-                found.in_doubt.insert(message.id);
+        } else if is_skipped_as_in_doubt {
+            if is_state_requested {
+                found.in_doubt_skipped.insert(message.id);
             }
-        } else if applies && search.takes(message.state) {
+        } else if applies && is_state_requested {
             if message.state == State::Delivered {
                 found.repeated_topics.insert(message.topic.clone());
             }
+            // A waiting copy would suppress the copy of a newer message with the same dedup key.
             let (id, state, frees_dedup_key) = (message.id, message.state, message.original().is_some());
             let change = RowChange::Requeue(Requeue { id, state, frees_dedup_key, after: Duration::ZERO });
             self.add(Step::new(change, message), found);
@@ -389,7 +405,7 @@ impl Replay {
             step.skip_if_expired.clear();
         }
         if step.is_expired && !includes_expired {
-            found.expired.insert(step.id());
+            found.expired_skipped.insert(step.id());
         } else {
             found.steps.insert(step.id(), step);
         }
@@ -397,8 +413,9 @@ impl Replay {
 
     /// Returns whether the message is a copy whose event type its plugin doesn't subscribe to.
     fn is_filtered_out(&self, copy: &Candidate) -> bool {
-        let found = self.types.owner(&copy.topic).zip(copy.lineage().original());
-        found.is_some_and(|(plugin, original)| self.types.filters_out(plugin, original.topic, &copy.headers))
+        let Some(plugin) = self.types.owner(&copy.topic) else { return false };
+        let Some(original) = copy.lineage().original() else { return false };
+        self.types.filters_out(plugin, original.topic, &copy.headers)
     }
 
     /// Whether the operator has named a message by its own ID, and not by that of its event.
@@ -408,8 +425,29 @@ impl Replay {
 
     /// Whether the operator chose the messages one by one. That overrides the precautions for filters.
     fn has_ids(&self) -> bool {
-        self.named().is_some() || self.query.id.is_some()
+        !self.request.ids.is_empty() || self.query.id.is_some()
     }
+}
+
+/// Returns the searches of a replay to one recipient: for the originals that it may get copies of,
+/// and for its own copies.
+fn searches_for(recipient: &Recipient, search: &Search) -> Vec<Search> {
+    let mut searches = recipient.narrow_to_originals(Search { states: vec![State::Delivered], ..search.clone() });
+    let finished_states: &[State] = match recipient {
+        // The search for originals already finds a subscriber's delivered copies.
+        Recipient::Subscriber(_) => &[State::Dead],
+        Recipient::Endpoint(..) => &[State::Delivered, State::Dead],
+    };
+    let requested_among =
+        |states: &[State]| Vec::from_iter(search.states.iter().copied().filter(|state| states.contains(state)));
+    let finished = Search { states: requested_among(finished_states), ..search.clone() };
+    let retries = Search { states: requested_among(&[State::Pending]), failed: true, ..search.clone() };
+    for copies in [finished, retries] {
+        if !copies.states.is_empty() {
+            searches.push(recipient.narrow_to_copies(copies));
+        }
+    }
+    searches
 }
 
 /// Drops the planned endpoint copies that a relay is still going to make. A plugin that subscribes
@@ -422,7 +460,7 @@ async fn drop_copies_in_progress(
 ) -> Result<(), StoreError> {
     let Recipient::Endpoint(_, plugins) = recipient else { return Ok(()) };
     for plugin in plugins {
-        let subscribed = found.topics.iter().filter(|topic| plugin.subscribes_to(topic));
+        let subscribed = found.original_topics.iter().filter(|topic| plugin.subscribes_to(topic));
         let topics: Vec<String> = subscribed.map(|topic| plugin.topic_of_copy(topic)).collect();
         if topics.is_empty() {
             continue;

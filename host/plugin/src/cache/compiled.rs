@@ -30,28 +30,29 @@ impl Cache {
     ) -> Result<Arc<Component>, Rejection> {
         let file = file_name(engine, executable);
         let path = self.dir.as_ref().map(|dir| dir.join(&file));
-        let shared = self.in_use.lock().entry(file).or_default().clone();
-        let mut shared = shared.lock_owned().await;
-        if let Some(component) = shared.upgrade().filter(|component| Engine::same(component.engine(), engine)) {
+        let entry = self.in_use.lock().entry(file).or_default().clone();
+        let mut locked_entry = entry.lock_owned().await;
+        if let Some(component) = locked_entry.upgrade().filter(|component| Engine::same(component.engine(), engine)) {
             return Ok(component);
         }
         // Makes a component available to other versions. This closure owns the lock, so they wait
-        // until it has been called or dropped.
+        // until it has been dropped.
         let mut share = move |component| {
             let component = Arc::new(component);
-            *shared = Arc::downgrade(&component);
+            *locked_entry = Arc::downgrade(&component);
             component
         };
-        let failed = |error: JoinError| format!("the compiler failed, please report it: {error}");
+        let describe_panic = |error: JoinError| format!("the compiler failed, please report it: {error}");
         if let Some(path) = path.clone() {
             let cache = self.clone();
             let engine = engine.clone();
             if let Some(component) =
-                spawn_blocking(move || cache.load_if_usable(&engine, &path)).await.map_err(failed)?
+                spawn_blocking(move || cache.load_if_usable(&engine, &path)).await.map_err(describe_panic)?
             {
                 return Ok(share(component));
             }
         }
+        // The queue limits how much is compiled at once.
         let permit = self.queue.acquire(executable.bytes.len()).await;
         let cache = self.clone();
         let engine = engine.clone();
@@ -60,10 +61,10 @@ impl Cache {
             let _permit = permit;
             cache.compile(&engine, &executable, path.as_deref()).map(share)
         });
-        compiled.await.map_err(failed)?
+        compiled.await.map_err(describe_panic)?
     }
 
-    /// Compiles a component, and stores the machine code at `path` if that is given.
+    /// Compiles a component, and stores its machine code, the *artefact*, at `path` if that is given.
     fn compile(&self, engine: &Engine, executable: &Executable, path: Option<&Path>) -> Result<Component, Rejection> {
         if executable.sha256 == ENGINE.sha256 {
             info!("compiling the JavaScript engine, which is cached for later starts");
@@ -71,16 +72,19 @@ impl Cache {
         let started = Instant::now();
         let artefact = self.compiler.compile(engine, &executable.bytes)?;
         metrics::histogram!("outboxd_plugin_compile_seconds").record(started.elapsed().as_secs_f64());
-        let cached = path.and_then(|path| {
-            let stored = self.store(path, &artefact);
-            stored.inspect_err(|error| {
-                warn!("cannot write the compiled plugin {path:?}: {error}; the next start compiles it again")
-            })
-            .ok()?;
-            self.load(engine, path).ok()
-        });
+        // Loading the stored file takes less memory than loading the bytes, so try that first.
+        let mut from_file = None;
+        if let Some(path) = path {
+            match self.store(path, &artefact) {
+                Ok(()) => from_file = self.load(engine, path).ok(),
+                Err(error) => warn!("cannot write the compiled plugin {path:?}: {error}; the next start compiles it again"),
+            }
+        }
         self.evict();
-        let loaded = cached.map_or_else(|| load_authentic(engine, Authentic::Bytes(&artefact)), Ok);
+        let loaded = match from_file {
+            Some(component) => Ok(component),
+            None => load_authentic(engine, Authentic::Bytes(&artefact)),
+        };
         loaded.map_err(|error| format!("it needs more than this host provides: {error}").into())
     }
 

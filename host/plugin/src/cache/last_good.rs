@@ -20,6 +20,7 @@ use sha2::{Digest, Sha256};
 use super::{Cache, write_atomically};
 use crate::compile::Content;
 
+const MAC_BYTES: usize = 32;
 /// The size of the header, which holds the lengths of the manifest and the signature. Bytes.
 const HEADER_BYTES: usize = 16;
 /// The length that marks an absent part, since a missing manifest differs from an empty one.
@@ -32,19 +33,20 @@ const IMPORTS_MARKER: &[u8] = b"\0imp";
 impl Cache {
     /// Saves a validated plugin as the last good version, unless it already is.
     pub(crate) fn save_last_good(&self, folder: &Path, name: &str, content: &Content) -> io::Result<()> {
-        let Some(path) = self.last_good_path(folder, name).filter(|_| !self.is_last_good(folder, name, content)) else {
+        let Some(path) = self.last_good_path(folder, name) else { return Ok(()) };
+        if self.is_last_good(folder, name, content) {
             return Ok(());
-        };
+        }
         let mac = self.mac_of_content(&path, content).finalize().into_bytes();
         let Content { component, manifest, signature, .. } = content;
-        let texts = [manifest, signature].map(|text| text.as_deref().unwrap_or_default().as_bytes());
-        write_atomically(&path, &[&mac[..], &header(content), texts[0], texts[1], &source_prefix(content), component].concat())
+        let [manifest, signature] = [manifest, signature].map(|text| text.as_deref().unwrap_or_default().as_bytes());
+        write_atomically(&path, &[&mac[..], &header(content), manifest, signature, &source_prefix(content), component].concat())
     }
 
     /// Returns whether this content is the last good version.
     pub(crate) fn is_last_good(&self, folder: &Path, name: &str, content: &Content) -> bool {
         let Some(path) = self.last_good_path(folder, name) else { return false };
-        let mut mac = [0; 32];
+        let mut mac = [0; MAC_BYTES];
         let read = fs::File::open(&path).and_then(|mut file| file.read_exact(&mut mac));
         read.is_ok() && self.mac_of_content(&path, content).verify_slice(&mac).is_ok()
     }
@@ -57,7 +59,7 @@ impl Cache {
     pub(crate) fn last_good(&self, folder: &Path, name: &str) -> Option<Content> {
         let path = self.last_good_path(folder, name)?;
         let bytes = Bytes::from(fs::read(&path).ok()?);
-        let (mac, content) = (bytes.get(..32)?, parse(bytes.slice(32..))?);
+        let (mac, content) = (bytes.get(..MAC_BYTES)?, parse(bytes.slice(MAC_BYTES..))?);
         self.mac_of_content(&path, &content).verify_slice(mac).ok()?;
         Some(content)
     }
@@ -129,13 +131,17 @@ fn header(content: &Content) -> [u8; HEADER_BYTES] {
 /// empty for a component.
 fn source_prefix(content: &Content) -> Vec<u8> {
     let Some(file) = &content.source_file else { return vec![] };
-    let imports = if content.code.is_empty() { &[] } else { IMPORTS_MARKER };
-    [imports, &content.code, SOURCE_MARKER, file.as_bytes(), &[0]].concat()
+    let imports = &content.code;
+    let imports_marker = if imports.is_empty() { &[] } else { IMPORTS_MARKER };
+    [imports_marker, imports, SOURCE_MARKER, file.as_bytes(), &[0]].concat()
 }
 
 /// Parses a saved plugin. Don't trust the result until its HMAC is verified.
 fn parse(mut unread: Bytes) -> Option<Content> {
-    let header = (unread.len() >= HEADER_BYTES).then(|| unread.split_to(HEADER_BYTES))?;
+    if unread.len() < HEADER_BYTES {
+        return None;
+    }
+    let header = unread.split_to(HEADER_BYTES);
     // Takes the next text from the front. `None` means malformed, and `Some(None)` means absent.
     let mut take_text = |length: &[u8]| {
         let length = u64::from_le_bytes(length.try_into().ok()?);
@@ -146,13 +152,18 @@ fn parse(mut unread: Bytes) -> Option<Content> {
         Some(Some(String::from_utf8(unread.split_to(length).into()).ok()?))
     };
     let (manifest, signature) = (take_text(&header[..8])?, take_text(&header[8..])?);
-    let imports = match unread.strip_prefix(IMPORTS_MARKER) {
-        Some(rest) => unread.split_to(IMPORTS_MARKER.len() + rest.iter().position(|byte| *byte == 0)?).split_off(IMPORTS_MARKER.len()),
-        None => Bytes::new(),
+    let mut imports = Bytes::new();
+    if let Some(rest) = unread.strip_prefix(IMPORTS_MARKER) {
+        let imports_len = rest.iter().position(|byte| *byte == 0)?;
+        let marker_and_imports = unread.split_to(IMPORTS_MARKER.len() + imports_len);
+        imports = marker_and_imports.slice(IMPORTS_MARKER.len()..);
+    }
+    let Some(source) = unread.strip_prefix(SOURCE_MARKER) else {
+        // The rest is a component.
+        return Some(Content::new(unread, manifest).signed(signature));
     };
-    let Some(source) = unread.strip_prefix(SOURCE_MARKER) else { return Some(Content::new(unread, manifest).signed(signature)) };
-    let end = source.iter().position(|byte| *byte == 0)?;
-    let (file, text) = (str::from_utf8(&source[..end]).ok()?, unread.slice_ref(&source[end + 1..]));
+    let name_len = source.iter().position(|byte| *byte == 0)?;
+    let (file, text) = (str::from_utf8(&source[..name_len]).ok()?, unread.slice_ref(&source[name_len + 1..]));
     Some(Content::of_source(file, text, manifest).with_imports(imports).signed(signature))
 }
 

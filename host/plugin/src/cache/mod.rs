@@ -47,6 +47,8 @@ type SharedComponent = Arc<tokio::sync::Mutex<Weak<Component>>>;
 const UNUSED_MAX: Duration = Duration::from_secs(30 * 86_400);
 /// Beyond this total size, the least recently used are evicted too. Bytes.
 const BYTES_MAX: u64 = 1 << 30;
+/// A temporary file of this age was left behind by a process that has ended.
+const ABANDONED_AFTER: Duration = Duration::from_secs(3600);
 
 impl Cache {
     /// Opens or creates the cache in `dir`. If `dir` is `None` or unusable, nothing is stored.
@@ -73,28 +75,32 @@ impl Cache {
     pub(crate) fn evict(&self) {
         // Forget the components that are neither being loaded nor used by any version.
         self.in_use.lock().retain(|_, shared| {
-            Arc::strong_count(shared) > 1 || shared.try_lock().is_ok_and(|component| component.strong_count() > 0)
+            let is_loading = Arc::strong_count(shared) > 1;
+            is_loading || shared.try_lock().is_ok_and(|component| component.strong_count() > 0)
         });
+
+        // List the artefacts, and delete abandoned temporary files on the way.
         let Some(Ok(entries)) = self.dir.as_ref().map(fs::read_dir) else { return };
         let mut artefacts: Vec<(SystemTime, u64, PathBuf)> = vec![];
         for entry in entries.flatten() {
             let (path, Ok(meta)) = (entry.path(), entry.metadata()) else { continue };
-            let used = meta.modified().unwrap_or(SystemTime::UNIX_EPOCH);
-            let is_old = |age: Duration| used.elapsed().is_ok_and(|elapsed| elapsed > age);
+            let last_used = meta.modified().unwrap_or(SystemTime::UNIX_EPOCH);
             match path.extension().and_then(|extension| extension.to_str()) {
-                Some("cwasm") => artefacts.push((used, meta.len(), path)),
-                Some(extension) if extension.starts_with("new-") && is_old(Duration::from_secs(3600)) => {
-                    drop(fs::remove_file(path))
+                Some("cwasm") => artefacts.push((last_used, meta.len(), path)),
+                Some(extension) if extension.starts_with("new-") && is_older_than(last_used, ABANDONED_AFTER) => {
+                    fs::remove_file(path).ok();
                 }
                 _ => {}
             }
         }
-        artefacts.sort_by_key(|(used, ..)| std::cmp::Reverse(*used));
-        let mut bytes = 0;
-        for (used, size, path) in artefacts {
-            bytes += size;
+
+        // Keep the most recently used artefacts, as far as they fit.
+        artefacts.sort_by_key(|(last_used, ..)| std::cmp::Reverse(*last_used));
+        let mut total_bytes = 0;
+        for (last_used, size, path) in artefacts {
+            total_bytes += size;
             let is_in_use = self.in_use.lock().contains_key(&*path.file_name().unwrap_or_default().to_string_lossy());
-            if !is_in_use && (bytes > BYTES_MAX || used.elapsed().is_ok_and(|age| age > UNUSED_MAX)) {
+            if !is_in_use && (total_bytes > BYTES_MAX || is_older_than(last_used, UNUSED_MAX)) {
                 debug!("evicted compiled plugin {path:?}: it has not been used recently, or the cache is full");
                 fs::remove_file(path.with_extension("mac")).ok();
                 fs::remove_file(path).ok();
@@ -109,6 +115,10 @@ impl Cache {
     }
 }
 
+fn is_older_than(time: SystemTime, age: Duration) -> bool {
+    time.elapsed().is_ok_and(|elapsed| elapsed > age)
+}
+
 /// Makes sure that only this user can access the folder, and returns its key.
 fn open_private(dir: &Path) -> io::Result<[u8; 32]> {
     fs::DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
@@ -116,7 +126,8 @@ fn open_private(dir: &Path) -> io::Result<[u8; 32]> {
     if outboxd_base::platform::user_id().is_some_and(|own| own != meta.uid()) {
         return Err(io::Error::other("it belongs to another user"));
     }
-    if meta.mode() & 0o077 != 0 {
+    let is_open_to_others = meta.mode() & 0o077 != 0;
+    if is_open_to_others {
         fs::set_permissions(dir, fs::Permissions::from_mode(0o700))?;
     }
     read_or_create_key(&dir.join("key"))
@@ -124,6 +135,7 @@ fn open_private(dir: &Path) -> io::Result<[u8; 32]> {
 
 /// Returns the folder's HMAC key, and creates it on first use.
 fn read_or_create_key(path: &Path) -> io::Result<[u8; 32]> {
+    // The second round reads the key of a relay that created it at the same time.
     for _ in 0..2 {
         match fs::read(path) {
             Ok(bytes) if bytes.len() == 32 => return Ok(bytes.try_into().expect("it has 32 bytes")),
@@ -133,7 +145,8 @@ fn read_or_create_key(path: &Path) -> io::Result<[u8; 32]> {
         }
         let mut key = [0; 32];
         getrandom::fill(&mut key).map_err(io::Error::other)?;
-        // Another relay may be creating a key too. The first hard link wins, and the other relay reads that key.
+        // Another relay may be creating a key too. Unlike a rename, a hard link fails if the
+        // file exists, so the first key wins.
         let temporary_path = path.with_extension(format!("new-{}", std::process::id()));
         write_new(&temporary_path, &key)?;
         let linked = fs::hard_link(&temporary_path, path);

@@ -1,4 +1,7 @@
 //! Compiles components to machine code, either in this process or in a resource-limited child process.
+//!
+//! The machine code is called an *artefact*. The child reads the component from stdin, and writes
+//! the artefact to stdout. If the component is invalid, it writes why to stderr and exits with 1.
 
 use std::ffi::OsString;
 use std::io::{self, Read, Write};
@@ -22,6 +25,9 @@ use crate::rejection::Rejection;
 const SUBCOMMAND: &str = "compile-plugin";
 /// The largest artefact that is read from the child. Bytes.
 const ARTEFACT_BYTES_MAX: u64 = 1 << 30;
+/// How much of the child's stderr is read, and how much of that is shown in an error. Bytes.
+const STDERR_BYTES_MAX: u64 = 64 << 10;
+const DIAGNOSTICS_BYTES_MAX: usize = 1 << 10;
 
 /// Where plugins are compiled.
 #[derive(Clone, Debug, Default)]
@@ -72,20 +78,23 @@ impl ChildCompiler {
             .spawn()
             .map_err(|error| Rejection::Transient(format!("cannot start the compiler {:?}: {error}", self.program)))?;
         let (stdin, stdout, stderr) = (child.stdin.take(), child.stdout.take(), child.stderr.take());
+        // Each pipe gets a thread, so that the child never blocks on a full one.
         let (status, artefact, diagnostics) = std::thread::scope(|scope| {
             scope.spawn(move || {
                 // A write error means that the child exited early, which its exit status explains.
                 stdin.map(|mut stdin| stdin.write_all(bytes))
             });
-            let artefact = scope.spawn(move || read(stdout, ARTEFACT_BYTES_MAX));
-            let diagnostics = scope.spawn(move || read(stderr, 64 << 10));
-            let status = wait(&mut child, self.wall);
+            let artefact = scope.spawn(move || read_up_to(stdout, ARTEFACT_BYTES_MAX));
+            let diagnostics = scope.spawn(move || read_up_to(stderr, STDERR_BYTES_MAX));
+            let status = wait_or_kill(&mut child, self.wall);
             (status, artefact.join().unwrap_or_default(), diagnostics.join().unwrap_or_default())
         });
-        let diagnostics = safe_text(String::from_utf8_lossy(&diagnostics).trim(), 1 << 10);
+        let diagnostics = safe_text(String::from_utf8_lossy(&diagnostics).trim(), DIAGNOSTICS_BYTES_MAX);
         match status {
             Some(status) if status.success() && !artefact.is_empty() => Ok(artefact),
-            Some(status) if status.code() == Some(1) && !diagnostics.is_empty() => Err(diagnostics.into()),
+            Some(status) if status.code() == Some(1) && !diagnostics.is_empty() => {
+                Err(Rejection::Permanent(diagnostics))
+            }
             Some(status) => {
                 let exit = self.describe_exit(status, &diagnostics);
                 Err(Rejection::Transient(format!("it exceeds the compiler's limits: {exit}")))
@@ -130,13 +139,15 @@ fn compile(engine: &Engine, bytes: &[u8]) -> Result<Vec<u8>, String> {
     match compiled {
         Ok(Ok(artefact)) => Ok(artefact),
         Ok(Err(error)) => {
-            Err(format!("it cannot be compiled: {}", unsupported(bytes).unwrap_or_else(|| error_chain(&error))))
+            // If it needs a WebAssembly proposal that is turned off, naming that helps the most.
+            let why = unsupported(bytes).unwrap_or_else(|| error_chain(&error));
+            Err(format!("it cannot be compiled: {why}"))
         }
         Err(_) => Err("the compiler panicked on it, please report it".into()),
     }
 }
 
-fn read(from: Option<impl Read>, bytes_max: u64) -> Vec<u8> {
+fn read_up_to(from: Option<impl Read>, bytes_max: u64) -> Vec<u8> {
     let mut bytes = vec![];
     if let Some(from) = from {
         // On a read error, keep the bytes so far. The exit status explains the failure.
@@ -145,8 +156,8 @@ fn read(from: Option<impl Read>, bytes_max: u64) -> Vec<u8> {
     bytes
 }
 
-/// Waits for the child, and kills it after `wall`. Other threads read its output meanwhile.
-fn wait(child: &mut Child, wall: Duration) -> Option<ExitStatus> {
+/// Waits for the child to exit. After the time `wall`, it kills the child and returns `None`.
+fn wait_or_kill(child: &mut Child, wall: Duration) -> Option<ExitStatus> {
     let end = Instant::now() + wall;
     loop {
         match child.try_wait() {
@@ -161,8 +172,8 @@ fn wait(child: &mut Child, wall: Duration) -> Option<ExitStatus> {
     }
 }
 
-/// Runs this process as the compiler if its arguments ask for that. It reads the component from stdin and writes the
-/// artefact to stdout. Call it first in `main`.
+/// Runs this process as the compiler if its arguments ask for that, and otherwise returns `None`.
+/// Call it first in `main`.
 pub fn child_main() -> Option<ExitCode> {
     let mut args = std::env::args_os().skip(1);
     if args.next()? != SUBCOMMAND {

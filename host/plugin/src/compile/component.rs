@@ -32,6 +32,7 @@ pub fn kind(bytes: &[u8]) -> Result<Kind, String> {
     if Engine::detect_precompiled(bytes).is_some() {
         return Err("this is a precompiled native artefact, which outboxd never loads from here; use the .wasm it was made from".into());
     }
+    // The header is `\0asm` and a version of four bytes, which differs between the two kinds.
     match bytes.get(..8) {
         Some(b"\0asm\x0d\0\x01\0") => check_not_truncated(bytes).map(|()| Kind::Component),
         Some(b"\0asm\x01\0\0\0") => Ok(Kind::Core),
@@ -47,6 +48,7 @@ pub fn kind(bytes: &[u8]) -> Result<Kind, String> {
 fn check_not_truncated(bytes: &[u8]) -> Result<(), String> {
     let truncated =
         |_| format!("it is truncated: it ends at byte {}, in the middle of a section; copy it again", bytes.len());
+    // After the header of 8 bytes, each section has an ID, a length and that many bytes.
     let mut sections = BinaryReader::new(&bytes[8..], 8);
     while !sections.eof() {
         sections.read_u8().map_err(truncated)?;
@@ -101,8 +103,10 @@ pub fn check_world(component: &Component) -> Result<(), String> {
         }
     }
     for (name, _) in ty.imports(engine) {
-        let version = name.strip_prefix(PACKAGE).and_then(|rest| rest.split_once('@'));
-        if let Some((_, version)) = version.filter(|(_, version)| !is_supported(version)) {
+        if let Some(versioned_interface) = name.strip_prefix(PACKAGE)
+            && let Some((_, version)) = versioned_interface.split_once('@')
+            && !is_supported(version)
+        {
             return Err(format!(
                 "it imports {name}, of outboxd:plugin {version}; this relay supports {INTERFACE_VERSION}"
             ));

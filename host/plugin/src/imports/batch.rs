@@ -22,6 +22,7 @@ impl Call {
         let digest =
             claims.iter().fold(Sha256::new(), |hash, claim| hash.chain_update(claim.message.shown_id().0.as_bytes()));
         let digest = digest.finalize();
-        Some(uuid::Builder::from_custom_bytes(std::array::from_fn(|index| digest[index])).into_uuid().to_string())
+        let first_bytes: [u8; 16] = std::array::from_fn(|index| digest[index]);
+        Some(uuid::Builder::from_custom_bytes(first_bytes).into_uuid().to_string())
     }
 }

@@ -19,6 +19,7 @@ const NEEDS_ID: &str = "a broker message needs an id in a batch; pass the ID of 
 impl wit::Host for CallState {
     async fn send(&mut self, broker: String, message: wit::Outgoing) -> wasmtime::Result<Result<(), wit::SendError>> {
         self.check_has_message()?;
+        // In a batch, each message must have its own ID, so no prefix is needed.
         let id_prefix = match (&self.call.batch, &message.id) {
             (None, _) => self.idempotency_key()?,
             (Some(_), Some(_)) => String::new(),
@@ -74,7 +75,9 @@ impl CallState {
         self.call.egress.admit_send(broker, &message)?;
         self.call.send_ids.assign(id_prefix, broker, explicit_id, &mut message)?;
         let sent = self.call.egress.send_to_broker(broker, &message).await;
-        if !matches!(sent, Ok(()) | Err(SendError::Refused(_))) {
+        let has_final_response = matches!(sent, Ok(()) | Err(SendError::Refused(_)));
+        if !has_final_response {
+            // It may have arrived. If the handler sends it again, it must get the same ID.
             self.call.send_ids.note_failure(broker, message);
         }
         sent

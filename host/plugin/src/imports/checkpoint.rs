@@ -16,6 +16,7 @@ const SAVES_MAX: u32 = 64;
 pub(crate) struct CallCheckpoint {
     /// The last checkpoint that the call has read or saved.
     pub(crate) last: Option<Checkpoint>,
+    /// The message's checkpoint in the database. Without it, a checkpoint is only kept in `last`.
     outbox: Option<Arc<dyn Checkpoints>>,
     has_read: bool,
     saves: u32,
@@ -50,6 +51,7 @@ impl CallCheckpoint {
         if self.saves > SAVES_MAX {
             return over_limit(format!("a call saves at most {SAVES_MAX} times; return a retry to continue"));
         }
+        // There is no next checkpoint if the bytes are unchanged.
         let Some(next) = Checkpoint::after(self.last.as_ref(), bytes) else { return Ok(false) };
         if let Some(outbox) = &self.outbox {
             outbox.write(next.clone()).await?;
@@ -60,7 +62,8 @@ impl CallCheckpoint {
 
     /// Reads the checkpoint at most once, and only on request, so that other messages cost no query.
     pub(crate) async fn saved(&mut self) -> Result<Option<Vec<u8>>, Halt> {
-        if let Some(outbox) = self.outbox.as_ref().filter(|_| !self.has_read && self.last.is_none()) {
+        let is_known = self.has_read || self.last.is_some();
+        if !is_known && let Some(outbox) = &self.outbox {
             self.last = outbox.read().await?;
             self.has_read = true;
         }

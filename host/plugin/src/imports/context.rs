@@ -10,8 +10,12 @@ use super::halt::Halt;
 use crate::runtime::bindings::outboxd::plugin::context::Host;
 use crate::runtime::call_state::CallState;
 
+/// The producer may have set any value. One that is longer than this is not a traceparent.
+const TRACEPARENT_BYTES_MAX: usize = 64;
+
 /// Per-call state of this interface.
 pub(crate) struct Context {
+    /// `u32::MAX` means that there is no limit.
     max_attempts: u32,
     /// The name of the message's outbox, if the relay has several.
     outbox: Option<Arc<str>>,
@@ -40,22 +44,19 @@ impl Host for CallState {
         if let Some(key) = self.call.batch_key() {
             return Ok(key);
         }
-        let last = self.call.context.checkpoint.last.as_ref();
-        Ok(self
-            .call
-            .claim
-            .as_ref()
-            .map(|claim| Checkpoint::idempotency_key(last, claim.message.shown_id()))
-            .unwrap_or_default())
+        let Some(claim) = &self.call.claim else { return Ok(String::new()) };
+        let last_checkpoint = self.call.context.checkpoint.last.as_ref();
+        Ok(Checkpoint::idempotency_key(last_checkpoint, claim.message.shown_id()))
     }
 
     fn traceparent(&mut self) -> wasmtime::Result<Option<String>> {
         // The messages of a batch belong to different traces.
-        let headers =
-            self.call.claim.iter().filter(|_| self.call.batch.is_none()).flat_map(|claim| &claim.message.headers);
-        let mut traceparents = headers.filter(|(name, _)| name.eq_ignore_ascii_case("traceparent"));
-        // The producer may have set any value. One that is longer than this is not a traceparent.
-        Ok(traceparents.next().map(|(_, value)| value.clone()).filter(|value| value.len() <= 64))
+        if self.call.batch.is_some() {
+            return Ok(None);
+        }
+        let Some(claim) = &self.call.claim else { return Ok(None) };
+        let header = claim.message.headers.iter().find(|(name, _)| name.eq_ignore_ascii_case("traceparent"));
+        Ok(header.map(|(_, value)| value.clone()).filter(|value| value.len() <= TRACEPARENT_BYTES_MAX))
     }
 
     fn outbox(&mut self) -> wasmtime::Result<Option<String>> {
@@ -69,14 +70,19 @@ impl Host for CallState {
     }
 
     async fn save(&mut self, checkpoint: Vec<u8>) -> wasmtime::Result<()> {
-        // A repeated call would see the checkpoint, so pacing may no longer hold this call back.
-        self.call.bounds.pacing.iter().for_each(|pacing| pacing.rule_out_holding());
+        // A call that is held back is run again as if it had never started. After a save, the
+        // second run would see the checkpoint, so this call may no longer be held back.
+        if let Some(pacing) = &self.call.bounds.pacing {
+            pacing.rule_out_holding();
+        }
         self.call.reject_in_batch("save a checkpoint")?;
+        // A secret's placeholder is valid only in this call, so it must not be stored.
         self.call.egress.check_stored(&checkpoint).map_err(Halt::Denied)?;
         let has_published = !self.call.follow_ups.drafts.is_empty();
         // Only a changed checkpoint counts as progress. An unchanged one can't tell a later attempt
         // to skip the writes that came before it.
-        if self.call.context.checkpoint.save(checkpoint, has_published).await? {
+        let has_changed = self.call.context.checkpoint.save(checkpoint, has_published).await?;
+        if has_changed {
             self.call.egress.note_saved_checkpoint();
         }
         self.call.record_checkpoint_step();
@@ -86,9 +92,11 @@ impl Host for CallState {
     async fn saved(&mut self) -> wasmtime::Result<Option<Vec<u8>>> {
         self.call.reject_in_batch("read a checkpoint")?;
         let saved = self.call.context.checkpoint.saved().await?;
+        // The requests so far are the transcript's *prelude*, which every attempt sends again.
         self.call.egress.end_prelude();
         self.call.record_checkpoint_step();
         if let Some(checkpoint) = &saved {
+            // It may contain text that looks like a secret's placeholder, as a response may.
             self.call.egress.note_received(checkpoint);
         }
         Ok(saved)

@@ -11,15 +11,19 @@ use crate::runtime::call_state::CallState;
 
 /// The memory that even an empty header takes.
 const HEADER_BYTES_MIN: usize = size_of::<(String, String)>();
+/// A request that exceeds these is refused before it is parsed.
+const URL_BYTES_MAX: usize = 16 << 10;
+const HEADERS_MAX: usize = 1000;
 
 type HttpResult = Result<wit::Response, wit::HttpError>;
 
 impl wit::Host for CallState {
     async fn send(&mut self, request: wit::Request) -> wasmtime::Result<HttpResult> {
-        if self.call.requests.is_empty() {
+        let is_only_request = self.call.requests.is_empty();
+        if is_only_request {
             self.call.check_fifo_order(&request);
             let egress = self.call.egress.clone();
-            return Ok(self.host_call.run(|| send(egress, request)).await.map_err(|error| to_wit(&error)));
+            return Ok(self.host_call.run(|| check_and_send(egress, request)).await.map_err(|error| to_wit(&error)));
         }
         // Other requests were started earlier, so this one joins their queue.
         let id = self.start(request)?;
@@ -29,11 +33,11 @@ impl wit::Host for CallState {
 
     fn start(&mut self, request: wit::Request) -> wasmtime::Result<u32> {
         self.call.check_fifo_order(&request);
-        let headers: usize =
+        let header_bytes: usize =
             request.headers.iter().map(|(name, value)| name.len() + value.len() + HEADER_BYTES_MIN).sum();
         let (bytes, egress) =
-            (request.method.len() + request.url.len() + headers + request.body.len(), self.call.egress.clone());
-        self.call.requests.start(bytes, send(egress, request).boxed(), &self.call.egress)
+            (request.method.len() + request.url.len() + header_bytes + request.body.len(), self.call.egress.clone());
+        self.call.requests.start(bytes, check_and_send(egress, request).boxed(), &self.call.egress)
     }
 
     async fn wait(&mut self, timeout_ms: Option<u64>) -> wasmtime::Result<Option<(u32, HttpResult)>> {
@@ -49,6 +53,8 @@ impl wit::Host for CallState {
 impl CallState {
     /// Waits for the request `id` to finish, or for any request if `id` is `None`.
     async fn wait_for(&mut self, id: Option<u32>, timeout: Option<Duration>) -> Option<(u32, HttpResult)> {
+        // `host_call` runs the work off the guest's stack, and the work can't borrow from `self`. So
+        // the queue is moved there and back.
         let mut requests = self.call.requests.take();
         let work = move || async move { (requests.next(id, timeout).await, requests) };
         let (finished, requests) = self.host_call.run(work).await;
@@ -58,17 +64,19 @@ impl CallState {
 }
 
 /// Validates a guest's request, checks it against the grants, and sends it.
-async fn send(egress: CallEgress, request: wit::Request) -> Result<wit::Response, EgressError> {
+async fn check_and_send(egress: CallEgress, request: wit::Request) -> Result<wit::Response, EgressError> {
+    // Both record the error for the call's outcome, and return it. If the text in `Asked` comes from
+    // the message, the message is blamed instead of the plugin.
     let refused = |error| egress.noted_about(error, Asked::Text(""));
     let malformed = |why: String, input: &str| egress.noted_about(EgressError::Malformed(why), Asked::Text(input));
-    if request.url.len() > 16 << 10 {
+    if request.url.len() > URL_BYTES_MAX {
         return Err(refused(EgressError::UrlTooLong));
     }
     let url = egress.url(&request.url)?;
     let method = http::Method::from_bytes(request.method.as_bytes()).map_err(|_| {
         malformed(format!("{:?} is not a valid method", safe_text(&request.method, 40)), &request.method)
     })?;
-    if request.headers.len() > 1000 {
+    if request.headers.len() > HEADERS_MAX {
         return Err(refused(EgressError::HeadersTooLarge));
     }
     // The host adds `host`, `content-length`, `accept-encoding` and `user-agent`.
@@ -82,9 +90,10 @@ async fn send(egress: CallEgress, request: wit::Request) -> Result<wit::Response
         })?;
         headers.append(name, value);
     }
-    let ticket = egress.admit(method, url, headers).inspect_err(|_| egress.redactor().watch_body(&request.body))?;
+    // A refused request is recorded too, so the redactor must learn the credentials in its body.
+    let admitted = egress.admit(method, url, headers).inspect_err(|_| egress.redactor().watch_body(&request.body))?;
     let total_timeout = request.timeout_ms.map(Duration::from_millis);
-    let (status, headers, body) = egress.send_buffered(ticket, request.body.into(), total_timeout).await?;
+    let (status, headers, body) = egress.send_buffered(admitted, request.body.into(), total_timeout).await?;
     let text = |value: &http::HeaderValue| String::from_utf8_lossy(value.as_bytes()).into_owned();
     let headers = headers.iter().map(|(name, value)| (name.as_str().to_string(), text(value))).collect();
     Ok(wit::Response { status, headers, body: body.into() })

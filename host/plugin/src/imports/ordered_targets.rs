@@ -17,9 +17,9 @@ impl Call {
         }
         // The check needs the topic that each send comes from. If a batch has several topics, the
         // send's ID identifies its message.
-        let common = self.first_message_if_same_topic();
+        let source_of_all = self.first_message_if_same_topic();
         for send in sends.iter().filter(|send| send.key.is_some()) {
-            let source = common.or_else(|| {
+            let source = source_of_all.or_else(|| {
                 let id: uuid::Uuid = send.id.as_ref()?.parse().ok()?;
                 self.messages().find(|message| message.shown_id().0 == id)
             });
@@ -28,8 +28,9 @@ impl Call {
     }
 
     pub(super) fn check_fifo_order(&self, request: &Request) {
-        let Some(check) = self.order_check.as_ref().filter(|_| is_for_sqs_or_sns(&request.headers)) else { return };
-        if self.messages().any(|message| message.key.is_some())
+        let Some(check) = &self.order_check else { return };
+        if is_for_sqs_or_sns(&request.headers)
+            && self.messages().any(|message| message.key.is_some())
             && let Some(name) = fifo_name(&request.body)
         {
             check.check_send(|| format!("the FIFO destination {name:?}"), self.first_message_if_same_topic());
@@ -57,13 +58,18 @@ fn is_for_sqs_or_sns(headers: &[(String, String)]) -> bool {
 fn fifo_name(body: &[u8]) -> Option<&str> {
     let body = str::from_utf8(body).ok().filter(|body| body.contains("MessageGroupId"))?;
     let address = match body.split_once("\"QueueUrl\"") {
+        // In JSON, the value is the next quoted string.
         Some((_, rest)) => rest.split('"').nth(1)?,
         None => {
             body.split('&').find_map(|field| field.strip_prefix("TopicArn=").or(field.strip_prefix("QueueUrl=")))?
         }
     };
-    let name = ["/", ":", "%2F", "%3A"].into_iter().try_fold(address, |rest, separator| rest.rsplit(separator).next());
-    name.filter(|name| name.ends_with(".fifo"))
+    // The name is the last part of the URL or ARN, whose separators a form percent-encodes.
+    let mut name = address;
+    for separator in ["/", ":", "%2F", "%3A"] {
+        name = name.rsplit(separator).next()?;
+    }
+    name.ends_with(".fifo").then_some(name)
 }
 
 #[cfg(test)]

@@ -35,6 +35,7 @@ impl Host for CallState {
     fn publish(&mut self, message: NewMessage) -> wasmtime::Result<()> {
         self.call.reject_in_batch("publish a follow-up")?;
         let Some(claim) = &self.call.claim else { wasmtime::bail!("it publishes before it has a message") };
+        // A secret's placeholder is valid only in this call, so it must not be stored.
         for text in message.headers.iter().map(|(_, value)| value.as_bytes()).chain([&message.payload[..]]) {
             self.call.egress.check_stored(text).map_err(Halt::Denied)?;
         }
@@ -60,7 +61,8 @@ impl FollowUps {
         }
         if self.drafts.len() >= grant.limits.publishes as usize {
             let why = format!("a call publishes at most {} messages (limits.publishes)", grant.limits.publishes);
-            return Err(if self.drafts.is_empty() { denied(&why) } else { over_limit(&why) });
+            let allows_none = grant.limits.publishes == 0;
+            return Err(if allows_none { denied(&why) } else { over_limit(&why) });
         }
         let (headers, delay) = (BTreeMap::from_iter(headers), Duration::from_millis(delay_ms));
         let payload_bytes = payload.len();
@@ -79,12 +81,14 @@ impl FollowUps {
             let is_malformed = draft.topic.is_empty() || serde_json::from_str::<IgnoredAny>(&draft.payload).is_err();
             return Err(if is_malformed { denied(&why) } else { over_limit(&why) });
         }
+        // Count the payload at its original size, since a binary one has grown by being encoded.
         self.drafts_bytes += (draft.bytes() - draft.payload.len() + payload_bytes) as u64;
         if self.drafts_bytes > grant.payload_bytes_max.saturating_mul(PAYLOADS_MAX) {
             let why = format!("the messages of one call are together at most {PAYLOADS_MAX} times payload_max");
             return Err(over_limit(&why));
         }
-        self.drafts.push(draft.caused_by(cause, grant.limits.hops).map_err(|why| Halt::TooManyHops(describe(&why)))?);
+        let draft = draft.caused_by(cause, grant.limits.hops).map_err(|why| Halt::TooManyHops(describe(&why)))?;
+        self.drafts.push(draft);
         Ok(())
     }
 }

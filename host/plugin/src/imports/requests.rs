@@ -87,9 +87,11 @@ impl<T> Requests<T> {
         self.finished.retain(|(finished, _)| *finished != id);
         let index = self.unfinished.iter().position(|request| request.id == id);
         match index.and_then(|index| self.remove(index)) {
+            // The delay was ours. Unlike `note`, `remember` doesn't count the error against the target.
             Some(UnfinishedRequest { was_queued: true, .. }) => egress.remember(&EgressError::Closed(
                 "a request was aborted after waiting for a free slot (limits.requests_at_once)".into(),
             )),
+            // The guest gave up waiting for the target.
             Some(UnfinishedRequest { is_in_flight: true, .. }) => egress.note(&EgressError::Timeout),
             _ => {}
         }
@@ -98,24 +100,30 @@ impl<T> Requests<T> {
     /// Sends requests until the one with this ID has finished, or any one if `id` is `None`.
     /// Returns `None` after the timeout, or if no request is left.
     pub(crate) async fn next(&mut self, id: Option<u32>, timeout: Option<Duration>) -> Option<(u32, SendResult<T>)> {
+        // A timeout of zero gets no timer, and ends the wait after one poll.
         let mut timer = std::pin::pin!(timeout.filter(|timeout| !timeout.is_zero()).map(tokio::time::sleep));
         poll_fn(|cx| {
             self.poll_in_order(cx);
-            let index = self.finished.iter().position(|(finished, _)| id.is_none_or(|id| id == *finished));
-            let has_timed_out =
-                timer.as_mut().as_pin_mut().map_or(timeout.is_some(), |timer| timer.poll(cx).is_ready());
-            if index.is_some() || self.unfinished.is_empty() || has_timed_out {
-                Poll::Ready(index.and_then(|index| self.finished.remove(index)))
-            } else {
-                Poll::Pending
+            let wanted = self.finished.iter().position(|(finished, _)| id.is_none_or(|id| id == *finished));
+            let has_timed_out = match timer.as_mut().as_pin_mut() {
+                Some(timer) => timer.poll(cx).is_ready(),
+                None => timeout == Some(Duration::ZERO),
+            };
+            match wanted {
+                Some(index) => Poll::Ready(self.finished.remove(index)),
+                None if self.unfinished.is_empty() || has_timed_out => Poll::Ready(None),
+                None => Poll::Pending,
             }
         })
         .await
     }
 
+    /// Polls the first `in_flight_max` requests. When one finishes, the next moves up and starts.
     fn poll_in_order(&mut self, cx: &mut Context<'_>) {
         let mut index = 0;
-        while let Some(request) = self.unfinished.get_mut(index).filter(|_| index < self.in_flight_max) {
+        while index < self.in_flight_max
+            && let Some(request) = self.unfinished.get_mut(index)
+        {
             request.is_in_flight = true;
             match request.send.poll_unpin(cx) {
                 Poll::Ready(sent) => {
@@ -128,6 +136,8 @@ impl<T> Requests<T> {
     }
 
     fn remove(&mut self, index: usize) -> Option<UnfinishedRequest<T>> {
-        self.unfinished.remove(index).inspect(|request| self.bytes_left += request.bytes)
+        let request = self.unfinished.remove(index)?;
+        self.bytes_left += request.bytes;
+        Some(request)
     }
 }

@@ -1,5 +1,8 @@
 //! The WIT interface `secrets`. A guest can sign with a secret without seeing it, and can read only
 //! the secrets that its manifest lists in `read_secrets`.
+//!
+//! Each signature passes through `signature_for_guest`, which returns it unchanged, except when two
+//! plugin versions are compared. Both then get the same substitute, so that their requests match.
 
 use std::sync::Arc;
 
@@ -45,20 +48,25 @@ impl Host for CallState {
     fn hmac_sha256(&mut self, secret: String, data: Vec<u8>) -> wasmtime::Result<Result<Vec<u8>, SignError>> {
         // `whsec_NAME` asks for a webhook signature with the secret `NAME`, unless a secret with
         // that full name is granted.
-        match secret.strip_prefix("whsec_").filter(|_| !self.call.signing.granted.names.contains(&secret)) {
-            Some(name) => self.sign_bytes(name, "whsec", &data, webhook_hmac_sha256),
-            None => self.sign_bytes(&secret, "HMAC", &data, hmac_sha256),
+        if let Some(name) = secret.strip_prefix("whsec_")
+            && !self.call.signing.granted.names.contains(&secret)
+        {
+            return self.sign_with(name, "whsec", &data, webhook_hmac_sha256);
         }
+        self.sign_with(&secret, "HMAC", &data, hmac_sha256)
     }
 
     fn ed25519(&mut self, secret: String, data: Vec<u8>) -> wasmtime::Result<Result<Vec<u8>, SignError>> {
-        self.sign_bytes(&secret, "EdDSA", &data, ed25519)
+        self.sign_with(&secret, "EdDSA", &data, ed25519)
     }
 
+    /// Signs a JSON Web Token. Many things can be wrong with its key, so the error is a sentence.
     fn sign(&mut self, name: String, algorithm: String, data: Vec<u8>) -> wasmtime::Result<Result<Vec<u8>, String>> {
-        let signed = |secret| sign_token(&name, &secret, &algorithm, &data);
-        let signature = self.signing_key(&name)?.and_then(signed).map_err(|why| self.record_denial(why));
-        Ok(signature.map(|signature| self.call.egress.signature_for_guest(signature, &name, &algorithm, &data)))
+        let secret = self.signing_key(&name)?;
+        Ok(match secret.and_then(|secret| sign_token(&name, &secret, &algorithm, &data)) {
+            Ok(signature) => Ok(self.call.egress.signature_for_guest(signature, &name, &algorithm, &data)),
+            Err(why) => Err(self.record_denial(why)),
+        })
     }
 
     fn read(&mut self, name: String) -> wasmtime::Result<Result<String, String>> {
@@ -72,6 +80,9 @@ impl Host for CallState {
         Ok(egress.reveal(&name).inspect_err(|error| egress.note(error)).map_err(|error| error.to_string()))
     }
 
+    /// Changes the placeholder that the host replaces with a secret in this call's requests, from
+    /// `{{secret:NAME}}` to the name between two markers. An SDK picks a random marker, so that no
+    /// message or response can contain a placeholder. An empty marker turns placeholders off.
     fn set_marker(&mut self, marker: String) -> wasmtime::Result<()> {
         let is_valid = (16..=64).contains(&marker.len()) && marker.bytes().all(|byte| byte.is_ascii_alphanumeric());
         wasmtime::ensure!(is_valid || marker.is_empty(), "a marker must have 16 to 64 ASCII letters and digits");
@@ -81,7 +92,9 @@ impl Host for CallState {
 }
 
 impl CallState {
-    fn sign_bytes<const N: usize>(
+    /// Signs `data` with the secret `name`, using the function `sign`. `algorithm` is only a label
+    /// for `signature_for_guest`.
+    fn sign_with<const N: usize>(
         &mut self,
         name: &str,
         algorithm: &str,
@@ -108,11 +121,13 @@ impl CallState {
             None => wasmtime::bail!("more than {SIGNATURES_MAX} signatures in one call"),
         };
         let is_granted = signing.granted.names.iter().any(|granted| granted == name);
-        let missing = || format!("secret {:?} is not granted, or there is none of that name", safe_text(name, 64));
-        Ok(signing.granted.all.get(name).filter(|_| is_granted).ok_or_else(missing))
+        Ok(match signing.granted.all.get(name) {
+            Some(secret) if is_granted => Ok(secret),
+            _ => Err(format!("secret {:?} is not granted, or there is none of that name", safe_text(name, 64))),
+        })
     }
 
-    /// Records a refusal, which then explains the attempt's failure.
+    /// Records `why`, so that it can explain the attempt's failure, and returns it for the guest.
     fn record_denial(&self, why: String) -> String {
         self.call.egress.note(&EgressError::Denied(why.clone()));
         why

@@ -15,7 +15,8 @@ pub(super) mod bindings {
 /// The TOML type of each setting, as `outboxd:setting-type:NAME` returns it.
 pub(crate) type SettingTypes = BTreeMap<String, &'static str>;
 
-/// Reads the manifest without its overrides, whose values are all strings.
+/// Reads the types from the manifest's own text. Overrides are left out, since their values are all
+/// strings.
 pub(crate) fn setting_types(manifest: &str) -> SettingTypes {
     let Some(Value::Table(settings)) = plain_table(manifest).and_then(|mut table| table.remove("settings")) else {
         return SettingTypes::new();
@@ -33,6 +34,7 @@ impl Host for CallState {
     fn get(&mut self, key: String) -> Result<Option<String>, Error> {
         Ok(match key.as_str() {
             "outboxd:secrets" => Some(self.call.signing.granted_names().join("\n")),
+            // These two are flags: an empty string means yes, and no value means no.
             "outboxd:cpu-spent" => self.call.diagnostics.poll_cpu(&self.call.bounds.cpu).then(String::new),
             "outboxd:kafka-options" => Some(String::new()),
             _ => match key.strip_prefix("outboxd:setting-type:") {

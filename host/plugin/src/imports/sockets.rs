@@ -13,7 +13,7 @@ use std::vec;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use outboxd_egress::{EgressError, Lookup, take};
+use outboxd_egress::{EgressError, Lookup, take as take_from_budget};
 use wasmtime::StoreContextMut;
 use wasmtime::component::{Linker, Resource, ResourceType};
 use wasmtime_wasi::p2::bindings::sockets::network::{ErrorCode, IpAddress, IpAddressFamily};
@@ -41,6 +41,7 @@ pub(crate) fn add_to_linker(linker: &mut Linker<CallState>) -> wasmtime::Result<
     })?;
 
     let mut tcp = linker.instance("wasi:sockets/tcp@0.2.12")?;
+    // The closure of a resource is its destructor, and `rep` is its handle.
     tcp.resource("tcp-socket", ResourceType::host::<TcpSocket>(), |mut store, rep| {
         let state: &mut CallState = store.data_mut();
         state.open_sockets = state.open_sockets.saturating_sub(1);
@@ -96,15 +97,17 @@ impl CallState {
             return Ok(Err(ErrorCode::NewSocketLimit));
         }
         let socket = split_error_code(self.sockets().create_tcp_socket(family))?;
-        self.open_sockets += u32::from(socket.is_ok());
+        if socket.is_ok() {
+            self.open_sockets += 1;
+        }
         Ok(socket)
     }
 
     /// Records the result of a connection attempt, and makes the connection's bytes count toward
     /// the call's budgets.
     fn finish_connect(&mut self, socket: Resource<TcpSocket>) -> wasmtime::Result<Result<Streams, ErrorCode>> {
-        let connected = match split_error_code(self.sockets().finish_connect(socket))? {
-            Ok(connected) => connected,
+        let (input_handle, output_handle) = match split_error_code(self.sockets().finish_connect(socket))? {
+            Ok(streams) => streams,
             Err(code) => {
                 // Record only network errors. The guest's own mistakes say nothing about the
                 // target.
@@ -124,14 +127,15 @@ impl CallState {
         };
         self.call.egress.note_connection(Ok(()));
         let call = self.current_call.get_or_insert_with(|| CurrentCall::new(self.call.egress.clone())).clone();
+        // Wrap both streams in place. A closed stream fills in while the real one is moved.
         let table = self.sockets().table;
-        let input = table.get_mut(&connected.0)?;
+        let input = table.get_mut(&input_handle)?;
         let inner = std::mem::replace(input, Box::new(ClosedInputStream));
         *input = Box::new(BudgetedStream { inner, call: call.clone() });
-        let output = table.get_mut(&connected.1)?;
+        let output = table.get_mut(&output_handle)?;
         let inner = std::mem::replace(output, Box::new(ClosedOutputStream));
         *output = Box::new(BudgetedStream { inner, call });
-        Ok(Ok(connected))
+        Ok(Ok((input_handle, output_handle)))
     }
 }
 
@@ -164,12 +168,14 @@ impl Addresses {
         *self = match ended {
             Ok(Ok(ips)) => Addresses::Resolved(ips.into_iter()),
             Ok(Err(error)) => Addresses::Failed(to_error_code(&error)),
+            // The lookup's task has panicked or was cancelled.
             Err(_) => Addresses::Failed(ErrorCode::Unknown),
         };
         Poll::Ready(())
     }
 
     fn next(&mut self) -> Result<Option<IpAddress>, ErrorCode> {
+        // Pick up the result if the lookup has finished, without waiting for it.
         let _ = self.poll(&mut Context::from_waker(Waker::noop()));
         match self {
             Addresses::Resolving(_) => Err(ErrorCode::WouldBlock),
@@ -216,7 +222,7 @@ impl InputStream for BudgetedStream<DynInputStream> {
             return Err(self.over_budget(EgressError::DownloadSpent));
         }
         let bytes = self.inner.read(size.min(left))?;
-        if !take(&budget, bytes.len()) {
+        if !take_from_budget(&budget, bytes.len()) {
             return Err(self.over_budget(EgressError::DownloadSpent));
         }
         Ok(bytes)
@@ -238,7 +244,7 @@ impl Pollable for BudgetedStream<DynOutputStream> {
 impl OutputStream for BudgetedStream<DynOutputStream> {
     fn write(&mut self, bytes: Bytes) -> StreamResult<()> {
         let budget = self.call.get().upload_left.clone();
-        if !take(&budget, bytes.len()) {
+        if !take_from_budget(&budget, bytes.len()) {
             return Err(self.over_budget(EgressError::UploadSpent));
         }
         self.inner.write(bytes)

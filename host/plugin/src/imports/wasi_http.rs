@@ -67,14 +67,15 @@ impl WasiHttpHooks for EgressHooks {
         let (head, body) = request.into_parts();
         let length = content_length(&head.headers);
         let has_body = !body.is_end_stream();
+        // A task copies the guest's body into this channel, from which the upload reads it.
         let (chunk_sender, chunks) = mpsc::channel(1);
         // Remove the finished tasks, or they would pile up in a call with many requests.
         while self.pumps.try_join_next().is_some() {}
         self.pumps.spawn(pump(body, self.call.clone(), chunk_sender, self.call_ended.clone()));
         let method = head.method.clone();
-        let admitted = self.call.read_url(head.uri).and_then(|url| self.call.admit(head.method, url, head.headers));
-        let ticket = match admitted {
-            Ok(ticket) => ticket,
+        let checked = self.call.read_url(head.uri).and_then(|url| self.call.admit(head.method, url, head.headers));
+        let admitted = match checked {
+            Ok(admitted) => admitted,
             Err(error) => return Box::new(async move { Err(to_wasi(&error)) }),
         };
         let options = options.unwrap_or_default();
@@ -88,10 +89,13 @@ impl WasiHttpHooks for EgressHooks {
         let waits = Waits::new(timeouts, call.deadline, call.call_deadline().at());
         Box::new(async move {
             let body = if has_body { UploadBody::new(chunks, length).boxed_unsync() } else { empty() };
-            let response = call.send(ticket, body, waits).await.map_err(|error| to_wasi(&error))?;
+            let response = call.send(admitted, body, waits).await.map_err(|error| to_wasi(&error))?;
+            // A guest needs the whole body only of a successful read. Otherwise the status says
+            // what has happened.
             let may_truncate_body = is_receipt(&method, response.status());
             // An error can also occur while the guest reads the body, long after the response's
-            // headers have arrived. Record it for the call's outcome.
+            // headers have arrived. Record it for the call's outcome. Unlike `note`, `remember`
+            // doesn't count it against the target's health.
             let record_error = move |error: EgressError| {
                 if may_truncate_body {
                     call.remember(&error)
@@ -100,15 +104,17 @@ impl WasiHttpHooks for EgressHooks {
                 }
                 to_wasi(&error)
             };
-            let response = response.map(|body| match body.map_err(record_error) {
-                // The status is all that the guest needs, so the body ends early instead of
-                // failing.
-                body if may_truncate_body => {
+            let response = response.map(|body| {
+                let body = body.map_err(record_error);
+                if may_truncate_body {
+                    // End the body early instead of failing.
                     let until_error = BodyStream::new(body).take_while(|frame| ready(frame.is_ok()));
                     StreamBody::new(until_error).boxed_unsync()
+                } else {
+                    body.boxed_unsync()
                 }
-                body => body.boxed_unsync(),
             });
+            // wasmtime expects a future that drives the connection, but ours need none.
             let no_io: IoFuture = Box::new(async { Ok(()) });
             Ok((response, no_io))
         })

@@ -14,7 +14,7 @@ use super::problems::Fallback;
 use super::related::{self, Change};
 use super::state::{VersionFiles, LoadResult, State};
 use super::swap::{Candidate, RunHistory, Swap, log_changes};
-use super::validator::VersionSource;
+use super::validator::VersionOrigin;
 use crate::compile::Content;
 use crate::manifest::Manifest;
 use crate::runtime::script::NO_HANDLER;
@@ -28,6 +28,7 @@ impl Loader {
             self.report_load_result(&mut entry.state);
         }
         for (name, state) in &mut folder.fallbacks {
+            // `finish` makes the state `Valid` or `Rejected`. Only the first failure is logged.
             if let Some(LoadResult { result: Err(error), is_retry: false, .. }) = state.finish() {
                 log_unusable_fallback(name, &error);
             }
@@ -36,18 +37,24 @@ impl Loader {
         let activated = self.activate(folder, removed);
         // The activation may have rejected more plugins, because of conflicting topics.
         self.update_fallbacks(folder).await;
-        // Tell the override guard which plugins have run here. Skip those without settings, since
-        // their code may have arrived before their manifest.
-        for Plugin { version, .. } in self.registry.set.load_full().plugins.iter().map(Arc::as_ref) {
-            self.registry
-                .override_guard
-                .send_if_modified(|guard| !version.manifest.settings.is_empty() && guard.note_running(&version.name));
-        }
+        self.note_running_plugins();
         for (name, content) in activated {
             let loader = self.clone();
             spawn_blocking(move || loader.registry.save_last_good(&name, &content)).await.ok();
         }
         self.publish_progress(folder, folder.is_loading());
+    }
+
+    /// Tells the override guard which plugins have run here, so that it never blocks them for
+    /// having lost their overrides (see `OverrideGuard`).
+    fn note_running_plugins(&self) {
+        for Plugin { version, .. } in self.registry.set.load_full().plugins.iter().map(Arc::as_ref) {
+            // The guard judges a plugin by its settings. One that has none can't be cleared yet,
+            // since its code may have arrived before its manifest.
+            if !version.manifest.settings.is_empty() {
+                self.registry.override_guard.send_if_modified(|guard| guard.note_running(&version.name));
+            }
+        }
     }
 
     /// Returns what runs if the plugin's files are rejected.
@@ -66,13 +73,9 @@ impl Loader {
                 self.validator.warnings(&version).iter().for_each(|warning| warn!(plugin = %name, "{warning}"));
                 self.problems.clear(name);
                 // The same files may already run as the last good version.
-                if self
-                    .registry
-                    .set
-                    .load()
-                    .find(name)
-                    .is_some_and(|plugin| plugin.newest().digest() == version.digest())
-                {
+                let is_running =
+                    self.registry.set.load().find(name).is_some_and(|plugin| plugin.newest().digest() == version.digest());
+                if is_running {
                     *state = State::Live;
                 }
             }
@@ -93,14 +96,22 @@ impl Loader {
         folder.fallbacks.retain(|name, _| rejected.contains_key(name));
         for (name, file) in rejected {
             let retry = folder.fallbacks.get(&name).and_then(State::due_retry);
-            if retry.is_none() && folder.fallbacks.contains_key(&name) {
+            let was_tried = folder.fallbacks.contains_key(&name);
+            if was_tried && retry.is_none() {
                 continue;
             }
-            let log = |error: String| log_unusable_fallback(&name, &error);
-            let content = self.read_last_good(name.clone()).await;
-            let files = content.and_then(|content| self.parse_files(&name, &self.dir.join(file), content).map_err(log).ok());
-            files.iter().for_each(|files| self.update_override_guard(folder, [(&*name, &files.manifest.settings)]));
-            let state = files.map_or(State::Rejected(None), |files| self.start_load(files, VersionSource::LastGood, retry));
+            let last_good = self.read_last_good(name.clone()).await;
+            let state = match last_good.map(|content| self.parse_files(&name, &self.dir.join(file), content)) {
+                Some(Ok(files)) => {
+                    self.update_override_guard(folder, [(&*name, &files.manifest.settings)]);
+                    self.start_load(files, VersionOrigin::LastGood, retry)
+                }
+                Some(Err(error)) => {
+                    log_unusable_fallback(&name, &error);
+                    State::Rejected(None)
+                }
+                None => State::Rejected(None),
+            };
             folder.fallbacks.insert(name, state);
         }
     }
@@ -114,26 +125,30 @@ impl Loader {
     /// versions. A version whose topics conflict with another plugin stays `Valid`, and is
     /// activated as soon as the topics are free.
     fn activate(&self, folder: &mut Folder, removed: &[String]) -> Vec<(String, Content)> {
-        // Publish the plugins that are still loading before any becomes live. Otherwise a readiness
-        // check could see the first live plugin and miss the others.
+        // Publish the plugins that are still loading, and that the loader is busy, before any becomes
+        // live. Otherwise a readiness check could see the first live plugin and miss the others.
         self.publish_progress(folder, true);
         let _one_at_a_time = self.registry.changing.lock();
         let current = self.registry.set.load_full();
-        let ready = folder.ready(&current);
-        let new = folder.plugins.iter().filter(|(name, _)| ready.contains(*name));
-        let new = BTreeMap::from_iter(new.filter_map(|(_, entry)| self.candidate(&entry.state, &current)));
+        let ready_names = folder.ready(&current);
+        let ready = folder.plugins.iter().filter(|(name, _)| ready_names.contains(*name));
+        let new_versions = BTreeMap::from_iter(ready.filter_map(|(_, entry)| self.candidate(&entry.state, &current)));
         let fallbacks = BTreeMap::from_iter(folder.fallbacks.values().filter_map(|state| self.candidate(state, &current)));
-        if new.is_empty() && fallbacks.is_empty() && removed.is_empty() {
+        if new_versions.is_empty() && fallbacks.is_empty() && removed.is_empty() {
             return vec![];
         }
-        // The fallbacks go first, so that they win a conflict with a new version.
-        let restored = Swap::new(&current, removed, fallbacks);
-        let Swap { plugins, accepted, conflicts } = Swap::new(&PluginSet { plugins: restored.plugins }, &[], new);
+
+        // Compute the next set of plugins in two swaps. The fallbacks go first, so that they win a
+        // conflict with a new version.
+        let Swap { plugins, accepted: accepted_fallbacks, .. } = Swap::new(&current, removed, fallbacks);
+        let Swap { plugins, accepted, conflicts } = Swap::new(&PluginSet { plugins }, &[], new_versions);
         log_changes(&current.plugins, &plugins);
         self.registry.replace_set(plugins);
-        if !accepted.is_empty() || !restored.accepted.is_empty() {
+        if !accepted.is_empty() || !accepted_fallbacks.is_empty() {
             self.activated.notify_one();
         }
+
+        // Record the result for each new version.
         for (name, entry) in &mut folder.plugins {
             if let (Some(error), Some(files)) = (conflicts.get(name), entry.state.upcoming()) {
                 self.problems.reject(name, &files.path, &files.content.digest, error.clone(), self.fallback(name));
@@ -142,9 +157,8 @@ impl Loader {
             entry.state = State::Live;
             self.problems.clear(name);
             let manifest = &plugin.newest().manifest;
-            if manifest.rollout.canary > 0.0
-                && current.find(name).is_some_and(|old| !has_same_routes(manifest, &old.version.manifest))
-            {
+            let wants_canary = manifest.rollout.canary > 0.0;
+            if wants_canary && current.find(name).is_some_and(|old| !has_same_routes(manifest, &old.version.manifest)) {
                 info!(plugin = %name, "plugin {name} skips its canary, because it gets other messages than before");
             }
         }
@@ -152,14 +166,15 @@ impl Loader {
     }
 
     /// Turns a validated version into a plugin that can be activated, as a canary if its manifest
-    /// asks for one. Returns `None` in any other state.
+    /// asks for one, and returns it with its name. Returns `None` unless the state is `Valid`.
     fn candidate(&self, state: &State, current: &PluginSet) -> Option<(String, Candidate)> {
         let State::Valid(files, version) = state else { return None };
         let name = files.name.clone();
         let content = files.content.clone();
         if let Some(old) = current.find(&name).filter(|old| old.version.digest() != version.digest()) {
             version.previous.set(old.version.digest().clone()).ok();
-            if version.manifest.rollout.canary > 0.0 && has_same_routes(&version.manifest, &old.version.manifest) {
+            let wants_canary = version.manifest.rollout.canary > 0.0;
+            if wants_canary && has_same_routes(&version.manifest, &old.version.manifest) {
                 let progress = CanaryProgress::new(version.manifest.rollout);
                 let plugin = self.registry.with_canary(old, Canary { version: version.clone(), progress, content });
                 return Some((name, Candidate { plugin, content: None, history: RunHistory::IsNew }));
@@ -182,6 +197,8 @@ impl Loader {
 impl Folder {
     /// Returns the plugins whose files are valid and wait for no other load.
     fn ready(&self, current: &PluginSet) -> BTreeSet<String> {
+        // `related` decides which versions must be activated together. A fallback never waits, but
+        // while it loads, others may have to wait for it.
         let fallbacks = self.fallbacks.values().filter(|state| state.is_loading());
         let changes = self.plugins.values().map(|entry| &entry.state).chain(fallbacks).filter_map(|state| {
             let VersionFiles { name, manifest, history, .. } = state.upcoming()?;
@@ -196,9 +213,9 @@ impl Folder {
     }
 }
 
-/// Returns whether a new version wants no messages that the running one doesn't get, and has the
-/// same subscriptions and endpoints. Only then can it be a canary: the running version decides what
-/// is routed to the plugin, so a new topic would wait until the canary is promoted.
+/// Returns whether a new version has the same subscriptions and endpoints as the running one, and
+/// no new topics. Only then can it be a canary: the running version decides what is routed to the
+/// plugin, so a new topic would wait until the canary is promoted.
 fn has_same_routes(new: &Manifest, running: &Manifest) -> bool {
     new.subscriptions == running.subscriptions
         && new.endpoints == running.endpoints

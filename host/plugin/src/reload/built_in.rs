@@ -20,13 +20,13 @@ const HOST_SETTINGS: [&str; 3] = ["url", "queue_url", "topic_arn"];
 /// message may simply lack a field that real messages have.
 pub(super) async fn check(sandbox: &Arc<Sandbox>, version: &Version) -> Result<(), String> {
     let manifest = &version.manifest;
-    // A missing secret can be added while the plugin runs.
+    // A missing secret can be added while the plugin runs, so check it with dummy values.
     let secrets = Secrets::default().with_stand_ins(manifest.grants.secrets.keys());
     let code = Arc::new(version.code.relink(sandbox, manifest, secrets)?);
     let topic = manifest.default_topic(&version.name);
     let Some(error) = configuration_error(sandbox, &code, manifest, empty_claim(topic, "key")).await? else { return Ok(()) };
-    // Try again with another key and topic. If the error changes, as one about a destination does,
-    // it doesn't affect every message.
+    // Try again with another key and topic. If the error changes, it depends on the message, for
+    // example because the destination is made from the topic. Other messages may then succeed.
     let has_one_topic = manifest.subscriptions.is_empty() && matches!(manifest.topics[..], [TopicPattern::Exact(_)]);
     let other = empty_claim(if has_one_topic { topic } else { "another-topic" }, "another-key");
     match configuration_error(sandbox, &code, manifest, other).await? {
@@ -49,16 +49,20 @@ async fn configuration_error(
         let protocol =
             |name: &String| -> (String, Protocol) { (name.clone(), sandbox.protocol_of(name).unwrap_or(assumed)) };
         let brokers = BrokerScript::new(&manifest.grants.brokers.keys().map(protocol).collect(), &[]);
+        // This gateway sends to mock targets instead of the network.
         let gateway = code.setup.gateway.rehearsal(Arc::new(Script::new(&[], brokers)));
         let verdict = code.call(sandbox, claim.clone(), Default::default(), Some(gateway)).await?.verdict;
-        match verdict.evidence {
-            Evidence::UnexplainedRetry(Reason::Denied) if may_allow_other_messages(manifest) => return Ok(None),
-            // A denial shows that the plugin has accepted its settings with this protocol.
-            Evidence::UnexplainedRetry(reason) if reason == Reason::Denied || error.is_none() => {
-                error = Some(verdict.outcome.parts().1.unwrap_or_default().to_owned())
-            }
-            Evidence::UnexplainedRetry(_) => {}
-            _ => return Ok(None),
+        // Only a retry that no target's failure explains points to the configuration.
+        let Evidence::UnexplainedRetry(reason) = verdict.evidence else { return Ok(None) };
+        let was_denied = reason == Reason::Denied;
+        if was_denied && may_allow_other_messages(manifest) {
+            return Ok(None);
+        }
+        // Keep the first error, but prefer a denial. The plugin got as far as sending, so this
+        // protocol suits its settings, and its error is the one to fix.
+        if was_denied || error.is_none() {
+            let (_, text, _) = verdict.outcome.parts();
+            error = Some(text.unwrap_or_default().to_owned());
         }
     }
     Ok(error)
@@ -67,6 +71,8 @@ async fn configuration_error(
 /// Returns whether other messages may be allowed although this one was denied. Raw TCP can't be
 /// mocked, and a host with a placeholder depends on the message.
 fn may_allow_other_messages(manifest: &Manifest) -> bool {
+    // The first three parts of `https://host/path` end with the host.
+    let has_placeholder_in_host = |target: &String| target.split('/').take(3).any(|part| part.contains('{'));
     let mut targets = HOST_SETTINGS.iter().filter_map(|name| manifest.settings.get(*name));
-    !manifest.grants.tcp.is_empty() || targets.any(|target| target.split('/').take(3).any(|part| part.contains('{')))
+    !manifest.grants.tcp.is_empty() || targets.any(has_placeholder_in_host)
 }

@@ -24,11 +24,12 @@ const RETRY_DELAY: Duration = Duration::from_secs(30);
 impl Loader {
     /// Updates the subscribers from a scan of the folder.
     pub(super) fn update_subscriptions(self: &Arc<Self>, folder: &mut Folder, scan: &Scan) {
-        let code = scan.found.iter().filter_map(|(name, found)| match &found.content {
+        let code_hashes = scan.found.iter().filter_map(|(name, found)| match &found.content {
             Some(content) => Some((name.as_str(), content.component_sha256)),
+            // The scan didn't read the files, because they are unchanged.
             None => Some((name.as_str(), folder.plugins.get(name)?.code_sha256)),
         });
-        let listing = Listing { manifests: &scan.manifests, disabled: &scan.disabled, code: code.collect() };
+        let listing = Listing { manifests: &scan.manifests, disabled: &scan.disabled, code_hashes: code_hashes.collect() };
         let events = folder.subscriptions.update(&listing, Instant::now());
         self.publish_subscriptions(folder, events);
     }
@@ -36,6 +37,8 @@ impl Loader {
     /// Gives the registry the current subscribers, and handles the events.
     fn publish_subscriptions(self: &Arc<Self>, folder: &Folder, events: Vec<Event>) {
         self.registry.declarations.store(Arc::new(folder.subscriptions.declarations()));
+        // The roster is what this relay records in the database. Replacing it starts a sync, so do
+        // that only if it has changed.
         let roster = folder.subscriptions.roster();
         if **self.registry.outboxes.roster.borrow() != roster {
             self.registry.outboxes.roster.send_replace(Arc::new(roster));
@@ -81,28 +84,30 @@ impl Loader {
 /// another relay wants them by now. A second pass finds the copies that were still being written
 /// during the first.
 async fn discard_copies(registry: Weak<Registry>, outbox: Weak<AttachedOutbox>, removed: Declaration, since: Instant) {
-    for mut delay in [GRACE_PERIOD, LAST_COPY_WITHIN] {
+    for delay_before_pass in [GRACE_PERIOD, LAST_COPY_WITHIN] {
+        let mut is_retry = false;
         loop {
-            sleep(delay).await;
+            sleep(if is_retry { RETRY_DELAY } else { delay_before_pass }).await;
             let (Some(registry), Some(outbox)) = (registry.upgrade(), outbox.upgrade()) else { return };
+            // Keep the copies if the subscriber is back, or if another plugin lists their topic.
             let is_unwanted = |topic: &str| {
                 removed.has_copies_in(topic)
                     && !registry.declarations.load().iter().any(|other| other.name == removed.name || other.wants_to_own(topic))
             };
             let discarded = async {
+                // Read afresh when any relay last saw each subscriber.
                 let synced = registry.outboxes.sync_sightings(&outbox, Duration::ZERO).await?;
-                // Another relay has seen the subscriber since it disappeared from this folder.
+                // If that was after it disappeared from this folder, another relay still has it.
                 if synced.seen_at.get(&removed.name).is_some_and(|seen_at| *seen_at > since + GRACE_PERIOD) {
                     return Ok(());
                 }
                 outbox.store.discard_untried(&is_unwanted, since).await
             };
             let Err(error) = discarded.await else { break };
-            // Log only the first failure of a pass.
-            if delay != RETRY_DELAY {
+            if !is_retry {
                 warn!("cannot discard the copies of subscriber {}: {error}; retrying", removed.name);
             }
-            delay = RETRY_DELAY;
+            is_retry = true;
         }
     }
 }

@@ -1,5 +1,8 @@
 //! Applies each scan of the plugin folder: it starts loading the plugins that have changed, and
 //! finds those that were removed. `activation.rs` continues when a load has finished.
+//!
+//! Editors and deploys delete files and recreate them. So a file that disappears counts as removed
+//! only after a short *grace period*.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -20,7 +23,7 @@ use super::scan::{KnownFiles, Scan, scan_folder};
 use super::state::{VersionFiles, Load, Retry, State};
 use super::subscriptions::{GRACE_PERIOD, Subscriptions};
 use super::swap::RunHistory;
-use super::validator::{VersionSource, Validator};
+use super::validator::{VersionOrigin, Validator};
 use crate::compile::Content;
 use crate::serving::{Registry, count_reload};
 
@@ -37,7 +40,7 @@ pub(crate) struct Loader {
     /// The current errors, for operators.
     pub(crate) problems: Problems,
     /// Reports a problem with the folder as a whole, such as that it can't be read.
-    report: Report,
+    folder_problem: Report,
     pub(crate) progress: watch::Sender<Progress>,
     /// Notified when a version has been activated.
     pub(crate) activated: Arc<Notify>,
@@ -61,28 +64,29 @@ pub(super) struct Folder {
     /// The last good versions of the plugins that are rejected and have no running version.
     pub(super) fallbacks: BTreeMap<String, State>,
     pub(super) subscriptions: Subscriptions,
-    /// When each plugin's component was first seen missing.
-    missing_since: BTreeMap<String, Instant>,
+    /// When the code of each running plugin was first seen missing.
+    code_missing_since: BTreeMap<String, Instant>,
     /// When each plugin was first seen without one of its former files: its manifest, or a file
     /// that took precedence over its source file.
-    incomplete_since: BTreeMap<String, Instant>,
+    file_lost_since: BTreeMap<String, Instant>,
+    /// The overrides in outboxd.toml that match no plugin.
     unused_overrides: UnusedOverrides,
     /// Why the last scan couldn't read the folder.
-    error: Option<String>,
-    /// The warnings about missing files that have been logged.
-    missing_files: BTreeSet<String>,
-    /// The warnings about unused handlers that have been logged.
-    unused: BTreeSet<String>,
-    /// The source files that have been logged as ignored.
-    ignored: BTreeSet<String>,
+    read_error: Option<String>,
+    /// What the last scan found, so that the next one logs only what is new. The mistakes are
+    /// missing files, invalid manifests, and overrides that match no plugin.
+    logged_mistakes: BTreeSet<String>,
+    logged_unused_handlers: BTreeSet<String>,
+    logged_ignored_sources: BTreeSet<String>,
     has_pruned_cache: bool,
 }
 
 /// The state of one plugin, and the metadata of its files when they were last read.
 pub(super) struct Entry {
+    /// The metadata of its code, manifest and signature.
     stamps: Stamps,
     /// A hash of the metadata of its test cases.
-    test_cases: u64,
+    test_cases_hash: u64,
     pub(super) code_sha256: [u8; 32],
     pub(super) state: State,
 }
@@ -116,7 +120,7 @@ impl Loader {
             validator: Arc::new(validator),
             folder: Default::default(),
             problems: Problems::default(),
-            report: Reports::of_process().add("plugin-folder"),
+            folder_problem: Reports::of_process().add("plugin-folder"),
             progress: watch::Sender::default(),
             activated: Arc::default(),
         })
@@ -127,16 +131,16 @@ impl Loader {
         let mut folder = self.folder.lock().await;
         match self.read_folder(&folder, scope).await {
             Ok(scan) => {
-                folder.error = None;
+                folder.read_error = None;
                 self.apply(&mut folder, scan, scope).await
             }
             Err(error) => {
                 // Keep the running plugins, since the folder may only be unmounted briefly.
                 let error = format!("the plugin folder {:?} cannot be read: {error}", absolute(&self.dir));
-                self.report.set(Some(error.clone()));
-                if folder.error.as_ref() != Some(&error) {
+                self.folder_problem.set(Some(error.clone()));
+                if folder.read_error.as_ref() != Some(&error) {
                     warn!("{error}; the loaded plugins keep running");
-                    folder.error = Some(error);
+                    folder.read_error = Some(error);
                 }
                 NextScan::Regular
             }
@@ -149,14 +153,15 @@ impl Loader {
         let folder = self.folder.lock().await;
         let set = self.registry.set.load_full();
         let plugin_warnings = set.plugins.iter().flat_map(|plugin| self.validator.warnings(&plugin.version));
-        let mut errors: Vec<String> = folder.error.iter().chain(&folder.missing_files).cloned().collect();
-        let mut warnings: Vec<String> = folder.unused.iter().cloned().chain(plugin_warnings).collect();
+        let mut errors: Vec<String> = folder.read_error.iter().chain(&folder.logged_mistakes).cloned().collect();
+        let mut warnings: Vec<String> = folder.logged_unused_handlers.iter().cloned().chain(plugin_warnings).collect();
         let rejected = self.problems.files_by_plugin();
-        let stray = unloaded_code_warnings(&self.dir, |name| set.find(name).is_some() || rejected.contains_key(name));
+        let unloaded_code = unloaded_code_warnings(&self.dir, |name| set.find(name).is_some() || rejected.contains_key(name));
+        // If nothing runs at all, that code was probably meant to be a plugin.
         if set.plugins.is_empty() {
-            errors.extend(stray);
+            errors.extend(unloaded_code);
         } else {
-            warnings.extend(stray);
+            warnings.extend(unloaded_code);
         }
         (errors, warnings)
     }
@@ -164,11 +169,13 @@ impl Loader {
     /// Scans the folder on a blocking thread. It doesn't read unchanged files again, unless the
     /// scope is `All` or a retry of their load is due.
     async fn read_folder(self: &Arc<Self>, folder: &Folder, scope: ScanScope) -> std::io::Result<Scan> {
-        let known =
-            folder.plugins.iter().filter(|(_, entry)| scope == ScanScope::Changed && entry.state.due_retry().is_none());
-        let known = known
-            .map(|(name, entry)| (name.clone(), KnownFiles { stamps: entry.stamps, test_cases: entry.test_cases }))
-            .collect();
+        let mut known = BTreeMap::new();
+        for (name, entry) in &folder.plugins {
+            let must_read_again = scope == ScanScope::All || entry.state.due_retry().is_some();
+            if !must_read_again {
+                known.insert(name.clone(), KnownFiles { stamps: entry.stamps, test_cases_hash: entry.test_cases_hash });
+            }
+        }
         let loader = self.clone();
         let scan = tokio::task::spawn_blocking(move || {
             let Loader { dir, registry, validator, .. } = &*loader;
@@ -181,20 +188,20 @@ impl Loader {
         scan.await?
     }
 
+    /// Acts on a scan: it updates the subscribers, starts loads, and unloads the removed plugins.
     async fn apply(self: &Arc<Self>, folder: &mut Folder, mut scan: Scan, scope: ScanScope) -> NextScan {
         self.log_findings(folder, &scan);
         // Update the subscribers before any plugin is activated. Otherwise a subscriber that loads
         // more slowly than the others would miss copies.
         self.update_subscriptions(folder, &scan);
         folder.unused_overrides = UnusedOverrides::of(&scan, &self.validator.sandbox.secrets);
-        self.update_override_guard(
-            folder,
-            scan.manifests
-                .iter()
-                .filter_map(|manifest| Some((manifest.name(), &manifest.destination.as_ref()?.settings))),
-        );
-        scan.found.retain(|name, _| !folder.subscriptions.would_take_its_own_topic(name));
-        let removed = self.find_removed(folder, &scan);
+        let settings_of_valid_manifests =
+            scan.manifests.iter().filter_map(|manifest| Some((manifest.name(), &manifest.target_config.as_ref()?.settings)));
+        self.update_override_guard(folder, settings_of_valid_manifests);
+
+        // Treat a subscriber's code as missing too, if loading it without its manifest would do harm.
+        scan.found.retain(|name, _| !folder.subscriptions.would_take_topic_from_subscribers(name));
+        let removed = self.process_removals(folder, &scan);
         self.forget_deleted_files(folder, &scan);
         self.progress.send_modify(|progress| progress.manifests_without_code = scan.manifests_without_code);
 
@@ -202,18 +209,20 @@ impl Loader {
         // Start with the smallest, so that it doesn't wait for the compilation of a large one.
         found.sort_by_key(|(_, found)| found.content.as_ref().map(|content| content.executable.bytes.len()));
         for (name, found) in found {
-            let test_cases = scan.test_cases[&name];
-            self.update_plugin(folder, name, found, test_cases, scope);
+            let test_cases_hash = scan.test_case_hashes[&name];
+            self.update_plugin(folder, name, found, test_cases_hash, scope);
         }
         if scope == ScanScope::All {
+            // Forget the last good versions that were rejected, so that they are tried again too.
             folder.fallbacks.retain(|_, state| state.upcoming().is_some());
         }
         self.apply_finished_loads(folder, &removed).await;
-        if scan.unstable { NextScan::Repeat } else { folder.next_scan() }
+        if scan.may_be_incomplete { NextScan::Repeat } else { folder.next_scan() }
     }
 
-    /// Tells the override guard which of these plugins may have lost their overrides. `plugins` has
-    /// the name and the settings of each. Call it before they are activated.
+    /// Tells the override guard which of these plugins may have lost their overrides in outboxd.toml
+    /// by being renamed, so that it can block them. `plugins` has the name and the settings of each.
+    /// Call it before they are activated.
     pub(super) fn update_override_guard<'a>(
         &self,
         folder: &Folder,
@@ -229,51 +238,61 @@ impl Loader {
     /// Logs the warnings of a scan that the previous scan didn't have.
     fn log_findings(&self, folder: &mut Folder, scan: &Scan) {
         self.problems.skip(&scan.skipped);
-        let mut warnings = missing_file_warnings(&self.dir, scan);
-        warnings.extend(invalid_manifest_warnings(scan));
-        // Report the first warning as a problem, except for an empty folder, which is reported
-        // separately. An unknown override is only logged, since it may be for another relay.
+
+        let mut mistakes = missing_file_warnings(&self.dir, scan);
+        mistakes.extend(invalid_manifest_warnings(scan));
+        // The first mistake is also the folder's problem. An empty folder is reported elsewhere.
         let has_files = !scan.found.is_empty() || !scan.manifests_without_code.is_empty();
-        self.report.set(warnings.first().filter(|_| has_files).cloned());
-        warnings.extend(unknown_override_warnings(scan, &self.validator.sandbox.secrets));
-        warnings.difference(&folder.missing_files).for_each(|warning| warn!("{warning}"));
-        folder.missing_files = warnings;
-        scan.unused.difference(&folder.unused).for_each(|note| info!("{note}"));
-        folder.unused.clone_from(&scan.unused);
-        scan.ignored.difference(&folder.ignored).take(SKIPPED_LINES_MAX).for_each(|file| log_ignored(file));
-        folder.ignored.clone_from(&scan.ignored);
+        self.folder_problem.set(if has_files { mistakes.first().cloned() } else { None });
+        // An unknown override is only logged, since it may be for another relay.
+        mistakes.extend(unknown_override_warnings(scan, &self.validator.sandbox.secrets));
+        mistakes.difference(&folder.logged_mistakes).for_each(|mistake| warn!("{mistake}"));
+        folder.logged_mistakes = mistakes;
+
+        scan.unused_handlers.difference(&folder.logged_unused_handlers).for_each(|note| info!("{note}"));
+        folder.logged_unused_handlers.clone_from(&scan.unused_handlers);
+        scan.ignored_sources.difference(&folder.logged_ignored_sources).take(SKIPPED_LINES_MAX).for_each(|file| log_ignored(file));
+        folder.logged_ignored_sources.clone_from(&scan.ignored_sources);
     }
 
     /// Updates a plugin's state from its files, if the scan has read them again.
-    fn update_plugin(self: &Arc<Self>, folder: &mut Folder, name: String, found: Found, test_cases: u64, scope: ScanScope) {
+    fn update_plugin(self: &Arc<Self>, folder: &mut Folder, name: String, found: Found, test_cases_hash: u64, scope: ScanScope) {
         let Found { file, stamps, content } = found;
         if folder.plugins.get(&name).is_some_and(|before| stamps.lost_a_file(&before.stamps)) {
             // Wait for the file to reappear. Without its manifest, the plugin would handle a different topic and have no
             // grants.
-            if folder.incomplete_since.entry(name.clone()).or_insert_with(Instant::now).elapsed() < GRACE_PERIOD {
+            let lost_since = folder.file_lost_since.entry(name.clone()).or_insert_with(Instant::now);
+            if lost_since.elapsed() < GRACE_PERIOD {
                 return;
             }
         }
-        folder.incomplete_since.remove(&name);
+        folder.file_lost_since.remove(&name);
+        // A scan returns no content for files that are unchanged.
         let Some(content) = content else { return };
         let before = folder.plugins.remove(&name);
         if folder.subscriptions.deferred.contains(&name) {
+            // Its subscriptions are changing, so it must not load yet. Its entry is gone now, which
+            // makes the next scan read its files again.
             return;
         }
         let code_sha256 = content.component_sha256;
-        let before = before.filter(|before| scope == ScanScope::Changed && before.test_cases == test_cases);
-        let state = match before.map(|before| before.state) {
-            // The files were only touched, or copied again.
+        // The earlier state means nothing if the configuration or the test cases may have changed.
+        let has_same_checks = |before: &Entry| scope == ScanScope::Changed && before.test_cases_hash == test_cases_hash;
+        let state = match before.filter(has_same_checks).map(|before| before.state) {
+            // The files were only touched, or copied again, so their load continues.
             Some(State::Loading(load)) if load.files.content == content => State::Loading(load),
-            before => self.next_state(&name, &file, content, before.and_then(|state| state.due_retry())),
+            earlier_state => {
+                let retry = earlier_state.and_then(|state| state.due_retry());
+                self.next_state(&name, &file, content, retry)
+            }
         };
-        folder.plugins.insert(name, Entry { stamps, test_cases, code_sha256, state });
+        folder.plugins.insert(name, Entry { stamps, test_cases_hash, code_sha256, state });
     }
 
     /// Returns the state for files that were just read, and starts loading them if necessary.
     fn next_state(self: &Arc<Self>, name: &str, path: &Path, content: Content, retry: Option<Retry>) -> State {
         let digest = content.digest.clone();
-        // The same version stays rejected until it has loaded, even if it runs as the last good one.
+        // If this very version was rejected, its error stays listed until a load succeeds.
         let was_rejected = self.problems.is_rejected(name, &digest);
         if !was_rejected {
             self.problems.clear(name);
@@ -285,14 +304,19 @@ impl Loader {
                 return State::Rejected(None);
             }
         };
+        if was_rejected {
+            // It has to pass the checks, even if it already runs as the last good version.
+            return self.start_load(files, VersionOrigin::Folder, retry);
+        }
         let set = self.registry.set.load();
-        match set.find(name).filter(|_| !was_rejected) {
+        match set.find(name) {
             Some(plugin) if **plugin.newest().digest() == *digest => State::Live,
-            // The files were reverted, which ends the canary.
+            // The newest version is a canary, and the files were reverted to the version before it.
+            // Activating that one again ends the canary.
             Some(plugin) if **plugin.version.digest() == *digest => {
                 State::Valid(Arc::new(files), plugin.version.clone())
             }
-            _ => self.start_load(files, VersionSource::Folder, retry),
+            _ => self.start_load(files, VersionOrigin::Folder, retry),
         }
     }
 
@@ -304,7 +328,7 @@ impl Loader {
     }
 
     /// Starts validating a version in the background. Its result is applied as soon as it finishes.
-    pub(super) fn start_load(self: &Arc<Self>, files: VersionFiles, origin: VersionSource, retry: Option<Retry>) -> State {
+    pub(super) fn start_load(self: &Arc<Self>, files: VersionFiles, origin: VersionOrigin, retry: Option<Retry>) -> State {
         let loader = Arc::downgrade(self);
         State::Loading(Load::start(self.validator.clone(), files, origin, retry, move || {
             if let Some(loader) = loader.upgrade() {
@@ -314,13 +338,15 @@ impl Loader {
         }))
     }
 
-    /// Fails if this exact version was rolled back, so that it is not tried again.
+    /// Fails if this exact version was rolled back, so that it is not tried again. A rollback of
+    /// another version is forgotten.
     fn check_not_rolled_back(&self, name: &str, digest: &str) -> Result<(), String> {
         let mut rolled_back = self.registry.rolled_back.lock();
-        if let Some((_, why)) = rolled_back.get(name).filter(|(bad, _)| bad == digest) {
+        if let Some((_, why)) = rolled_back.get(name).filter(|(rolled_back_digest, _)| rolled_back_digest == digest) {
             return Err(why.clone());
         }
         rolled_back.remove(name);
+        // The cache also knows of a rollback before the relay was restarted.
         if self.validator.cache.was_rolled_back(&self.dir, name, digest) {
             return Err("it was rolled back before; change the file to try again".into());
         }
@@ -329,16 +355,17 @@ impl Loader {
 
     /// Returns the running plugins whose files have been missing for longer than the grace period,
     /// and deletes their last good versions.
-    fn find_removed(&self, folder: &mut Folder, scan: &Scan) -> Vec<String> {
+    fn process_removals(&self, folder: &mut Folder, scan: &Scan) -> Vec<String> {
         let set = self.registry.set.load();
-        // An unreadable file does not count as removed.
+        // A plugin exists if it has a file, even an unreadable one. A subscriber also exists while
+        // the end of its subscriptions is deferred, so that it can deliver its last copies afterwards.
         let names = scan.names();
-        // A disabled subscriber's grace period starts when it stops getting copies, so that it can deliver the last ones.
         let deferred = &folder.subscriptions.deferred;
         let exists = |name: &str| names.contains(name) || deferred.contains(name);
         let mut removed = vec![];
         for name in set.plugins.iter().map(|plugin| &*plugin.version.name).filter(|name| !exists(name)) {
-            if folder.missing_since.entry(name.into()).or_insert_with(Instant::now).elapsed() < GRACE_PERIOD {
+            let missing_since = folder.code_missing_since.entry(name.into()).or_insert_with(Instant::now);
+            if missing_since.elapsed() < GRACE_PERIOD {
                 continue;
             }
             info!(plugin = %name, "plugin {name} was removed; its topics are no longer served");
@@ -347,20 +374,22 @@ impl Loader {
             self.registry.rolled_back.lock().remove(name);
             removed.push(name.to_string());
         }
-        if !folder.has_pruned_cache && !scan.unstable {
-            // Also forget plugins that were removed while the relay was down. After an unstable scan, a file may only
-            // seem to be missing.
+        if !folder.has_pruned_cache && !scan.may_be_incomplete {
+            // Once, also delete the last good versions of the plugins that were removed while the
+            // relay was down. That needs a scan which has missed no file.
             self.validator.cache.retain_last_good(&self.dir, exists);
             folder.has_pruned_cache = true;
         }
-        folder.missing_since.retain(|name, _| set.find(name).is_some() && !exists(name) && !removed.contains(name));
+        // Keep only the grace periods that are still running.
+        folder.code_missing_since.retain(|name, _| set.find(name).is_some() && !exists(name) && !removed.contains(name));
         removed
     }
 
     /// Drops the state of files that no longer exist.
     fn forget_deleted_files(&self, folder: &mut Folder, scan: &Scan) {
         folder.plugins.retain(|name, _| scan.found.contains_key(name));
-        folder.incomplete_since.retain(|name, _| scan.found.contains_key(name));
+        folder.file_lost_since.retain(|name, _| scan.found.contains_key(name));
+        // A rejected plugin's problem is listed under `NAME.wasm`, whatever its file is.
         self.problems.retain(|file| {
             scan.skipped.contains_key(file)
                 || file.strip_suffix(".wasm").is_some_and(|name| scan.found.contains_key(name))
@@ -372,7 +401,9 @@ impl Folder {
     fn next_scan(&self) -> NextScan {
         let needs_polling =
             |entry: &Entry| entry.stamps.has_imports_in_subfolders() || !matches!(entry.state, State::Live);
-        if !self.missing_since.is_empty() || !self.incomplete_since.is_empty() || !self.subscriptions.deferred.is_empty() {
+        let has_grace_period =
+            !self.code_missing_since.is_empty() || !self.file_lost_since.is_empty() || !self.subscriptions.deferred.is_empty();
+        if has_grace_period {
             NextScan::Soon
         } else if self.plugins.values().any(needs_polling) {
             NextScan::Poll

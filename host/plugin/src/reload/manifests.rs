@@ -35,16 +35,17 @@ pub struct ManifestFile {
     pub path: PathBuf,
     /// What is wrong with the file. `None` if it is a valid manifest.
     pub flaw: Option<Flaw>,
+    /// The plugin's name, topics and subscriptions. They are guessed if the manifest is invalid.
     pub(super) declaration: Declaration,
     /// `None` for a broken symbolic link.
     pub(super) identity: Option<FileIdentity>,
     /// `None` if the manifest is invalid.
-    pub(super) destination: Option<Destination>,
+    pub(super) target_config: Option<TargetConfig>,
 }
 
-/// What a manifest says about where its messages go.
+/// What a manifest says about its target: its settings, and the hosts that it is granted.
 #[derive(Clone, PartialEq, Eq)]
-pub(super) struct Destination {
+pub(super) struct TargetConfig {
     pub(super) settings: BTreeMap<String, String>,
     pub(super) hosts: Vec<String>,
 }
@@ -63,7 +64,8 @@ pub enum Flaw {
     Invalid(String),
 }
 
-/// The device, inode, size and modification time of a file. A rename keeps all of them.
+/// The device, inode, size and modification time (seconds and nanoseconds) of a file. A rename
+/// keeps all of them.
 pub(super) type FileIdentity = (u64, u64, u64, i64, i64);
 
 pub(super) fn identity_of(path: &Path) -> Option<FileIdentity> {
@@ -103,50 +105,59 @@ impl ManifestRules {
         let stem = file.strip_suffix(".toml").filter(|stem| !stem.is_empty() && !stem.starts_with(['.', '_']))?;
         let invalid = |why: String| Flaw::Invalid(format!("{}: {why}", one_line(&file, 300)));
         let identity = identity_of(path);
+        let is_broken_link = || identity.is_none() && path.is_symlink();
         let (text, manifest) = match read_regular(path, MANIFEST_BYTES_MAX).and_then(input::text) {
             Ok(text) => {
-                let manifest = match why_not_a_manifest(&text, has_code(path)) {
-                    Some(flaw) => Err(flaw),
-                    None => check_name(stem)
-                        .map_err(invalid)
-                        .and_then(|()| self.parse_for(stem, &text, secrets).map_err(Flaw::Invalid)),
+                let manifest = if let Some(flaw) = why_not_a_manifest(&text, has_code(path)) {
+                    Err(flaw)
+                } else if let Err(why) = check_name(stem) {
+                    Err(invalid(why))
+                } else {
+                    self.parse_for(stem, &text, secrets).map_err(Flaw::Invalid)
                 };
                 (text, manifest)
             }
             Err(error) if error.kind() == io::ErrorKind::NotFound && !path.is_symlink() => return None,
-            Err(error) if identity.is_none() && path.is_symlink() => {
-                (String::new(), Err(invalid(format!("broken symbolic link: {error}"))))
-            }
+            Err(error) if is_broken_link() => (String::new(), Err(invalid(format!("broken symbolic link: {error}")))),
             Err(error) => (String::new(), Err(invalid(error.to_string()))),
         };
         let declaration = match &manifest {
             Ok(manifest) => Declaration::of(stem, manifest, ManifestExtras::of(&text)),
+            // The name may be invalid too, so use the closest one that a plugin may have.
             Err(_) => guess_declaration(valid_name(stem), &text),
         };
-        let destination = manifest.as_ref().ok().map(|manifest| Destination {
+        let target_config = manifest.as_ref().ok().map(|manifest| TargetConfig {
             settings: manifest.settings.clone(),
             hosts: manifest.grants.hosts.iter().map(ToString::to_string).collect(),
         });
-        Some(ManifestFile { path: path.into(), flaw: manifest.err(), declaration, identity, destination })
+        Some(ManifestFile { path: path.into(), flaw: manifest.err(), declaration, identity, target_config })
     }
 }
 
 /// Returns why the text is not a manifest at all, or `None` if it is meant as one, valid or not.
-fn why_not_a_manifest(text: &str, has_component: bool) -> Option<Flaw> {
+fn why_not_a_manifest(text: &str, has_code_beside_it: bool) -> Option<Flaw> {
     if input::without_bom(text).trim().is_empty() {
         return Some(Flaw::Empty);
     }
-    if has_component {
+    if has_code_beside_it {
         return None;
     }
+    // A file that isn't valid TOML may be a broken manifest, so it counts as one.
     let table = plain_table(text)?;
-    if table.is_empty() { Some(Flaw::OnlyComments) } else { (!resembles_a_manifest(&table)).then_some(Flaw::Foreign) }
+    if table.is_empty() {
+        Some(Flaw::OnlyComments)
+    } else if resembles_a_manifest(&table) {
+        None
+    } else {
+        Some(Flaw::Foreign)
+    }
 }
 
 /// Tells a manifest with mistakes from another program's file, such as `Cargo.toml` or `outboxd.toml`.
 fn resembles_a_manifest(table: &Table) -> bool {
+    // These count even if they are misspelled, which `nearest` detects.
     const MAIN_KEYS: [&str; 3] = ["component", "topics", "subscribe"];
-    // A misspelling of these is not enough: Cargo's `lints` resembles `limits`.
+    // These must match exactly, since Cargo's `lints` resembles `limits`.
     const OTHER_KEYS: [&str; 4] = ["ordered", "grants", "limits", "settings"];
     fn mentions_subscribe_or_builtin(table: &Table) -> bool {
         table.iter().any(|(key, value)| match value {
@@ -162,20 +173,20 @@ fn resembles_a_manifest(table: &Table) -> bool {
 /// Guesses what an invalid manifest declares. If the file doesn't parse as TOML, each line is
 /// parsed on its own.
 fn guess_declaration(name: String, text: &str) -> Declaration {
-    // Keep only the keys that are needed. Keeping every line's keys would get around the limit on a
-    // file's size.
+    // Keep only the keys that are needed. The parser's limits apply to each line separately here, so
+    // they would not bound a table of all the keys.
     let is_used = |(key, _): &(String, Value)| matches!(key.as_str(), "subscribe" | "topics" | "ordered" | "on_dead");
     let by_line = || text.lines().filter_map(plain_table).flatten().filter(is_used).collect();
     let table: Table = plain_table(text).unwrap_or_else(by_line);
     let patterns = table.get("subscribe").and_then(Value::as_array).into_iter().flatten();
     let subscriptions: Vec<_> =
         patterns.filter_map(|pattern| TopicPattern::parse(pattern.as_str()?).ok().map(Subscription)).collect();
-    // An owner's `ordered` applies only to its own topics. If it applied to fan-out, it would make
-    // the healthy subscribers wait.
+    // The guessed order also applies to fan-out, where it makes the healthy subscribers wait. So
+    // ignore the `ordered` of an owner, which is meant only for its own topics.
     let is_owner = table.contains_key("topics") && !table.contains_key("subscribe");
     let is_ordered = !is_owner && table.get("ordered").is_some_and(|ordered| ordered.as_bool() != Some(false));
-    let skips = table.get("on_dead").and_then(Value::as_str) == Some("skip");
-    let on_dead = if skips { OnDead::Skip } else { OnDead::Block };
+    let skips_dead_letters = table.get("on_dead").and_then(Value::as_str) == Some("skip");
+    let on_dead = if skips_dead_letters { OnDead::Skip } else { OnDead::Block };
     let order = if is_ordered { Order::ByKey { on_dead } } else { Order::None };
     Declaration {
         event_types: None,

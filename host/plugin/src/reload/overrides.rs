@@ -23,12 +23,13 @@ impl ManifestRules {
         let parse = |file: &str, text: &str| Manifest::parse(file, text, name, &self.ceiling, &self.default_retry);
         let Some(overrides) = secrets.overrides().get(name) else { return parse(file, text) };
         // The manifest's own mistakes are found first, because only they have line numbers.
-        let written = parse_without_overrides(file, name, text)?;
+        let without_overrides = parse_without_overrides(file, name, text)?;
         if secrets.skips_overrides(name) {
-            return Ok(written);
+            return Ok(without_overrides);
         }
         let mut merged = plain_table(text).unwrap_or_default();
         merge(&mut merged, plain_table(overrides).unwrap_or_default());
+        // Line numbers would refer to the merged text, which the operator never sees.
         let without_lines =
             |errors: Vec<ConfigError>| errors.into_iter().map(|error| ConfigError { line: 0, ..error }).collect();
         parse(&format!("{file} with [plugin.{name}] of outboxd.toml"), &merged.to_string()).map_err(without_lines)
@@ -38,6 +39,7 @@ impl ManifestRules {
 /// Parses a manifest without its overrides. The limits of `[sandbox]` don't apply, because the
 /// manifest may name another environment's hosts, which this relay need not allow.
 pub(super) fn parse_without_overrides(file: &str, name: &str, text: &str) -> Result<Manifest, Vec<ConfigError>> {
+    // A ceiling holds the limits of `[sandbox]`. This one allows the TCP peers that the manifest names.
     let tcp =
         plain_table(text).and_then(|table| table.get("grants")?.get("tcp")?.as_array().cloned()).unwrap_or_default();
     let permissive_ceiling = Ceiling {
@@ -47,6 +49,7 @@ pub(super) fn parse_without_overrides(file: &str, name: &str, text: &str) -> Res
         deadline: Duration::MAX,
         ..Ceiling::default()
     };
+    // Use the widest default delays, so that none conflicts with a delay that the manifest sets.
     let default_retry = outboxd_core::RetryPolicy::default();
     let backoff = outboxd_core::Backoff { base: Duration::ZERO, max: Duration::MAX, ..default_retry.backoff };
     Manifest::parse(file, text, name, &permissive_ceiling, &outboxd_core::RetryPolicy { backoff, ..default_retry })
@@ -56,7 +59,8 @@ fn merge(table: &mut Table, overrides: Table) {
     for (key, value) in overrides {
         match (table.get_mut(&key), value) {
             (Some(Value::Table(inner)), Value::Table(overrides)) => merge(inner, overrides),
-            // A credential's grant may be a table, whose other keys stay.
+            // A credential's grant is either a list of hosts, or a table with `hosts` and other keys.
+            // A list that overrides such a table replaces only its hosts.
             (Some(Value::Table(grant)), hosts @ Value::Array(_)) => drop(grant.insert("hosts".into(), hosts)),
             (_, value) => drop(table.insert(key, value)),
         }

@@ -9,7 +9,8 @@ use tracing::warn;
 
 use crate::serving::count_reload;
 
-/// The current errors by file name. Each is logged once, and listed until it is fixed.
+/// The current errors. Each is logged once, and listed until it is fixed. A skipped file is listed
+/// under its name, and a rejected plugin under `NAME.wasm`, whatever its file is.
 #[derive(Default)]
 pub(crate) struct Problems(Mutex<BTreeMap<String, Problem>>);
 
@@ -39,7 +40,8 @@ impl Problems {
         let key = format!("{name}.wasm");
         let file = file.file_name().unwrap_or_default().to_string_lossy().into_owned();
         let mut problems = self.0.lock();
-        if problems.get(&key).is_none_or(|known| known.digest.as_deref() != Some(digest)) {
+        let was_logged = problems.get(&key).is_some_and(|known| known.digest.as_deref() == Some(digest));
+        if !was_logged {
             let fallback = match fallback {
                 Fallback::EarlierVersion => "; the previous version keeps running",
                 Fallback::None => "",

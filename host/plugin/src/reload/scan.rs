@@ -27,7 +27,7 @@ const UNUSED_MAX: usize = 20;
 /// either has changed.
 pub(crate) struct KnownFiles {
     pub(super) stamps: Stamps,
-    pub(super) test_cases: u64,
+    pub(super) test_cases_hash: u64,
 }
 
 /// The result of one scan.
@@ -36,21 +36,21 @@ pub(crate) struct Scan {
     /// The plugins, by name.
     pub(crate) found: BTreeMap<String, Found>,
     /// A hash of the metadata of each found plugin's test cases.
-    pub(super) test_cases: BTreeMap<String, u64>,
+    pub(super) test_case_hashes: BTreeMap<String, u64>,
     /// The disabled manifests, which are named `_NAME.toml`, by `NAME`.
     pub(super) disabled: BTreeMap<String, FileIdentity>,
     /// The files that cannot be plugins, each with the reason.
     pub(crate) skipped: BTreeMap<String, String>,
     /// The source files that are not plugins, because they export no handler.
-    pub(crate) ignored: BTreeSet<String>,
+    pub(crate) ignored_sources: BTreeSet<String>,
     /// Warnings about handlers that are never loaded.
-    pub(crate) unused: BTreeSet<String>,
+    pub(crate) unused_handlers: BTreeSet<String>,
     /// Manifests whose component is missing.
     pub(crate) manifests_without_code: Vec<PathBuf>,
     /// All manifests, whether their plugins load or not.
     pub(crate) manifests: Vec<ManifestFile>,
-    /// A file changed while it was read, so the scan must be repeated soon.
-    pub(crate) unstable: bool,
+    /// A file changed while it was read, so `found` may lack a plugin. The scan must be repeated soon.
+    pub(crate) may_be_incomplete: bool,
 }
 
 impl Scan {
@@ -58,6 +58,57 @@ impl Scan {
     pub(super) fn names(&self) -> BTreeSet<&str> {
         let skipped = self.skipped.keys().filter_map(|file| plugin_name(file));
         self.found.keys().map(String::as_str).chain(skipped).collect()
+    }
+
+    /// Adds the plugin whose file is `path` to `found`, or records why it is skipped.
+    fn add_plugin(&mut self, path: &Path, file_name: String, known: &BTreeMap<String, KnownFiles>) {
+        let Some(name) = path.file_stem().and_then(|stem| stem.to_str()) else {
+            self.skipped.insert(file_name, "its name is not UTF-8".into());
+            return;
+        };
+        if name.starts_with(['.', '_']) {
+            return;
+        }
+        if let Err(why) = check_name(name) {
+            self.skipped.insert(file_name, why);
+            return;
+        }
+        if self.found.len() >= PLUGINS_MAX {
+            self.skipped.insert(file_name, format!("the limit of {PLUGINS_MAX} plugins is reached"));
+            return;
+        }
+        let test_cases_hash = hash_test_case_metadata(path);
+        let known = known.get(name).filter(|known| known.test_cases_hash == test_cases_hash);
+        match read_plugin(path, known.map(|known| &known.stamps)) {
+            Ok(Some(found)) => {
+                self.test_case_hashes.insert(name.to_string(), test_cases_hash);
+                self.found.insert(name.to_string(), found);
+            }
+            // A file changed during the read.
+            Ok(None) => self.may_be_incomplete = true,
+            // The file was removed after the listing.
+            Err(error) if error.kind() == io::ErrorKind::NotFound && path.symlink_metadata().is_err() => {
+                self.may_be_incomplete = true
+            }
+            Err(error) if path.is_symlink() && path.metadata().is_err() => {
+                self.skipped.insert(file_name, format!("broken symbolic link: {error}"));
+            }
+            Err(error) => {
+                self.skipped.insert(file_name, error.to_string());
+            }
+        }
+    }
+
+    /// Records a manifest that has no code beside it. A broken one may be the only file of a
+    /// built-in plugin. It therefore counts as skipped rather than removed, which leaves the last
+    /// good version running.
+    fn add_manifest_without_code(&mut self, manifest: &ManifestFile, file_name: String) {
+        match &manifest.flaw {
+            Some(Flaw::Invalid(error)) => drop(self.skipped.insert(file_name, error.clone())),
+            Some(Flaw::Empty) => drop(self.skipped.insert(file_name, "the file is empty".into())),
+            None | Some(Flaw::OnlyComments) => self.manifests_without_code.push(manifest.path.clone()),
+            Some(Flaw::Foreign) => {}
+        }
     }
 }
 
@@ -76,67 +127,26 @@ pub(crate) fn scan_folder(
     // A partial listing is an error, since the rest would seem removed. Listing before reading keeps a file that is
     // renamed meanwhile from being read under both names.
     let paths = fs::read_dir(dir)?.map(|entry| Ok(entry?.path())).collect::<io::Result<Vec<PathBuf>>>()?;
-    scan.unused = paths.iter().filter_map(|path| why_unused(path)).take(UNUSED_MAX).collect();
+    scan.unused_handlers = paths.iter().filter_map(|path| why_unused(path)).take(UNUSED_MAX).collect();
     for path in paths {
         let file_name = one_line(&path.file_name().unwrap_or_default().to_string_lossy(), 300);
-        if let Some(name) = file_name.strip_prefix('_').and_then(|rest| rest.strip_suffix(".toml")) {
-            scan.disabled.extend(identity_of(&path).map(|identity| (name.into(), identity)));
+        if let Some(name) = file_name.strip_prefix('_').and_then(|rest| rest.strip_suffix(".toml"))
+            && let Some(identity) = identity_of(&path)
+        {
+            scan.disabled.insert(name.into(), identity);
         }
         let manifest = rules.read_for(&path, secrets);
-        // `None` if the file is not a manifest, and `Some(None)` if it is a valid one.
-        let flaw = manifest.as_ref().map(|manifest| manifest.flaw.clone());
+        let is_source_without_handler = is_ignored_source(&path);
+        if is_source_without_handler && !plugin_name(&file_name).is_some_and(&ran_from_source) {
+            scan.ignored_sources.insert(file_name);
+        } else if is_source_without_handler || is_plugin(&path) {
+            scan.add_plugin(&path, file_name, known);
+        } else if let Some(manifest) = &manifest
+            && !has_code(&path)
+        {
+            scan.add_manifest_without_code(manifest, file_name);
+        }
         scan.manifests.extend(manifest);
-        if is_ignored_source(&path) {
-            if !plugin_name(&file_name).is_some_and(&ran_from_source) {
-                scan.ignored.insert(file_name);
-                continue;
-            }
-        } else if !is_plugin(&path) {
-            // This may be a manifest without code. For a built-in component, the manifest is the
-            // plugin's only file. A broken one therefore counts as skipped rather than removed,
-            // which leaves the last good version running.
-            match flaw.filter(|_| !has_code(&path)) {
-                Some(Some(Flaw::Invalid(error))) => drop(scan.skipped.insert(file_name, error)),
-                Some(Some(Flaw::Empty)) => drop(scan.skipped.insert(file_name, "the file is empty".into())),
-                Some(Some(Flaw::OnlyComments) | None) => scan.manifests_without_code.push(path),
-                Some(Some(Flaw::Foreign)) | None => {}
-            }
-            continue;
-        }
-        let Some(stem) = path.file_stem().and_then(|stem| stem.to_str()) else {
-            scan.skipped.insert(file_name, "its name is not UTF-8".into());
-            continue;
-        };
-        if stem.starts_with(['.', '_']) {
-            continue;
-        }
-        if let Err(why) = check_name(stem) {
-            scan.skipped.insert(file_name, why);
-            continue;
-        }
-        if scan.found.len() >= PLUGINS_MAX {
-            scan.skipped.insert(file_name, format!("the limit of {PLUGINS_MAX} plugins is reached"));
-            continue;
-        }
-        let test_cases = hash_test_case_metadata(&path);
-        let known = known.get(stem).filter(|known| known.test_cases == test_cases);
-        match read_plugin(&path, known.map(|known| &known.stamps)) {
-            Ok(Some(found)) => {
-                scan.test_cases.insert(stem.to_string(), test_cases);
-                scan.found.insert(stem.to_string(), found);
-            }
-            Ok(None) => scan.unstable = true,
-            // The file was removed after the listing.
-            Err(error) if error.kind() == io::ErrorKind::NotFound && path.symlink_metadata().is_err() => {
-                scan.unstable = true
-            }
-            Err(error) if path.is_symlink() && path.metadata().is_err() => {
-                scan.skipped.insert(file_name, format!("broken symbolic link: {error}"));
-            }
-            Err(error) => {
-                scan.skipped.insert(file_name, error.to_string());
-            }
-        }
     }
     Ok(scan)
 }
@@ -155,10 +165,12 @@ fn why_unused(path: &Path) -> Option<String> {
     let name = path.file_name()?.to_str().filter(|name| !name.starts_with(['.', '_']))?;
     if !path.is_dir() {
         let component = path.with_extension("wasm");
-        let is_hidden = is_source(path) && component.exists() && outboxd_files::has_handler(path);
-        return is_hidden
+        let is_shadowed = is_source(path) && component.exists() && outboxd_files::has_handler(path);
+        return is_shadowed
             .then(|| format!("{name:?} is not loaded, because {component:?} takes precedence; remove one of them"));
     }
+    // These subfolders are not meant to be loaded: plugins for dry runs, test cases, and a project
+    // whose built component is beside it.
     let is_built = |folder: &Path| is_plugin(&folder.with_extension("wasm")) && folder.with_extension("wasm").exists();
     if name == crate::candidates::FOLDER || name.ends_with(".tests") || is_built(path) {
         return None;

@@ -12,7 +12,7 @@ use tokio_util::task::AbortOnDropHandle;
 use tracing::instrument::WithSubscriber as _;
 
 use super::swap::RunHistory;
-use super::validator::{VersionSource, Validator};
+use super::validator::{VersionOrigin, Validator};
 use crate::compile::Content;
 use crate::manifest::Manifest;
 use crate::rejection::Rejection;
@@ -67,7 +67,7 @@ impl Load {
     pub(super) fn start(
         validator: Arc<Validator>,
         files: VersionFiles,
-        source: VersionSource,
+        origin: VersionOrigin,
         retry: Option<Retry>,
         on_end: impl FnOnce() + Send + 'static,
     ) -> Load {
@@ -75,7 +75,7 @@ impl Load {
         let (sender, result) = oneshot::channel();
         let validated = files.clone();
         let validation = async move {
-            let result = AssertUnwindSafe(validator.validate(&validated, source)).catch_unwind().await;
+            let result = AssertUnwindSafe(validator.validate(&validated, origin)).catch_unwind().await;
             let result = result.unwrap_or_else(|panic| {
                 Err(format!("outboxd itself failed, please report it: {}", panic_text(&*panic)).into())
             });

@@ -16,6 +16,19 @@ pub(super) struct Candidate {
     pub(super) history: RunHistory,
 }
 
+impl Candidate {
+    /// Returns whether it may own its topic only by accident. An empty manifest owns the topic of
+    /// its name, but may only be half saved. A source file without a manifest may not be meant as a
+    /// plugin.
+    fn is_tentative(&self) -> bool {
+        let Some(content) = &self.content else { return false };
+        match &content.manifest {
+            Some(text) => text.trim().is_empty(),
+            None => content.source_file.is_some(),
+        }
+    }
+}
+
 /// Whether a version is the plugin's last good one, and so has run before. If two candidates want
 /// the same topic, the one that has run before wins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,34 +56,17 @@ impl Swap {
         wanted.extend(candidates.iter().map(|(name, candidate)| (name.as_str(), candidate.plugin.clone())));
         let mut plugins: Vec<Arc<Plugin>> = wanted.into_values().collect();
         let mut conflicts = BTreeMap::new();
+        // Each round takes out at least one version, so the loop ends.
         while let Some((i, j, error)) = find_conflict(&plugins) {
-            let candidate = |index: &usize| candidates.get(&*plugins[*index].version.name);
-            let is_new = |index: &usize| candidate(index).is_some_and(|candidate| candidate.history == RunHistory::IsNew);
-            // `j` is the higher index. It comes first, so that removing it doesn't shift `i`.
-            let mut losers: Vec<usize> = [j, i].into_iter().filter(is_new).collect();
-            // An empty manifest claims the topic of its name, but may only be half saved. A source file without a
-            // manifest may not be meant as a plugin. Neither must hold up the other plugin.
-            let is_tentative = |index: &usize| {
-                candidate(index).and_then(|candidate| candidate.content.as_ref()).is_some_and(|content| {
-                    content.manifest.as_ref().map_or(content.source_file.is_some(), |text| text.trim().is_empty())
-                })
-            };
-            if losers.iter().any(is_tentative) {
-                losers.retain(is_tentative);
-            }
-            if losers.is_empty() {
-                // Both have run before, so the one that is running now stays. Each round drops a plugin, so the loop
-                // ends.
-                losers.push([j, i].into_iter().find(|index| candidate(index).is_some()).unwrap_or(j));
-            }
-            for index in losers {
+            for index in choose_losers(i, j, &plugins, &candidates) {
                 let name = plugins[index].version.name.to_string();
-                let old = current.find(&name).filter(|old| !Arc::ptr_eq(old, &plugins[index])).cloned();
+                // The loser gives way to the version that it was to replace, if there is one.
+                let earlier = current.find(&name).filter(|running| !Arc::ptr_eq(running, &plugins[index])).cloned();
                 if candidates.remove(&name).is_some() {
                     conflicts.insert(name, error.clone());
                 }
-                match old {
-                    Some(old) => plugins[index] = old,
+                match earlier {
+                    Some(earlier) => plugins[index] = earlier,
                     None => drop(plugins.remove(index)),
                 }
             }
@@ -79,7 +75,26 @@ impl Swap {
     }
 }
 
-/// Finds two plugins whose topics overlap. The error names both and says how to fix it.
+/// Decides whether `plugins[i]`, `plugins[j]` or both lose their conflict, and returns the indexes.
+/// `j` is the higher one. It comes first, so that removing it doesn't shift `i`.
+fn choose_losers(i: usize, j: usize, plugins: &[Arc<Plugin>], candidates: &BTreeMap<String, Candidate>) -> Vec<usize> {
+    let candidate = |index: &usize| candidates.get(&*plugins[*index].version.name);
+    let is_new = |index: &usize| candidate(index).is_some_and(|candidate| candidate.history == RunHistory::IsNew);
+    let is_tentative = |index: &usize| candidate(index).is_some_and(Candidate::is_tentative);
+    let mut losers: Vec<usize> = [j, i].into_iter().filter(is_new).collect();
+    // If both are new, a tentative one loses alone, so that it doesn't hold up the other.
+    if losers.iter().any(is_tentative) {
+        losers.retain(is_tentative);
+    }
+    // If both have run before, a candidate loses to the one that is running now.
+    if losers.is_empty() {
+        losers.push([j, i].into_iter().find(|index| candidate(index).is_some()).unwrap_or(j));
+    }
+    losers
+}
+
+/// Finds two plugins whose topics overlap. Returns their indexes in ascending order, and an error
+/// that names both and says how to fix it.
 fn find_conflict(plugins: &[Arc<Plugin>]) -> Option<(usize, usize, String)> {
     for (i, a) in plugins.iter().enumerate() {
         for (j, b) in plugins.iter().enumerate().skip(i + 1) {

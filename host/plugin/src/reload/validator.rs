@@ -29,8 +29,8 @@ use crate::test_cases::read_test_cases;
 /// Returns the `grant` statement that the relay's role needs to insert messages, or `None` if it has the privilege.
 pub type MissingInsert = Arc<dyn Fn() -> BoxFuture<'static, Option<String>> + Send + Sync>;
 
-/// The most checks that run at once, counted separately for source files and components. Each check
-/// needs an instance from the sandbox's pool.
+/// The most versions whose code is checked at once, counted separately for source files and
+/// components. Such a check runs the code and its test cases, in an instance from the sandbox's pool.
 const CHECKS_MAX: usize = 4;
 /// A check that takes longer no longer counts toward [`CHECKS_MAX`], since it may hang.
 const SLOW_CHECK: Duration = Duration::from_secs(1);
@@ -42,13 +42,13 @@ pub(crate) struct Validator {
     trust: Arc<Trust>,
     pub(super) rules: ManifestRules,
     missing_insert: Option<MissingInsert>,
-    source_checks: Semaphore,
-    component_checks: Semaphore,
+    source_file_permits: Semaphore,
+    component_permits: Semaphore,
 }
 
 /// Where a version's content comes from.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum VersionSource {
+pub(super) enum VersionOrigin {
     /// The plugin folder. The version's top-level code and test cases run at every start, since the
     /// cache stores no test results.
     Folder,
@@ -71,8 +71,8 @@ impl Validator {
             trust: Arc::new(trust),
             rules,
             missing_insert,
-            source_checks: Semaphore::new(CHECKS_MAX),
-            component_checks: Semaphore::new(CHECKS_MAX),
+            source_file_permits: Semaphore::new(CHECKS_MAX),
+            component_permits: Semaphore::new(CHECKS_MAX),
         }
     }
 
@@ -81,10 +81,10 @@ impl Validator {
     }
 
     /// Returns a version that is ready to be called.
-    pub(super) async fn validate(&self, files: &VersionFiles, source: VersionSource) -> Result<Arc<Version>, Rejection> {
+    pub(super) async fn validate(&self, files: &VersionFiles, origin: VersionOrigin) -> Result<Arc<Version>, Rejection> {
         let VersionFiles { name, content, manifest, .. } = files;
         let mut test_cases = vec![];
-        if source == VersionSource::Folder {
+        if origin == VersionOrigin::Folder {
             let plugin_path = files.path.clone();
             test_cases = tokio::task::spawn_blocking(move || read_test_cases(&plugin_path))
                 .await
@@ -93,12 +93,13 @@ impl Validator {
         self.check_privileges_and_trust(files).await?;
         let component = compile(&self.sandbox, &self.cache, content).await?;
 
-        let checks = if content.source_file.is_some() { &self.source_checks } else { &self.component_checks };
-        let permit = checks.acquire().await;
+        let permits = if content.source_file.is_some() { &self.source_file_permits } else { &self.component_permits };
+        let permit = permits.acquire().await;
         let started = Instant::now();
+        // `while_loading` keeps these calls at normal priority, even if they compute for long.
         let mut check = pin!(while_loading(async {
             let version = instantiate(&self.sandbox, component, name, content, manifest.clone()).await?;
-            if source == VersionSource::Folder {
+            if origin == VersionOrigin::Folder {
                 smoke_test(&self.sandbox, &version, content).await?;
             }
             for (file, test_case) in test_cases {
@@ -115,6 +116,8 @@ impl Validator {
                 check.await
             }
         };
+        // A busy host can make a good version fail, by its deadline or for lack of an instance. Such
+        // a rejection is retried later.
         let may_be_overload =
             started.elapsed() >= manifest.limits.deadline || is_nearly_full(&self.sandbox.engine, self.sandbox.slots);
         checked.map_err(if may_be_overload { Rejection::Transient } else { Rejection::Permanent })
@@ -122,30 +125,33 @@ impl Validator {
 
     /// Returns warnings about the manifest, and about grants that name a secret or a credential that the plugin cannot use.
     pub(super) fn warnings(&self, Version { name, manifest, .. }: &Version) -> Vec<String> {
-        let missing = manifest.grants.secrets.keys().filter(|secret| self.sandbox.secrets.get(secret).is_none());
-        let missing = missing.map(|secret| {
-            format!("is granted the secret {secret:?}, but it is not in [secrets] of outboxd.toml; add it, and send the relay SIGHUP")
-        });
-        let unusable =
-            manifest.grants.credentials.iter().filter_map(|grant| self.sandbox.credentials.check_grant(grant).err());
-        let unusable = unusable.map(|why| format!("has a grant that it cannot use: {why}"));
-        let skipped = "is checked without its overrides, because a variable or file that they name is missing";
-        let skipped = self.sandbox.secrets.skips_overrides(name).then(|| skipped.to_owned());
-        missing
-            .chain(unusable)
-            .chain(skipped)
-            .chain(manifest.warnings())
-            .map(|warning| format!("plugin {name} {warning}"))
-            .collect()
+        let mut warnings = vec![];
+        for secret in manifest.grants.secrets.keys().filter(|secret| self.sandbox.secrets.get(secret).is_none()) {
+            warnings.push(format!(
+                "is granted the secret {secret:?}, but it is not in [secrets] of outboxd.toml; add it, and send the relay SIGHUP"
+            ));
+        }
+        for grant in &manifest.grants.credentials {
+            if let Err(why) = self.sandbox.credentials.check_grant(grant) {
+                warnings.push(format!("has a grant that it cannot use: {why}"));
+            }
+        }
+        if self.sandbox.secrets.skips_overrides(name) {
+            warnings.push("is checked without its overrides, because a variable or file that they name is missing".to_owned());
+        }
+        warnings.extend(manifest.warnings());
+        warnings.iter().map(|warning| format!("plugin {name} {warning}")).collect()
     }
 
     /// Checks the relay's privileges and its trust policy.
     async fn check_privileges_and_trust(&self, VersionFiles { name, content, manifest, .. }: &VersionFiles) -> Result<(), Rejection> {
         let text = content.manifest.as_deref().unwrap_or_default();
-        if let (Some(key), Some(missing_insert)) = (inserting_key(manifest, text), &self.missing_insert)
-            && let Some(grant) = missing_insert().await
+        // Some keys of a manifest, such as `subscribe`, make the relay insert messages.
+        if let Some(key) = inserting_key(manifest, text)
+            && let Some(missing_insert) = &self.missing_insert
+            && let Some(statement) = missing_insert().await
         {
-            let error = format!("{name}.toml: {key} needs a privilege that the relay's role lacks; run \"{grant}\"");
+            let error = format!("{name}.toml: {key} needs a privilege that the relay's role lacks; run \"{statement}\"");
             return Err(Rejection::Transient(error));
         }
         let (trust, plugin_name, unchecked) = (self.trust.clone(), name.to_string(), content.clone());
@@ -192,9 +198,10 @@ async fn instantiate(
     content: &Content,
     mut manifest: Manifest,
 ) -> Result<Arc<Version>, String> {
-    let mut script = content.code.clone();
+    // This is what an interpreter runs. For a source file it is bytecode, which the engine compiles.
+    let mut interpreted_code = content.code.clone();
     if let Some(file) = &content.source_file {
-        script = script::compile(sandbox, component.clone(), file, content.component.clone(), None, &content.code)
+        interpreted_code = script::compile(sandbox, component.clone(), file, content.component.clone(), None, &content.code)
             .await?
             .into();
         // The profile restricts what a component may import. A source file runs in the JavaScript
@@ -203,7 +210,31 @@ async fn instantiate(
     }
     let text = content.manifest.as_deref().unwrap_or_default();
     let extras = ManifestExtras::of(text);
-    let mut code = GuestCode::link(sandbox, component, &script, name, &content.digest, &manifest)?;
+    let mut code = GuestCode::link(sandbox, component, &interpreted_code, name, &content.digest, &manifest)?;
+    apply_extras(&mut code, sandbox, name, &manifest, &extras, text)?;
+    let code = Arc::new(code);
+    code.test_start(sandbox).await?;
+    let own_overrides = sandbox.secrets.overrides().get(name);
+    // The outbox records under this proof that the version has delivered a message. With other
+    // overrides it may send elsewhere, so it has to prove itself again.
+    let proof = Proof::of(name, &content.digest, own_overrides.map_or("", String::as_str));
+    let mut version = Version::new(name, manifest, extras, code, proof);
+    if own_overrides.is_some() {
+        version.manifest_without_overrides = overrides::parse_without_overrides(&format!("{name}.toml"), name, text).ok();
+    }
+    Ok(Arc::new(version))
+}
+
+/// Sets up the calls according to `extras` and `text`, the manifest's TOML. They have the keys that
+/// the released type [`Manifest`] lacks. Fails if the relay can't allow what they ask for.
+fn apply_extras(
+    code: &mut GuestCode,
+    sandbox: &Sandbox,
+    name: &str,
+    manifest: &Manifest,
+    extras: &ManifestExtras,
+    text: &str,
+) -> Result<(), String> {
     code.setup.gateway = code.setup.gateway.with_endpoints(extras.endpoint_options.clone());
     if extras.records_in_full {
         code.setup.gateway = code.setup.gateway.with_full_records();
@@ -220,6 +251,7 @@ async fn instantiate(
     if builtin::reuses_instances_by_default(text) {
         code.setup.reuse = Reuse::Stateless;
     }
+    // An explicit `ordered = false` turns off the warnings about order.
     if !extras.declines_order {
         code.setup.order_check = Some(OrderCheck::new(name, manifest.order, &sandbox.order_warnings));
     }
@@ -231,11 +263,5 @@ async fn instantiate(
             "{name}.toml: reading the secret {secret:?} is not allowed; to allow it, add it to [sandbox] read_secrets of outboxd.toml and restart the relay"
         ));
     }
-    let code = Arc::new(code);
-    code.test_start(sandbox).await?;
-    let overrides = sandbox.secrets.overrides().get(name);
-    let proof = Proof::of(name, &content.digest, overrides.map_or("", String::as_str));
-    let mut version = Version::new(name, manifest, extras, code, proof);
-    version.manifest_without_overrides = overrides.and_then(|_| overrides::parse_without_overrides(&format!("{name}.toml"), name, text).ok());
-    Ok(Arc::new(version))
+    Ok(())
 }

@@ -20,29 +20,29 @@ pub(super) const EXPORT_ADVICE: &str = "write \"export function handle(message) 
 /// just like an idle one.
 pub(super) fn missing_file_warnings(dir: &Path, scan: &Scan) -> BTreeSet<String> {
     let names = scan.names();
-    let mut missing: BTreeSet<String> = scan
-        .manifests_without_code
-        .iter()
-        .filter(|manifest| !names.contains(&*manifest.file_stem().unwrap_or_default().to_string_lossy()))
-        .map(|manifest| {
-            let (manifest, component) = (absolute(manifest), absolute(&manifest.with_extension("wasm")));
-            let why = match sources_beside(&manifest).next() {
-                Some(source) => format!("{source:?} is unreadable or does not export \"handle\"; {EXPORT_ADVICE}"),
-                None => format!(
-                    "{component:?} is missing, and so is a .ts or .js file of that name; name the manifest after {}",
-                    likely_code(&manifest, scan).map_or_else(|| "its handler".to_owned(), |file| format!("{file:?}"))
-                ),
-            };
-            format!("the manifest {manifest:?} has no component, so its topics wait: {why}")
-        })
-        .collect();
-    if scan.found.is_empty() && scan.skipped.is_empty() && !scan.unstable {
-        missing.insert(format!(
+    let mut warnings = BTreeSet::new();
+    for manifest in &scan.manifests_without_code {
+        let has_plugin_file = names.contains(&*manifest.file_stem().unwrap_or_default().to_string_lossy());
+        if has_plugin_file {
+            continue;
+        }
+        let (manifest, component) = (absolute(manifest), absolute(&manifest.with_extension("wasm")));
+        let why = match sources_beside(&manifest).next() {
+            Some(source) => format!("{source:?} is unreadable or does not export \"handle\"; {EXPORT_ADVICE}"),
+            None => format!(
+                "{component:?} is missing, and so is a .ts or .js file of that name; name the manifest after {}",
+                likely_code(&manifest, scan).map_or_else(|| "its handler".to_owned(), |file| format!("{file:?}"))
+            ),
+        };
+        warnings.insert(format!("the manifest {manifest:?} has no component, so its topics wait: {why}"));
+    }
+    if scan.found.is_empty() && scan.skipped.is_empty() && !scan.may_be_incomplete {
+        warnings.insert(format!(
             "the plugin folder {:?} contains no NAME.wasm, NAME.ts or NAME.js, so no message is delivered",
             absolute(dir)
         ));
     }
-    missing
+    warnings
 }
 
 /// Suggests the code that a manifest was meant for: a plugin that has a similar name and no
@@ -50,7 +50,8 @@ pub(super) fn missing_file_warnings(dir: &Path, scan: &Scan) -> BTreeSet<String>
 fn likely_code<'a>(manifest: &Path, scan: &'a Scan) -> Option<&'a OsStr> {
     let has_manifest = |name: &str| scan.manifests.iter().any(|manifest| manifest.name() == name);
     let names = scan.found.keys().map(String::as_str).filter(|name| !has_manifest(name));
-    scan.found.get(nearest(manifest.file_stem()?.to_str()?, names)?)?.file.file_name()
+    let similar_name = nearest(manifest.file_stem()?.to_str()?, names)?;
+    scan.found.get(similar_name)?.file.file_name()
 }
 
 /// Returns warnings about files of code that no plugin uses. `is_plugin` says whether a name
@@ -87,7 +88,8 @@ pub(super) fn unloaded_code_warnings(dir: &Path, is_plugin: impl Fn(&str) -> boo
 /// is misspelled, the intended plugin runs with another environment's settings.
 pub(super) fn unknown_override_warnings<'a>(scan: &'a Scan, secrets: &'a Secrets) -> impl Iterator<Item = String> {
     let names = scan.names();
-    let unknown = secrets.overrides().keys().filter(move |name| !scan.unstable && !names.contains(name.as_str()));
+    // An incomplete scan may have missed the plugin.
+    let unknown = secrets.overrides().keys().filter(move |name| !scan.may_be_incomplete && !names.contains(name.as_str()));
     unknown.map(|name| {
         format!("[plugin.{name}] of outboxd.toml names no plugin in the folder; correct its name, or remove it")
     })
@@ -101,8 +103,8 @@ impl UnusedOverrides {
     pub(super) fn of(scan: &Scan, secrets: &Secrets) -> UnusedOverrides {
         let names = scan.names();
         let unused = secrets.overrides().iter().filter(|(name, _)| !names.contains(name.as_str()));
-        let settings = |text: &str| Some(plain_table(text)?.get("settings")?.as_table()?.keys().cloned().collect());
-        UnusedOverrides(unused.filter_map(|(name, text)| Some((name.clone(), settings(text)?))).collect())
+        let setting_names = |text: &str| Some(plain_table(text)?.get("settings")?.as_table()?.keys().cloned().collect());
+        UnusedOverrides(unused.filter_map(|(name, text)| Some((name.clone(), setting_names(text)?))).collect())
     }
 
     /// Returns the name of the override that `plugin` may have lost by being renamed. That is the
@@ -110,21 +112,27 @@ impl UnusedOverrides {
     pub(super) fn lost_by(
         &self,
         plugin: &str,
-        defined: &BTreeMap<String, String>,
+        settings: &BTreeMap<String, String>,
         secrets: &Secrets,
     ) -> Option<String> {
+        if secrets.overrides().contains_key(plugin) {
+            return None;
+        }
         let (name, _) =
-            self.0.iter().find(|(_, keys)| !keys.is_empty() && keys.iter().all(|key| defined.contains_key(key)))?;
-        (!secrets.overrides().contains_key(plugin)).then(|| name.clone())
+            self.0.iter().find(|(_, keys)| !keys.is_empty() && keys.iter().all(|key| settings.contains_key(key)))?;
+        Some(name.clone())
     }
 }
 
 /// Returns warnings about invalid manifests. Each might be a subscriber, so it gets a copy of every
-/// event that has subscribers.
+/// event that has subscribers. Without any subscriber, there is nothing to warn about.
 pub(super) fn invalid_manifest_warnings(scan: &Scan) -> impl Iterator<Item = String> {
     let has_fan_out = scan.manifests.iter().any(|manifest| !manifest.declaration.subscriptions.is_empty());
-    let flawed = scan.manifests.iter().filter(|manifest| !matches!(manifest.flaw, None | Some(Flaw::Foreign)));
-    flawed.filter(move |_| has_fan_out).map(|manifest| {
+    let gets_copies = scan
+        .manifests
+        .iter()
+        .filter(move |manifest| has_fan_out && !matches!(manifest.flaw, None | Some(Flaw::Foreign)));
+    gets_copies.map(|manifest| {
         let (path, name) = (absolute(&manifest.path), &manifest.declaration.name);
         format!(
             "the manifest {path:?} is empty or invalid, so it gets a copy of every event that has subscribers, \

@@ -48,11 +48,17 @@ impl Loader {
     pub(crate) async fn scan_and_wait(self: &Arc<Self>, scope: ScanScope, mode: Watch) {
         let end = Instant::now() + REPEAT_MAX;
         let mut next = self.scan(scope).await;
-        while (next == NextScan::Repeat || (next == NextScan::Soon && mode == Watch::Off)) && Instant::now() < end {
+        let must_scan_again = |next: NextScan| match next {
+            NextScan::Repeat => true,
+            NextScan::Soon => mode == Watch::Off,
+            NextScan::Poll | NextScan::Regular => false,
+        };
+        while must_scan_again(next) && Instant::now() < end {
             sleep_until(Instant::now() + RESCAN_DELAY).await;
             next = self.scan(ScanScope::Changed).await;
         }
         self.progress.subscribe().wait_for(|progress| !progress.is_busy).await.ok();
+        // The loads may have added compiled code, so trim the cache.
         let cache = self.validator.cache.clone();
         tokio::task::spawn_blocking(move || cache.evict()).await.ok();
     }
@@ -67,7 +73,8 @@ impl Loader {
         let mut next = NextScan::Soon;
         loop {
             // Start watching before the scan, so that no later change is missed.
-            if mode == Watch::Auto && folder_watch.renew(&self.dir, &event_sender) {
+            let may_have_missed_changes = mode == Watch::Auto && folder_watch.renew(&self.dir, &event_sender);
+            if may_have_missed_changes {
                 next = self.scan(ScanScope::Changed).await;
             }
             let wait = match next {
@@ -89,8 +96,9 @@ impl Loader {
 #[derive(Default)]
 struct FolderWatch {
     watcher: Option<RecommendedWatcher>,
-    /// Device, inode and creation time. A folder that is deleted and created again often gets the same inode.
-    folder: Option<(u64, u64, Option<SystemTime>)>,
+    /// The folder's device, inode and creation time. The time is needed because a folder that is
+    /// deleted and created again often gets the same inode.
+    folder_id: Option<(u64, u64, Option<SystemTime>)>,
     /// On a network share, changes made by other machines produce no events.
     is_on_network_share: bool,
     has_warned: bool,
@@ -104,14 +112,15 @@ impl FolderWatch {
     /// Watches the folder that is at `dir` now. Returns true if the watch is new or the folder was replaced, since
     /// changes may have been missed.
     fn renew(&mut self, dir: &Path, event_sender: &mpsc::Sender<()>) -> bool {
-        let folder = std::fs::metadata(dir).ok().map(|meta| (meta.dev(), meta.ino(), meta.created().ok()));
-        let is_other_folder = folder != self.folder;
+        let folder_id = std::fs::metadata(dir).ok().map(|meta| (meta.dev(), meta.ino(), meta.created().ok()));
+        let is_other_folder = folder_id != self.folder_id;
         if !is_other_folder && self.watcher.is_some() {
             return false;
         }
-        self.folder = folder;
+        self.folder_id = folder_id;
         self.watcher = None;
-        if folder.is_none() {
+        let is_missing = folder_id.is_none();
+        if is_missing {
             return false;
         }
         let period = PERIOD_WITHOUT_EVENTS.as_secs();
@@ -133,6 +142,7 @@ impl FolderWatch {
                     warn!("the plugin folder {dir:?} cannot be watched: {error}; polling it every {period} s");
                     self.has_warned = true;
                 }
+                // Nothing is watched now, so only a replaced folder calls for an extra scan.
                 is_other_folder
             }
         }
@@ -163,11 +173,16 @@ async fn debounce(events: &mut mpsc::Receiver<()>) {
 /// Returns whether the folder may have changed. Lost events count as changes.
 fn may_have_changed(event: notify::Result<notify::Event>) -> bool {
     match event {
-        Ok(event) if event.need_rescan() => warn!("events about the plugin folder were lost; rescanning it"),
-        Ok(event) => return !event.kind.is_access(),
-        Err(error) => warn!("the plugin folder cannot be watched: {error}; rescanning it"),
+        Ok(event) if event.need_rescan() => {
+            warn!("events about the plugin folder were lost; rescanning it");
+            true
+        }
+        Ok(event) => !event.kind.is_access(),
+        Err(error) => {
+            warn!("the plugin folder cannot be watched: {error}; rescanning it");
+            true
+        }
     }
-    true
 }
 
 /// Watches the folder rather than its files, because a rename replaces a file's inode. If the folder is a symbolic

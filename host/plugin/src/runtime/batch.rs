@@ -30,8 +30,9 @@ pub(crate) struct BatchReport {
     pub(crate) call: Report,
     /// One report for each message, in the order of the batch.
     pub(crate) per_message: Vec<MessageReport>,
-    /// Whether one message, or the size of the batch, may have caused the failures of the others: the call did not
-    /// return, the host refused it something, or a request timed out.
+    /// Whether one message, or the size of the batch, may have caused the failures of the others.
+    /// That is so if the call crashed in a way that a message can cause, if the host refused it
+    /// something, or if a request timed out.
     pub(crate) needs_split: bool,
     /// Whether the failed messages can be sent again without causing duplicates: they were not
     /// sent, or the target or the handler rejected them as invalid.
@@ -89,7 +90,7 @@ impl GuestCode {
             ));
         }
         let (code, shared_sandbox) = (self.clone(), sandbox.clone());
-        let work = |cpu| async move { call(&shared_sandbox, &code, handle, claims, control, cpu, gateway).await };
+        let work = |cpu| async move { run_batch_handler(&shared_sandbox, &code, handle, claims, control, cpu, gateway).await };
         sandbox.threads.run(self.meter(), work).await.map_err(|error| host_failed(&error))
     }
 
@@ -97,15 +98,15 @@ impl GuestCode {
     /// also asks it whether its script handles batches.
     pub(crate) async fn check_batch_handler(self: &Arc<Self>, sandbox: &Arc<Sandbox>) -> Result<(), String> {
         let Some(BatchHandler { accepts, handle, .. }) = self.batch else { return Ok(()) };
-        let accepts = self.with_instance(sandbox, move |store, instance| {
+        let handles_batches = self.with_instance(sandbox, move |store, instance| {
             async move {
                 instance.get_typed_func::<(&[Message<'_>],), BatchResults>(&mut *store, handle)?;
-                let accepts = instance.get_typed_func::<(), (bool,)>(&mut *store, accepts)?;
-                Ok(accepts.call_async(&mut *store, ()).await?.0)
+                let accepts_batches = instance.get_typed_func::<(), (bool,)>(&mut *store, accepts)?;
+                Ok(accepts_batches.call_async(&mut *store, ()).await?.0)
             }
             .boxed()
         });
-        match accepts.await {
+        match handles_batches.await {
             Ok(true) => Ok(()),
             Ok(false) => Err(NO_BATCH_HANDLER.into()),
             Err(error) => Err(format!("its batch handler cannot be called: {error}")),
@@ -114,7 +115,7 @@ impl GuestCode {
 }
 
 /// Runs the batch handler in a fresh or reused instance.
-async fn call(
+async fn run_batch_handler(
     sandbox: &Sandbox,
     code: &GuestCode,
     handle: ComponentExportIndex,
@@ -134,22 +135,26 @@ async fn call(
     let ids_and_headers: Vec<_> = claims.iter().map(|claim| (claim.message.shown_id().to_string(), headers_of(claim))).collect();
     let messages: Vec<Message<'_>> =
         claims.iter().zip(&ids_and_headers).map(|(claim, (id, headers))| message_of(setup, claim, id, headers)).collect();
+    // Only test cases and dry runs bring their own gateway, and they get a fresh instance.
     let is_dry_run = gateway.is_some();
     let mut instance = match gateway {
         Some(gateway) => Instance::new(sandbox, setup, gateway, input),
         None => code.idle.take(sandbox, setup, input),
     };
     instance.store.data().output.mute_stderr(code.is_noisy.load(Ordering::Relaxed));
+
+    // Run the handler. `results` is set only if it returns one result for each message.
     let mut results = None;
-    let mut is_rejected = false;
+    let mut has_rejected_all = false;
     let ended = {
         let host_call = instance.store.data().host_call.clone();
         let work = pin!(async {
             let (store, started) = instance.start_untyped(&code.linked).await?;
             let function = started.get_typed_func::<(&[Message<'_>],), BatchResults>(&mut *store, handle)?;
             let (returned,) = function.call_async(store, (messages.as_slice(),)).await?;
+            // An empty list is how a handler rejects the batch as a whole.
             if returned.is_empty() && messages.len() > 1 {
-                is_rejected = true;
+                has_rejected_all = true;
                 wasmtime::bail!(
                     "rejected the whole batch of {}; a relay splits it to find the bad message",
                     messages.len()
@@ -159,36 +164,50 @@ async fn call(
                 wasmtime::bail!("returned {} outcomes for a batch of {}", returned.len(), messages.len());
             }
             results = Some(returned);
+            // The call as a whole has succeeded, whatever the results are.
             Ok(Ok(()))
         });
         run_guest(sandbox, work, host_call, &bounds).await
     };
+
+    // Report on the call as a whole, and then on each message.
     let call = build_report(&mut instance.store, ended, &bounds, code, time_limit);
     let state = instance.store.data();
     let egress = &state.call.egress;
     let (has_returned, was_refused) = (results.is_some(), egress.has_refused());
     let delivered = results.iter().flatten().filter(|result| result.is_ok()).count();
-    // A handler that sends one request per message may have used up its budget before it sent the
-    // others. Those can be repeated if there were only as many writes as delivered messages.
-    let is_repeatable =
-        is_rejected || egress.writes().is_some_and(|writes| writes == 0 || (was_refused && writes == delivered));
+    let has_no_write_to_duplicate = match egress.writes() {
+        Some(0) => true,
+        // A handler that sends one request per message may have used up its budget halfway. If every
+        // write belongs to a delivered message, the failed ones were never sent.
+        Some(writes) => was_refused && writes == delivered,
+        // The call may have used raw TCP, whose writes can't be counted.
+        None => false,
+    };
+    let is_repeatable = has_rejected_all || has_no_write_to_duplicate;
     let (per_message, needs_split) = match results {
         Some(results) => {
-            let observed = observe(state, false, time_limit);
+            let has_saved_checkpoint = false;
+            let observed = observe(state, has_saved_checkpoint, time_limit);
             let reports = results.into_iter().map(|result| {
                 let mut verdict = judge(CallEnd::Returned(result), &observed, &setup.limits);
                 let unredacted = verdict.outcome.clone();
                 egress.redact(&mut verdict.outcome);
                 MessageReport { clues: egress.clues(&verdict.outcome), verdict, unredacted }
             });
-            (reports.collect(), (was_refused || egress.has_timed_out()) && observed.unavailable.is_none())
+            let reports: Vec<MessageReport> = reports.collect();
+            let may_be_too_large = was_refused || egress.has_timed_out();
+            // Splitting doesn't help if the relay lacked something that it needs, such as a token.
+            (reports, may_be_too_large && observed.unavailable.is_none())
         }
         None => {
             let may_be_one_message = matches!(call.verdict.outcome, Outcome::Fault { blame: Blame::Message, .. });
             (claims.iter().map(|_| MessageReport::from_call(&call)).collect(), may_be_one_message)
         }
     };
-    if has_returned && !is_dry_run && !was_refused && !call.paced.is_held_back() {
+
+    let may_reuse = has_returned && !is_dry_run && !was_refused && !call.paced.is_held_back();
+    if may_reuse {
         code.idle.put_back(sandbox, setup.reuse, instance);
     } else {
         instance.dispose();

@@ -43,7 +43,7 @@ pub(crate) struct Report {
     /// Details of a failure for the message's history.
     pub(crate) clues: Option<Box<outboxd_core::Clues>>,
     pub(crate) transcripts: Transcripts,
-    /// The last lines that the call logged. After a success, this equals `success_log`.
+    /// The log to store with the attempt: its last lines, or `success_log` after a success.
     pub(crate) log: Option<String>,
     /// The log that is stored with a success. It has the SDK's warnings, such as about an ignored
     /// error response, and the last lines if the plugin's attempts are recorded in full.
@@ -53,10 +53,11 @@ pub(crate) struct Report {
     pub(crate) target: Target,
     /// The dependencies that the call used.
     pub(crate) contacts: Contacts,
+    /// What pacing did to the call, such as holding it back.
     pub(crate) paced: Paced,
     /// The call may have changed something outside the relay.
     pub(crate) had_effects: bool,
-    /// See [`outboxd_base::plugins::CallResult::doubt`].
+    /// Why a write may have arrived, if the plugin delivers at most once and so must not retry.
     pub(crate) doubt: Option<String>,
     pub(crate) retry_after: Option<Duration>,
     /// The follow-ups of a success.
@@ -83,12 +84,13 @@ impl GuestCode {
         control: CallControl,
         gateway: Option<Arc<Gateway>>,
     ) -> Result<Report, String> {
+        // A plugin with a batch handler gets even a single message through it.
         if self.batch.is_some() {
-            // Boxed, so that other plugins' calls stay small.
+            // Boxed, so that this large future doesn't enlarge the future of every other call.
             return Ok(Box::pin(self.call_batch(sandbox, [claim].into(), control, gateway)).await?.into_single());
         }
         let (code, shared_sandbox) = (self.clone(), sandbox.clone());
-        let work = |cpu| async move { call(&shared_sandbox, &code, &claim, control, cpu, gateway).await };
+        let work = |cpu| async move { run_handler(&shared_sandbox, &code, &claim, control, cpu, gateway).await };
         sandbox.threads.run(self.meter(), work).await.map_err(|error| host_failed(&error))
     }
 
@@ -108,14 +110,14 @@ impl GuestCode {
         sandbox.threads.run(self.meter(), work).await.map_err(|error| host_failed(&error))?
     }
 
-    /// Starts an instance without a message and passes it to `work`, within the limits of a call.
+    /// Starts an instance without a message and passes it to `use_instance`, within the limits of a call.
     pub(crate) async fn with_instance<T: Send + 'static>(
         self: &Arc<Self>,
         sandbox: &Arc<Sandbox>,
-        work: impl for<'a> FnOnce(&'a mut Store<CallState>, WasmInstance) -> BoxFuture<'a, wasmtime::Result<T>> + Send + 'static,
+        use_instance: impl for<'a> FnOnce(&'a mut Store<CallState>, WasmInstance) -> BoxFuture<'a, wasmtime::Result<T>> + Send + 'static,
     ) -> Result<T, String> {
         let (code, shared_sandbox) = (self.clone(), sandbox.clone());
-        let work = |cpu| async move { run_without_message(&shared_sandbox, &code, cpu, work).await };
+        let work = |cpu| async move { run_without_message(&shared_sandbox, &code, cpu, use_instance).await };
         sandbox.threads.run(self.meter(), work).await.map_err(|error| host_failed(&error))?
     }
 
@@ -129,7 +131,7 @@ pub(super) fn host_failed(error: &str) -> String {
 }
 
 /// Runs the handler in a fresh instance, or in an idle one if the plugin reuses instances.
-async fn call(
+async fn run_handler(
     sandbox: &Sandbox,
     code: &GuestCode,
     claim: &Arc<Claim>,
@@ -202,12 +204,12 @@ pub(super) fn message_of<'a>(
     }
 }
 
-/// Starts an instance without a message, passes it to `work`, and drops it.
+/// Starts an instance without a message, passes it to `use_instance`, and drops it.
 async fn run_without_message<T>(
     sandbox: &Sandbox,
     code: &GuestCode,
     cpu: Arc<CpuMeter>,
-    work: impl for<'a> FnOnce(&'a mut Store<CallState>, WasmInstance) -> BoxFuture<'a, wasmtime::Result<T>>,
+    use_instance: impl for<'a> FnOnce(&'a mut Store<CallState>, WasmInstance) -> BoxFuture<'a, wasmtime::Result<T>>,
 ) -> Result<T, String> {
     let setup = &code.setup;
     let deadline = CallDeadline::after(setup.limits.deadline, cpu.clone());
@@ -226,14 +228,15 @@ async fn run_without_message<T>(
     let ended = {
         let work = pin!(async {
             let started = code.linked.instance_pre().instantiate_async(&mut instance.store).await?;
-            output = Some(work(&mut instance.store, started).await?);
+            output = Some(use_instance(&mut instance.store, started).await?);
             Ok(Ok(()))
         });
         run_guest(sandbox, work, host_call, &bounds).await
     };
     let report = build_report(&mut instance.store, ended, &bounds, code, setup.limits.deadline);
     instance.dispose();
-    output.ok_or_else(|| report.verdict.outcome.parts().1.unwrap_or_default().to_owned())
+    let (_, error, _) = report.verdict.outcome.parts();
+    output.ok_or_else(|| error.unwrap_or_default().to_owned())
 }
 
 /// Runs guest code until it ends, its deadline passes or it is stopped. The guest's future may be
@@ -244,20 +247,24 @@ pub(super) async fn run_guest(
     host_call: HostCall,
     bounds: &CallBounds,
 ) -> CallEnd {
+    // While this guard lives, the guest is interrupted regularly to check its limits.
     let _ticking = sandbox.ticker.ticking();
-    let work = pin!(host_call.drive(bounds.cpu.measure(work)));
-    let work = AssertUnwindSafe(bounds.cpu.count_preemption(work)).catch_unwind();
+    // Only the guest's own CPU time is charged. `drive` adds the host's work for it, such as HTTP
+    // requests, and any time that either loses to other threads extends the deadline.
+    let with_host_work = pin!(host_call.drive(bounds.cpu.measure(work)));
+    let guest = AssertUnwindSafe(bounds.cpu.count_preemption(with_host_work)).catch_unwind();
     tokio::select! {
         // Poll the guest first. If it is computing, its own interrupt gives a more precise error
         // than dropping its future would.
         biased;
-        done = work => match done {
+        done = guest => match done {
             Ok(Ok(result)) => CallEnd::Returned(result),
             Ok(Err(error)) => CallEnd::Failed(error),
             Err(panic) => CallEnd::Panicked(panic_text(panic.as_ref())),
         },
         () = bounds.deadline.passed() => CallEnd::TimedOut,
         () = bounds.stop.cancelled() => CallEnd::Stopped,
+        // The destination has no room for the call's first request.
         Some(()) = OptionFuture::from(bounds.pacing.as_ref().map(|pacing| pacing.held_back())) => CallEnd::Stopped,
     }
 }
@@ -278,6 +285,7 @@ pub(super) fn build_report(
     state.output.finish();
     let keys = call.egress.sent_keys();
     let observed = observe(state, checkpoint.has_saved(), time_limit);
+    // An exception has already printed its own error, so only other traps need a backtrace.
     if let CallEnd::Failed(error) = &ended
         && !is_exception(error, &observed)
     {
@@ -285,29 +293,36 @@ pub(super) fn build_report(
         tracing::debug!("a call failed: {}", call.egress.redactor().redact(&error_chain(error)));
     }
     let (http_status, response_excerpt) = call.egress.last_response();
+
     let mut verdict = judge(ended, &observed, &code.setup.limits);
-    // A customer chooses its endpoint's response, and must not be able to park the plugin for all tenants.
+    // Faults count toward parking the plugin. A customer chooses its endpoint's response, and could
+    // cause faults that park it for all tenants, so those don't count.
     if verdict.evidence == Evidence::Fault && call.egress.has_contacted_endpoint() {
         verdict.evidence = Evidence::None;
     }
     let unredacted = verdict.outcome.clone();
     call.egress.redact(&mut verdict.outcome);
+    let has_succeeded = verdict.outcome == Outcome::Success;
+
     let warning = call.diagnostics.warning.as_ref().map(|text| call.egress.redactor().redact(text));
     if let (Some(claim), Some(warning)) = (&call.claim, &warning) {
         code.warn_once(claim, warning);
     }
-    let warning = warning.map(|text| format!("warning: {text}"));
     let lines = if call.egress.records_in_full() { state.output.last_lines() } else { None };
-    let success_log = warning.into_iter().chain(lines).reduce(|warning, lines| format!("{warning}\n{lines}"));
+    let success_log = match (warning, lines) {
+        (Some(warning), Some(lines)) => Some(format!("warning: {warning}\n{lines}")),
+        (Some(warning), None) => Some(format!("warning: {warning}")),
+        (None, lines) => lines,
+    };
     // A batch call that has returned counts as a success, even if some of its messages failed.
-    let may_have_failed = verdict.outcome != Outcome::Success || call.batch.is_some();
+    let may_have_failed = !has_succeeded || call.batch.is_some();
     Report {
-        published: if verdict.outcome == Outcome::Success { drafts } else { Vec::new() },
+        published: if has_succeeded { drafts } else { Vec::new() },
         saved: checkpoint.last.map(|checkpoint| checkpoint.bytes),
         clues: call.egress.clues(&verdict.outcome),
         log: if may_have_failed { state.output.last_lines() } else { success_log.clone() },
         success_log,
-        transcripts: call.egress.take_transcripts(verdict.outcome != Outcome::Success),
+        transcripts: call.egress.take_transcripts(!has_succeeded),
         verdict,
         unredacted,
         http_status,
@@ -326,7 +341,7 @@ pub(super) fn build_report(
 }
 
 /// Collects what the host observed during the call.
-pub(super) fn observe(state: &CallState, has_saved: bool, time_limit: Duration) -> Observations {
+pub(super) fn observe(state: &CallState, has_saved_checkpoint: bool, time_limit: Duration) -> Observations {
     let call = &state.call;
     Observations {
         interrupted: call.interrupted,
@@ -335,7 +350,7 @@ pub(super) fn observe(state: &CallState, has_saved: bool, time_limit: Duration) 
         unavailable: call.egress.unavailable(),
         had_effects: call.egress.had_effects(),
         message_is_to_blame: call.egress.message_is_to_blame(),
-        has_acted: call.egress.has_asked() || call.context.pause_key.is_some() || has_saved,
+        has_acted: call.egress.has_asked() || call.context.pause_key.is_some() || has_saved_checkpoint,
         failure: call.egress.failure(),
         location: call.diagnostics.location.clone(),
         stderr_tail: state.output.tail(),
@@ -417,7 +432,7 @@ mod tests {
             for polls in 1..=POLLS_MAX {
                 let control = CallControl::default();
                 let claim = Arc::new(claim());
-                let call = call(&sandbox, &code, &claim, control, code.meter(), None);
+                let call = run_handler(&sandbox, &code, &claim, control, code.meter(), None);
                 if poll_then_drop(call, polls).await {
                     break;
                 }

@@ -46,7 +46,9 @@ use crate::order_check::OrderCheck;
 
 /// The most resource handles that a guest may hold at once, in its own table and in the host's.
 pub(crate) const HANDLES_MAX: usize = 4096;
+/// The most random bytes that a guest may request at once.
 const RANDOM_BYTES_MAX: u64 = 64 << 10;
+/// The size limit of a set of headers in `wasi:http`.
 const FIELD_BYTES_MAX: usize = 64 << 10;
 
 /// The settings, grants and limits that all calls of a plugin version share.
@@ -66,6 +68,7 @@ pub(crate) struct CallSetup {
     /// In a test case, the time since the epoch at which an instance's clock starts.
     pub(crate) clock_start: Option<std::time::Duration>,
     pub(crate) secrets: GrantedSecrets,
+    /// The plugin's network access.
     pub(crate) gateway: Arc<Gateway>,
     pub(crate) publish: Arc<PublishGrant>,
     pub(crate) subscriptions: Vec<Subscription>,
@@ -80,14 +83,19 @@ impl CallSetup {
     /// over another subscriber's copies, by naming their topic in `topics`.
     pub(crate) fn shown_topic<'a>(&self, message: &'a Message) -> &'a str {
         let topic = &*message.topic;
-        let own = self.subscriptions.iter().find_map(|subscription| subscription.original(&self.plugin, topic));
-        let taken_over = || {
-            let Lineage::Copy { of, .. } = Lineage::of(message) else { return None };
-            let handles = self.subscriptions.iter().any(|subscription| subscription.matches(of.topic))
-                || self.topics.iter().any(|pattern| pattern.matches(of.topic));
-            handles.then_some(of.topic)
-        };
-        own.or_else(taken_over).unwrap_or(topic)
+        // The message is a copy for one of this plugin's subscriptions.
+        if let Some(original) = self.subscriptions.iter().find_map(|subscription| subscription.original(&self.plugin, topic)) {
+            return original;
+        }
+        // It is a copy for another subscriber, of a topic that this plugin handles.
+        if let Lineage::Copy { of: original, .. } = Lineage::of(message) {
+            let handles_original = self.subscriptions.iter().any(|subscription| subscription.matches(original.topic))
+                || self.topics.iter().any(|pattern| pattern.matches(original.topic));
+            if handles_original {
+                return original.topic;
+            }
+        }
+        topic
     }
 }
 
@@ -121,6 +129,7 @@ pub(crate) struct Call {
     pub(crate) batch: Option<Arc<[Arc<Claim>]>>,
     pub(crate) bounds: CallBounds,
     pub(crate) interrupted: Option<Interrupt>,
+    /// The call's network access and budgets, and what the host has observed about its requests.
     pub(crate) egress: CallEgress,
     pub(crate) context: Context,
     pub(crate) diagnostics: Diagnostics,
@@ -139,6 +148,7 @@ pub(crate) struct CallInput {
     pub(crate) bounds: CallBounds,
     pub(crate) checkpoints: Option<Arc<dyn Checkpoints>>,
     pub(crate) outbox: Option<Arc<str>>,
+    /// The customer's endpoint, if the message is a copy for one.
     pub(crate) recipient: Option<Arc<Recipient>>,
 }
 
@@ -168,9 +178,9 @@ impl Call {
     }
 
     fn new(setup: &CallSetup, gateway: Arc<Gateway>, redactor: Redactor, input: CallInput) -> Call {
-        // Skip the order check in test cases and dry runs, which are the calls with another
-        // gateway.
-        let order_check = setup.order_check.clone().filter(|_| Arc::ptr_eq(&gateway, &setup.gateway));
+        // Only test cases and dry runs bring their own gateway. They get no warnings about order.
+        let is_dry_run = !Arc::ptr_eq(&gateway, &setup.gateway);
+        let order_check = if is_dry_run { None } else { setup.order_check.clone() };
         let CallInput { claim, batch, bounds, checkpoints, outbox, recipient } = input;
         let egress = CallEgress::new(gateway, &setup.limits, redactor, claim.clone(), recipient);
         egress.set_call_deadline(bounds.deadline.clone());
@@ -219,21 +229,6 @@ pub(crate) enum Interrupt {
     Buffers,
 }
 
-impl CallBounds {
-    /// Returns why the guest has to stop, if it has to. It runs at each epoch tick.
-    fn must_stop(&self, diagnostics: &Diagnostics) -> Option<Interrupt> {
-        if self.stop.is_cancelled() {
-            Some(Interrupt::Stop)
-        } else if self.cpu.is_spent() && !diagnostics.awaits_location(&self.cpu) {
-            Some(Interrupt::Cpu)
-        } else if self.deadline.time_left().is_zero() {
-            Some(Interrupt::Deadline)
-        } else {
-            None
-        }
-    }
-}
-
 impl CallState {
     /// `gateway` is the one in `setup`, except in a test case or a dry run.
     pub(crate) fn new(setup: &CallSetup, gateway: Arc<Gateway>, memory: Arc<MemoryBudget>, input: CallInput) -> Self {
@@ -270,7 +265,8 @@ impl CallState {
 
     /// Prepares a reused instance for its next message. It keeps only the guest's memory and its open sockets.
     pub(crate) fn renew(&mut self, setup: &CallSetup, input: CallInput) {
-        // A guest with state may print a secret that it saw in an earlier call.
+        // A guest with state may print a secret that it saw in an earlier call, so it keeps the
+        // redactor that knows those secrets.
         let redactor = if setup.reuse == Reuse::Stateless { Redactor::default() } else { self.call.egress.redactor() };
         let log_fields = input.log_fields(setup);
         self.output.renew(log_fields, &setup.limits, redactor.clone());
@@ -281,7 +277,7 @@ impl CallState {
         self.limiter.exceeded_limit = None;
     }
 
-    /// Stops the tasks that the call left running.
+    /// Stops the uploads and requests that the call left running, by dropping what owns them.
     pub(crate) fn end_tasks(&mut self) {
         self.call.wasi_http = EgressHooks::new(self.call.egress.clone());
         drop(self.call.requests.take());
@@ -300,19 +296,36 @@ impl CallState {
         self.is_replaced.load(Relaxed) && self.call.bounds.deadline.needs_extension() && !self.call.egress.had_effects()
     }
 
-    /// Decides at each epoch tick whether the guest continues.
+    /// Returns why the guest has to stop, if it has to.
+    fn reason_to_interrupt(&mut self) -> Option<Interrupt> {
+        let Call { bounds, diagnostics, .. } = &self.call;
+        if bounds.stop.is_cancelled() {
+            Some(Interrupt::Stop)
+        } else if bounds.cpu.is_spent() && !diagnostics.awaits_location(&bounds.cpu) {
+            // An interpreter first gets a moment to report the line that it is running.
+            Some(Interrupt::Cpu)
+        } else if bounds.deadline.time_left().is_zero() {
+            Some(Interrupt::Deadline)
+        } else if self.delays_next_version() {
+            Some(Interrupt::Replaced)
+        } else if self.buffers_too_much() {
+            Some(Interrupt::Buffers)
+        } else {
+            None
+        }
+    }
+
+    /// Decides whether the guest continues. wasmtime calls this at each *epoch tick*, which pauses a
+    /// computing guest every few milliseconds.
     pub(crate) fn on_tick(mut store: StoreContextMut<'_, CallState>) -> wasmtime::Result<UpdateDeadline> {
         let state = store.data_mut();
+        // Bring the call's CPU time and its waiting time up to date.
         state.call.bounds.cpu.start_slice();
-        state.call.interrupted = state
-            .call
-            .bounds
-            .must_stop(&state.call.diagnostics)
-            .or_else(|| state.delays_next_version().then_some(Interrupt::Replaced))
-            .or_else(|| state.buffers_too_much().then_some(Interrupt::Buffers));
+        state.call.interrupted = state.reason_to_interrupt();
         Ok(match state.call.interrupted {
             Some(_) => UpdateDeadline::Interrupt,
             None => {
+                // Let other calls run, and then continue for one more tick.
                 state.call.bounds.cpu.start_waiting();
                 UpdateDeadline::Yield(1)
             }
@@ -353,6 +366,8 @@ fn build_wasi(output: &GuestOutput, clock: &CoarseWallClock, granted_tcp: Option
     // When two versions are compared in a replay, both get the same random numbers. That is safe,
     // because neither sends anything.
     if let CoarseWallClock::Replayed { ms: seed, .. } = *clock {
+        // `Deterministic` repeats these bytes. The extra one makes two requests of the largest size
+        // differ.
         let mut bytes = vec![0; RANDOM_BYTES_MAX as usize + 1];
         fastrand::Rng::with_seed(seed).fill(&mut bytes);
         wasi.secure_random(Deterministic::new(bytes.clone()))

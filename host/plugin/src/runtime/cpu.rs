@@ -2,8 +2,9 @@
 //! waits for a core, which extends its deadline.
 //!
 //! A call is a future that may move between threads, so its time is measured in *slices*. A slice
-//! is one poll, or the part of a poll between two epoch ticks. The call is charged for the CPU time
-//! that the thread used during the slice. The rest of the slice counts as waiting for a core.
+//! is one poll, or the part of a poll between two epoch ticks, at which the host pauses a computing
+//! guest. The call is charged for the CPU time that the thread used during the slice. The rest of
+//! the slice counts as waiting for a core.
 
 use std::cell::Cell;
 use std::future::poll_fn;
@@ -22,7 +23,7 @@ const LONG_CALL: Duration = Duration::from_millis(2);
 const PRECISION: Duration = Duration::from_micros(250);
 
 thread_local! {
-    /// The last reading of this thread's CPU clock, and when it was taken.
+    /// When this thread's CPU clock was last read, and what it showed.
     static READING: Cell<Option<(Instant, Duration)>> = const { Cell::new(None) };
 }
 
@@ -58,7 +59,8 @@ impl CpuMeter {
         Arc::new(CpuMeter { budget, slices: Mutex::default() })
     }
 
-    /// Returns the CPU time so far. During a poll, only the call itself may use this.
+    /// Returns the CPU time so far. During a poll, only the call itself may use this, because it reads
+    /// the current thread's clock.
     pub(crate) fn spent(&self) -> Duration {
         let slices = self.slices.lock();
         slices.charged + slices.running.map_or(Duration::ZERO, Slice::spent)
@@ -101,14 +103,14 @@ impl CpuMeter {
     pub(crate) fn count_preemption<F: Future + Unpin>(&self, mut future: F) -> impl Future<Output = F::Output> + Unpin {
         poll_fn(move |cx| {
             self.stop_waiting();
-            let before = self.waited();
+            let waited_before = self.waited();
             let slice = Slice::begin();
             let polled = future.poll_unpin(cx);
             let preempted = slice.started_at.elapsed().saturating_sub(slice.spent());
-            // The guest's slices within this poll have already added their part, so don't count
-            // that twice.
+            // The guest's slices within this poll have already added their part of `preempted` to
+            // `waited`. So raise it to the new total, since adding would count that part twice.
             let mut slices = self.slices.lock();
-            slices.waited = slices.waited.max(before + preempted);
+            slices.waited = slices.waited.max(waited_before + preempted);
             polled
         })
     }
@@ -130,8 +132,11 @@ impl Slices {
         let spent = slice.spent();
         self.charged += spent;
         self.waited += lasted.saturating_sub(spent);
-        // A call that was woken during its poll waits from now on.
-        self.waiting_since = self.waiting_since.map(|_| slice.started_at + lasted);
+        // If the call was woken during its poll, its wait for the next poll starts only now. The time
+        // until now has just been counted.
+        if self.waiting_since.is_some() {
+            self.waiting_since = Some(slice.started_at + lasted);
+        }
     }
 }
 
@@ -144,10 +149,13 @@ impl CpuWait for CpuMeter {
 impl Slice {
     fn begin() -> Slice {
         let started_at = Instant::now();
-        let recent = READING.get().filter(|(at, _)| started_at - *at < PRECISION);
-        let reading = recent.unwrap_or_else(|| (started_at, thread_time()));
-        READING.set(Some(reading));
-        Slice { started_at, thread_time: reading.1 }
+        let (read_at, cpu_time) = match READING.get() {
+            // Reuse a recent reading, which saves a system call.
+            Some((read_at, cpu_time)) if started_at - read_at < PRECISION => (read_at, cpu_time),
+            _ => (started_at, thread_time()),
+        };
+        READING.set(Some((read_at, cpu_time)));
+        Slice { started_at, thread_time: cpu_time }
     }
 
     /// Returns the slice's CPU time so far. Both the wall clock and the thread's clock can only

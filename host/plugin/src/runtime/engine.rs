@@ -12,7 +12,7 @@ use crate::limits::{MEMORIES_MAX, MEMORY_BYTES_MAX, TABLE_ELEMENTS_MAX, TABLES_M
 /// The most core instances in one component, including adapters and shims.
 const CORE_INSTANCES_MAX: u32 = 200;
 
-/// The most calls at once. The address space has room for 2,000 instances, of which some must remain for reloads.
+/// The most calls at once. The address space has room for about 2,000 instances, of which some must remain for reloads.
 pub const POOLED_CALLS_MAX: usize = 1900;
 
 /// The most idle instances of built-in plugins. They have their own room in the pool, so that they never displace the reuse
@@ -40,8 +40,8 @@ pub enum Pooling {
     Off,
 }
 
-/// Builds the engine for all guests of this process. `slots` is the maximum number of concurrent calls.
-pub(crate) fn guest_engine(pooling: Pooling, slots: usize, compiler: &Compiler) -> wasmtime::Result<Engine> {
+/// Builds the engine for all guests of this process. `calls` is the maximum number of concurrent calls.
+pub(crate) fn guest_engine(pooling: Pooling, calls: usize, compiler: &Compiler) -> wasmtime::Result<Engine> {
     let build = |pool: Option<&PoolingAllocationConfig>| {
         let mut config = strict_config();
         // Trimming the pool compiles an empty module, which must not start a thread per core.
@@ -53,8 +53,8 @@ pub(crate) fn guest_engine(pooling: Pooling, slots: usize, compiler: &Compiler) 
     };
     let (engine, pooled) = match pooling {
         Pooling::Off => (build(None)?, false),
-        Pooling::On => (build(Some(&pool(slots)))?, true),
-        Pooling::Auto => match build(Some(&pool(slots))) {
+        Pooling::On => (build(Some(&pool(calls)))?, true),
+        Pooling::Auto => match build(Some(&pool(calls))) {
             Ok(engine) => (engine, true),
             Err(error) => {
                 warn!(
@@ -65,16 +65,17 @@ pub(crate) fn guest_engine(pooling: Pooling, slots: usize, compiler: &Compiler) 
         },
     };
     metrics::gauge!("outboxd_guest_pool").set(if pooled { 1.0 } else { 0.0 });
-    info!(pooled, slots, "the sandbox is ready");
+    info!(pooled, slots = calls, "the sandbox is ready");
     Ok(engine)
 }
 
-/// Returns the number of pool slots. There is one for each call, one for each idle instance of a
-/// plugin that asks for reuse, half as many for partial batches, and some for idle built-in
-/// plugins.
+/// Returns the number of pool slots that `calls` concurrent calls need.
 fn pool_size(calls: usize) -> u32 {
     let calls = calls.clamp(1, INSTANCES_MAX);
-    (2 * calls + calls / 2 + calls.min(IDLE_BUILT_INS_MAX) + SPARE_INSTANCES).min(INSTANCES_MAX) as u32
+    let idle_for_reuse = calls;
+    let idle_built_ins = calls.min(IDLE_BUILT_INS_MAX);
+    let partial_batches = calls / 2;
+    (calls + idle_for_reuse + idle_built_ins + partial_batches + SPARE_INSTANCES).min(INSTANCES_MAX) as u32
 }
 
 pub(super) fn warm_slots_max(calls: usize) -> u32 {

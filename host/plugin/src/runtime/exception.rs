@@ -2,15 +2,16 @@
 
 /// Moves the exception and the lines after it to the front. The earlier lines are less informative, and follow.
 pub(crate) fn exception_first(mut lines: Vec<&str>) -> Vec<&str> {
-    let find = |matches: fn(&str) -> bool| lines.iter().rposition(|line| matches(line));
-    let (exception, panic) = (find(is_exception), find(is_panic));
-    let Some(at) = exception.or(panic) else { return lines };
+    let exception_at = lines.iter().rposition(|line| is_exception(line));
+    let panic_at = lines.iter().rposition(|line| is_panic(line));
+    let Some(at) = exception_at.or(panic_at) else { return lines };
+    // From here on, `lines` has only the earlier lines.
     let mut ordered = lines.split_off(at);
-    let is_frame = |line: &&&str| line.starts_with([' ', '\t']);
-    if exception.is_some() && ordered.get(1).filter(is_frame).is_none() {
-        // Python prints the stack frames before the exception.
-        let frames = lines.iter().rev().take_while(is_frame).count();
-        ordered.splice(1..1, lines.split_off(lines.len() - frames));
+    let frames_follow = ordered.get(1).is_some_and(|line| is_stack_frame(line));
+    if exception_at.is_some() && !frames_follow {
+        // Python prints the stack frames before the exception. Move them right after it.
+        let frame_count = lines.iter().rev().take_while(|line| is_stack_frame(line)).count();
+        ordered.splice(1..1, lines.split_off(lines.len() - frame_count));
     }
     ordered.append(&mut lines);
     ordered
@@ -28,7 +29,11 @@ fn is_exception(line: &str) -> bool {
 }
 
 fn is_panic(line: &str) -> bool {
-    line.starts_with("panic: ") || line.starts_with("thread ") && line.contains(" panicked at ")
+    line.starts_with("panic: ") || (line.starts_with("thread ") && line.contains(" panicked at "))
+}
+
+fn is_stack_frame(line: &str) -> bool {
+    line.starts_with([' ', '\t'])
 }
 
 #[cfg(test)]

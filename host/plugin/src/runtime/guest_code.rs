@@ -77,7 +77,7 @@ impl GuestCode {
             |error| format!("it imports something that this relay does not provide: {}", error_chain(&error)),
         )?;
         let batch = BatchHandler::find(sandbox, &component, manifest)?;
-        let names = manifest.grants.secrets.keys().cloned().collect();
+        let secret_names = manifest.grants.secrets.keys().cloned().collect();
         let setup = CallSetup {
             plugin: name.into(),
             script: script.into(),
@@ -88,7 +88,7 @@ impl GuestCode {
             batch_bytes: manifest.batch.map_or(0, |batch| (batch.bytes + batch.count * BATCH_ENTRY_BYTES) as u64),
             settings: Arc::new(manifest.settings.clone()),
             setting_types: Arc::default(),
-            secrets: GrantedSecrets { names, readable: Arc::default(), all: sandbox.secrets.clone() },
+            secrets: GrantedSecrets { names: secret_names, readable: Arc::default(), all: sandbox.secrets.clone() },
             gateway: sandbox.gateway(manifest, sandbox.secrets.clone()),
             clock_start: None,
             order_check: None,
@@ -100,18 +100,17 @@ impl GuestCode {
             subscriptions: manifest.subscriptions.clone(),
             topics: manifest.topics.clone(),
         };
-        let (idle, is_noisy, logged_backtraces, logged_warnings, key_history) = Default::default();
         Ok(GuestCode {
             digest: digest.into(),
             setup,
             linked,
             component,
-            idle,
+            idle: IdleInstances::default(),
             batch,
-            is_noisy,
-            logged_backtraces,
-            logged_warnings,
-            key_history,
+            is_noisy: AtomicBool::new(false),
+            logged_backtraces: Mutex::default(),
+            logged_warnings: Mutex::default(),
+            key_history: Mutex::default(),
         })
     }
 
@@ -125,15 +124,17 @@ impl GuestCode {
         Ok(code)
     }
 
-    /// Warns if an attempt uses one idempotency key twice, or if its keys differ from those of the
+    /// Warns if an attempt uses one idempotency key twice, or if those keys differ from those of the
     /// message's previous attempt on this relay.
     pub(crate) fn compare_keys(&self, claim: &Claim, keys: &SentKeys, outcome: &Outcome) {
-        let is_retried = matches!(outcome, Outcome::Retry { .. } | Outcome::Fault { .. });
-        if keys.is_empty() || (claim.attempt.0 <= 1 && !is_retried && !keys.reuses_a_key()) {
+        let will_be_retried = matches!(outcome, Outcome::Retry { .. } | Outcome::Fault { .. });
+        let is_only_attempt = claim.attempt.0 <= 1 && !will_be_retried;
+        // An only attempt has nothing to be compared with, so it matters only if it reuses a key.
+        if keys.is_empty() || (is_only_attempt && !keys.reuses_a_key()) {
             return;
         }
         let (plugin, id) = (&self.setup.plugin, claim.message.id);
-        let warning = self.key_history.lock().note(id, keys, is_retried, Instant::now());
+        let warning = self.key_history.lock().note(id, keys, will_be_retried, Instant::now());
         if let Some(warning) = warning {
             tracing::warn!(%plugin, message.id = %id, "plugin {plugin}: {warning}");
         }
@@ -183,11 +184,11 @@ fn limits_for(component: &Component, script: &[u8], limits: &Limits) -> Limits {
 /// message.
 fn check_resources(component: &Component, limits: &Limits) -> Result<(), String> {
     let Some(needs) = component.resources_required() else { return Ok(()) };
-    let largest = memory_at_start(component);
-    if largest > limits.memory {
+    let largest_memory = memory_at_start(component);
+    if largest_memory > limits.memory {
         return Err(format!(
             "it starts with {} MiB of memory, more than its limit of {} MiB; raise limits.memory in its manifest",
-            largest.div_ceil(1 << 20),
+            largest_memory.div_ceil(1 << 20),
             limits.memory >> 20
         ));
     }

@@ -29,7 +29,7 @@ struct State {
     /// Ordered from the least to the most recently used.
     instances: Vec<IdleInstance>,
     /// Whether a task is running [`expire`].
-    has_timer: bool,
+    has_expiry_task: bool,
 }
 
 struct IdleInstance {
@@ -53,19 +53,20 @@ impl IdleInstances {
     /// Keeps an instance for the next message after its call has returned, or disposes of it.
     pub(crate) fn put_back(&self, sandbox: &Sandbox, reuse: Reuse, mut instance: Instance) {
         instance.calls_served += 1;
-        let is_too_large =
-            reuse == Reuse::Stateless && instance.store.data().limiter.memory_high_water() > BUILT_IN_BYTES_MAX;
+        let is_built_in = reuse == Reuse::Stateless;
+        let is_too_large = is_built_in && instance.store.data().limiter.memory_high_water() > BUILT_IN_BYTES_MAX;
         let may_serve = instance.calls_served < instance.calls_max && instance.created_at.elapsed() <= AGE_MAX && !is_too_large;
         if !may_serve || instance.store.data_mut().buffers_too_much() {
             return instance.dispose();
         }
-        let permits = if reuse == Reuse::Stateless { &sandbox.idle_built_ins } else { &sandbox.idle_instances };
+        let permits = if is_built_in { &sandbox.idle_built_ins } else { &sandbox.idle_instances };
         let Ok(permit) = permits.clone().try_acquire_owned() else { return instance.dispose() };
         // The call's tasks end now, not with the next call.
         instance.store.data_mut().end_tasks();
         let mut state = self.0.lock();
         state.instances.push(IdleInstance { instance, since: Instant::now(), _permit: permit });
-        if !std::mem::replace(&mut state.has_timer, true) {
+        if !state.has_expiry_task {
+            state.has_expiry_task = true;
             sandbox.threads().spawn(expire(Arc::downgrade(&self.0), sandbox.pool_pressure.clone()));
         }
     }
@@ -81,8 +82,9 @@ async fn expire(state: Weak<Mutex<State>>, pool_pressure: Arc<Notify>) {
             let mut state = state.lock();
             let count = state.instances.partition_point(|idle| needs_room || idle.since.elapsed() >= IDLE_MAX);
             let expired: Vec<IdleInstance> = state.instances.drain(..count).collect();
-            state.has_timer = !state.instances.is_empty();
-            (expired, !state.has_timer)
+            let is_empty = state.instances.is_empty();
+            state.has_expiry_task = !is_empty;
+            (expired, is_empty)
         };
         expired.into_iter().for_each(|idle| idle.instance.dispose());
         if is_empty {

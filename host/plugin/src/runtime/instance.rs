@@ -36,12 +36,13 @@ impl Instance {
         let state = CallState::new(setup, gateway, sandbox.memory.clone(), input);
         let mut store = Store::new(&sandbox.engine, state);
         store.limiter(|state| &mut state.limiter);
-        // Set this before instantiation, because start functions and `cabi_realloc` are guest code.
+        // Interrupt the guest at the next tick. Set this before instantiation, because start functions and `cabi_realloc` are guest code.
         store.set_epoch_deadline(1);
         store.epoch_deadline_callback(CallState::on_tick);
-        // The bytes that one host call may copy out of the guest.
-        let fuel = sandbox.payload_bytes_max.max(setup.batch_bytes).saturating_mul(2);
-        let fuel = fuel.max(setup.limits.upload).saturating_add(1 << 20);
+        // wasmtime's "fuel" is the bytes that one host call may copy out of the guest. Allow twice the
+        // largest input, or the upload limit if that is more, and a margin of 1 MiB.
+        let input_bytes_max = sandbox.payload_bytes_max.max(setup.batch_bytes);
+        let fuel = input_bytes_max.saturating_mul(2).max(setup.limits.upload).saturating_add(1 << 20);
         store.set_hostcall_fuel(usize::try_from(fuel).unwrap_or(usize::MAX));
         store.set_max_component_handles(HANDLES_MAX);
         let calls_max = setup.reuse.messages() - fastrand::u32(0..=setup.reuse.messages() / 8);
@@ -63,7 +64,7 @@ impl Instance {
         }
     }
 
-    /// Like [`Instance::start`], for an export that not every plugin has.
+    /// Like [`Instance::start`], for the batch handler. Not every plugin exports it, so the typed bindings leave it out.
     pub(crate) async fn start_untyped(
         &mut self,
         code: &HostSidePre<CallState>,

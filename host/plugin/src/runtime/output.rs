@@ -21,6 +21,10 @@ use crate::limits::Limits;
 
 /// Longer lines are split.
 const LINE_BYTES_MAX: usize = 4 << 10;
+/// Escaping turns a control character into up to six bytes, such as `\u{1b}`.
+const ESCAPED_LINE_BYTES_MAX: usize = 6 * LINE_BYTES_MAX;
+/// The longest context of a `wasi:logging` entry.
+const CONTEXT_BYTES_MAX: usize = 128;
 /// The most that a guest may write at once.
 const WRITE_BYTES_MAX: usize = 64 << 10;
 /// The last lines of stderr that are kept for the error text. A panic message has two or three.
@@ -90,7 +94,7 @@ struct State {
     /// The unfinished last line of each stream.
     stdout: Vec<u8>,
     stderr: Vec<u8>,
-    tail: VecDeque<String>,
+    stderr_tail: VecDeque<String>,
     last_lines: VecDeque<String>,
 }
 
@@ -117,17 +121,15 @@ impl GuestOutput {
         GuestStream { output: self.clone(), origin: Origin::Stderr }
     }
 
-    /// Logs an entry of `wasi:logging`. The context is a field of the line, never a log target.
+    /// Logs an entry of `wasi:logging`. Its context becomes a prefix of the text, so that a guest can't choose the log target.
     pub(crate) fn log(&self, level: Level, context: &str, message: &str) {
         let mut state = self.0.lock();
-        let mut text = String::new();
-        if !context.is_empty() {
-            text = format!("{}: ", truncate(context, 128));
-        }
-        text.push_str(truncate(message, WRITE_BYTES_MAX));
-        let context_dropped = context.len() - truncate(context, 128).len();
-        let message_dropped = message.len() - truncate(message, WRITE_BYTES_MAX).len();
-        state.dropped += (context_dropped + message_dropped) as u64;
+        let kept_context = truncate(context, CONTEXT_BYTES_MAX);
+        let kept_message = truncate(message, WRITE_BYTES_MAX);
+        state.dropped += (context.len() - kept_context.len()) as u64;
+        state.dropped += (message.len() - kept_message.len()) as u64;
+        let mut text = if context.is_empty() { String::new() } else { format!("{kept_context}: ") };
+        text.push_str(kept_message);
         for line in text.lines() {
             for piece in line.as_bytes().chunks(LINE_BYTES_MAX) {
                 state.add_line(Origin::Log(level), piece);
@@ -158,25 +160,30 @@ impl GuestOutput {
 
     /// Returns the last lines of stderr, starting with the exception if there is one.
     pub(crate) fn tail(&self) -> String {
-        exception_first(self.0.lock().tail.iter().map(String::as_str).collect()).join("\n")
+        exception_first(self.0.lock().stderr_tail.iter().map(String::as_str).collect()).join("\n")
     }
 
     /// Returns the last lines that were logged. They are redacted again, since a later request may have revealed a
     /// credential in them.
     pub(crate) fn last_lines(&self) -> Option<String> {
         let State { last_lines, redactor, is_over_budget, .. } = &*self.0.lock();
-        let lines = last_lines.iter().map(|line| safe_text(&redactor.redact(line), LAST_LINE_BYTES_MAX));
-        let note = is_over_budget.then(|| "(later lines exceeded limits.log_lines or limits.log_bytes)".to_owned());
-        Some(lines.chain(note).collect::<Vec<_>>().join("\n")).filter(|text| !text.is_empty())
+        let mut lines: Vec<String> =
+            last_lines.iter().map(|line| safe_text(&redactor.redact(line), LAST_LINE_BYTES_MAX)).collect();
+        if *is_over_budget {
+            lines.push("(later lines exceeded limits.log_lines or limits.log_bytes)".to_owned());
+        }
+        let text = lines.join("\n");
+        if text.is_empty() { None } else { Some(text) }
     }
 
+    /// Splits what the guest writes to a stream into lines.
     fn write(&self, origin: Origin, mut bytes: &[u8]) {
         let mut state = self.0.lock();
         if state.is_over_budget {
             // Over budget, only the end of stderr is scanned, since it may contain a panic message.
-            let end = if origin == Origin::Stderr { bytes.len().saturating_sub(LINE_BYTES_MAX) } else { bytes.len() };
-            state.dropped += end as u64;
-            bytes = &bytes[end..];
+            let skipped = if origin == Origin::Stderr { bytes.len().saturating_sub(LINE_BYTES_MAX) } else { bytes.len() };
+            state.dropped += skipped as u64;
+            bytes = &bytes[skipped..];
         }
         for &byte in bytes {
             let buffer = state.buffer(origin);
@@ -203,7 +210,7 @@ impl State {
             dropped: 0,
             stdout: vec![],
             stderr: vec![],
-            tail: VecDeque::new(),
+            stderr_tail: VecDeque::new(),
             last_lines: VecDeque::new(),
         }
     }
@@ -214,8 +221,8 @@ impl State {
 
     /// Logs one line if the budget allows, and adds it to the excerpts.
     fn add_line(&mut self, origin: Origin, bytes: &[u8]) {
-        let is_logged = !self.is_over_budget && self.lines_left > 0 && self.bytes_left >= bytes.len() as u64;
-        if !is_logged {
+        let fits_budget = !self.is_over_budget && self.lines_left > 0 && self.bytes_left >= bytes.len() as u64;
+        if !fits_budget {
             self.is_over_budget = true;
             self.dropped += bytes.len() as u64;
             // Keep updating the tail, so that a panic message still reaches the error after a flood of output.
@@ -224,16 +231,17 @@ impl State {
             }
         }
         let text = self.redactor.redact(&String::from_utf8_lossy(bytes));
-        let text = safe_text(text.trim_end_matches('\r'), 6 * LINE_BYTES_MAX);
+        let text = safe_text(text.trim_end_matches('\r'), ESCAPED_LINE_BYTES_MAX);
         // Rust adds this hint to every panic, but it does not apply in the sandbox.
-        let is_advice = text.starts_with("note: run with `RUST_BACKTRACE=1`");
-        if origin == Origin::Stderr && !is_advice && !text.trim().is_empty() {
-            if self.tail.len() == TAIL_LINES_MAX {
-                self.tail.pop_front();
+        let is_backtrace_hint = text.starts_with("note: run with `RUST_BACKTRACE=1`");
+        if origin == Origin::Stderr && !is_backtrace_hint && !text.trim().is_empty() {
+            if self.stderr_tail.len() == TAIL_LINES_MAX {
+                self.stderr_tail.pop_front();
             }
-            self.tail.push_back(truncate(&text, TAIL_LINE_BYTES_MAX).to_string());
+            self.stderr_tail.push_back(truncate(&text, TAIL_LINE_BYTES_MAX).to_string());
         }
-        if is_logged && !(origin == Origin::Stderr && self.is_stderr_muted) {
+        let is_muted = origin == Origin::Stderr && self.is_stderr_muted;
+        if fits_budget && !is_muted {
             self.lines_left -= 1;
             self.bytes_left -= bytes.len() as u64;
             emit(&self.log_fields, origin, &text);
@@ -269,7 +277,7 @@ fn truncate(text: &str, bytes_max: usize) -> &str {
     &text[..text.floor_char_boundary(bytes_max)]
 }
 
-/// A guest's stdout or stderr. The stock adapter lets empty writes grow memory (GHSA-5m8g).
+/// A guest's stdout or stderr. It replaces wasmtime's own adapter, which lets empty writes grow the host's memory (GHSA-5m8g).
 #[derive(Clone)]
 pub(crate) struct GuestStream {
     output: GuestOutput,

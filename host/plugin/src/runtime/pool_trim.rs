@@ -56,8 +56,10 @@ impl Trimmer {
         if self.steps_left == 0 {
             return Ok(());
         }
-        let unused = pool.unused_warm_memories().max(warm_slots_max(self.calls));
-        (0..unused.div_ceil(STEPS)).try_for_each(|_| free_oldest_slot(engine))
+        // `free_oldest_slot` reaches the old slots only once it has filled the list of unused slots,
+        // so a pass covers at least the capacity of that list.
+        let slots_per_pass = pool.unused_warm_memories().max(warm_slots_max(self.calls));
+        (0..slots_per_pass.div_ceil(STEPS)).try_for_each(|_| free_oldest_slot(engine))
     }
 }
 
@@ -71,9 +73,11 @@ impl Trimmer {
 /// 3. The pool has up to 16 shards, and each new thread uses the next one.
 fn free_oldest_slot(engine: &Engine) -> wasmtime::Result<()> {
     let module = Module::from_binary(engine, ONE_PAGE)?;
+    // The module needs one page, so a limit of zero makes it fail.
     let mut store = Store::new(engine, StoreLimitsBuilder::new().memory_size(0).build());
     store.limiter(|limits| limits);
     let fail_to_start = || drop(Instance::new(&mut store, &module, &[]));
+    // A new thread each time, so that all shards are reached in turn.
     Ok(thread::scope(|scope| thread::Builder::new().spawn_scoped(scope, fail_to_start).map(drop))?)
 }
 

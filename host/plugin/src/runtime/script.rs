@@ -1,6 +1,8 @@
 //! Calls the JavaScript engine's functions that prepare a source for deliveries. `wit/script/script.wit` describes them.
 //!
-//! The source is untrusted, so it is parsed only inside the sandbox.
+//! The source is untrusted, so it is parsed only inside the sandbox. Each call can fail in two
+//! ways, and so has a nested result. The outer error means that the engine crashed or exceeded a
+//! limit. The inner one is a [`Rejection`], which is a mistake that it found in the source.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -50,9 +52,10 @@ pub(crate) async fn compile(
     let (code, name) = (link_without_grants(sandbox, engine, file, imports)?, file.to_owned());
     let compiled = code.with_instance(sandbox, move |store, instance| {
         async move {
+            // Raise the limit on bytes copied out of the guest, so that any bytecode fits.
             store.set_hostcall_fuel(MEMORY_BYTES_MAX as usize);
-            let script = Script::new(&mut *store, &instance)?;
-            script.outboxd_script_engine().call_compile(store, &name, &source, source_map.as_deref()).await
+            let exports = Script::new(&mut *store, &instance)?;
+            exports.outboxd_script_engine().call_compile(store, &name, &source, source_map.as_deref()).await
         }
         .boxed()
     });
@@ -63,13 +66,14 @@ pub(crate) async fn compile(
 /// Runs a script's top-level code as each delivery will, with the plugin's settings and limits. It
 /// does nothing for a component that is not the JavaScript engine.
 pub(crate) async fn check(sandbox: &Arc<Sandbox>, code: &Arc<GuestCode>, file: &str) -> Result<(), String> {
-    if code.setup.script.is_empty() || code.component.get_export_index(None, ENGINE_EXPORT).is_none() {
+    let runs_in_engine = !code.setup.script.is_empty() && code.component.get_export_index(None, ENGINE_EXPORT).is_some();
+    if !runs_in_engine {
         return Ok(());
     }
     let checked = code.with_instance(sandbox, |store, instance| {
         async move {
-            let script = Script::new(&mut *store, &instance)?;
-            let checked = script.outboxd_script_engine().call_check(&mut *store).await?;
+            let exports = Script::new(&mut *store, &instance)?;
+            let checked = exports.outboxd_script_engine().call_check(&mut *store).await?;
             // The exception may quote a setting.
             let redactor = store.data().call.egress.redactor();
             Ok(checked.map_err(|rejection| match rejection {
@@ -85,7 +89,7 @@ pub(crate) async fn check(sandbox: &Arc<Sandbox>, code: &Arc<GuestCode>, file: &
     checked.map_err(|rejection| describe(file, rejection))
 }
 
-/// Runs the top level of a bundle. The state is empty unless Wizer has instrumented `engine`.
+/// Runs the top level of a bundle, and returns the engine's state for a snapshot. The state is empty unless Wizer has instrumented `engine`.
 pub(crate) async fn preload(
     sandbox: &Arc<Sandbox>,
     engine: Arc<Component>,
@@ -95,8 +99,8 @@ pub(crate) async fn preload(
     let code = link_without_grants(sandbox, engine.clone(), file, bytecode)?;
     let loaded = code.with_instance(sandbox, move |store, instance| {
         async move {
-            let script = Script::new(&mut *store, &instance)?;
-            match script.outboxd_script_engine().call_preload(&mut *store).await? {
+            let exports = Script::new(&mut *store, &instance)?;
+            match exports.outboxd_script_engine().call_preload(&mut *store).await? {
                 Ok(()) => Ok(Ok(read_state(store, &engine, instance).await?)),
                 Err(rejection) => Ok(Err(rejection)),
             }
@@ -117,6 +121,7 @@ async fn read_state(
     let Some((ComponentItem::ComponentInstance(accessors), index)) = engine.get_export(None, ACCESSORS) else {
         return Ok(state);
     };
+    // Raise the limit on bytes copied out of the guest, so that a whole memory fits.
     store.set_hostcall_fuel(2 * MEMORY_BYTES_MAX as usize);
     let names: Vec<String> = accessors.exports(engine.engine()).map(|(name, _)| name.to_owned()).collect();
     for name in names {
@@ -125,6 +130,7 @@ async fn read_state(
         let bytes = if let Ok(memory) = accessor.typed::<(), (Vec<u8>,)>(&*store) {
             memory.call_async(&mut *store, ()).await?.0
         } else {
+            // A placeholder, which the call overwrites.
             let mut global = [Val::Bool(false)];
             accessor.call_async(&mut *store, &[], &mut global).await?;
             match global[0] {
@@ -141,17 +147,18 @@ async fn read_state(
 }
 
 /// Links the engine for work that precedes a manifest: no grants, no settings, and generous limits.
+/// `input` is what the engine reads as its code: bytecode to run, or the files that a source may import.
 fn link_without_grants(
     sandbox: &Sandbox,
     engine: Arc<Component>,
     file: &str,
-    bytecode: &[u8],
+    input: &[u8],
 ) -> Result<Arc<GuestCode>, String> {
     let mut manifest = Manifest::parse("", "", "engine", &Ceiling::default(), &RetryPolicy::default())
         .map_err(|_| "the empty manifest is invalid, please report it")?;
     // Long work runs at a low priority, so it may take much longer than its CPU time.
     manifest.limits = Limits { memory: MEMORY_BYTES_MAX, cpu: CPU_MAX, deadline: 10 * CPU_MAX, ..Limits::default() };
-    GuestCode::link(sandbox, engine, bytecode, file, "", &manifest).map(Arc::new)
+    GuestCode::link(sandbox, engine, input, file, "", &manifest).map(Arc::new)
 }
 
 /// Removes hints such as "(limits.cpu)" from an error about limits that no manifest can change.
@@ -163,6 +170,7 @@ fn without_limit_hints(error: &str) -> String {
 fn describe(file: &str, rejection: Rejection) -> String {
     let Rejection::Invalid(Problem { line, column, message }) = rejection else { return NO_HANDLER.into() };
     let message = redact::text_with_urls(&message).lines().map(str::trim).collect::<Vec<_>>().join(" ");
+    // Zero means unknown.
     let location = match (line, column) {
         (0, _) => String::new(),
         (_, 0) => format!("{file}:{line}: "),

@@ -20,6 +20,7 @@ use super::cpu::CpuMeter;
 const BACKGROUND_NICE: i32 = 10;
 
 tokio::task_local! {
+    /// Set within [`while_loading`].
     static LOADING: ();
 }
 
@@ -47,10 +48,11 @@ struct Runtimes {
 }
 
 impl GuestThreads {
-    /// Starts `threads` of each kind.
+    /// Starts the three runtimes. The foreground and the background one get `threads` threads each.
     pub(crate) fn start(threads: usize) -> std::io::Result<GuestThreads> {
         // A guest can hold its thread for a whole epoch tick, so tokio's default of checking timers and I/O every 61
-        // polls is too slow. Checking every second poll would cost a webhook 10% more.
+        // polls is too slow. Checking every second poll would cost a webhook 10% more. The global queue, in which
+        // calls from other threads arrive, is checked before every poll.
         let foreground = Builder::new_multi_thread()
             .worker_threads(threads)
             .thread_name("guests")
@@ -81,21 +83,22 @@ impl GuestThreads {
         self.runtimes().foreground.handle().clone()
     }
 
-    /// Runs one call to completion, measured by `cpu`. Dropping the future aborts the call. An error is a panic's
+    /// Runs the call that `build_call` returns to completion, measured by `cpu`. Dropping the future aborts the call. An error is a panic's
     /// message.
     pub(crate) async fn run<F>(
         &self,
         cpu: Arc<CpuMeter>,
-        work: impl FnOnce(Arc<CpuMeter>) -> F,
+        build_call: impl FnOnce(Arc<CpuMeter>) -> F,
     ) -> Result<F::Output, String>
     where
         F: Future<Output: Send> + Send + 'static,
     {
         let Runtimes { foreground, background, loading } = self.runtimes();
-        let mut work = Some(pin_in_place(|| work(cpu.clone())));
+        let mut work = Some(pin_in_place(|| build_call(cpu.clone())));
         // Runs the call on the foreground threads. It returns `Ok` with the output, or `Err` with
         // the unfinished call once that has used enough CPU time to move to the background.
         let foreground_part = poll_fn(move |cx| {
+            // `work` is taken only when this returns `Ready`, after which it is not polled.
             let Some(running) = &mut work else { return Poll::Pending };
             match running.as_mut().poll(cx) {
                 Poll::Ready(output) => Poll::Ready(Ok(output)),
@@ -114,11 +117,14 @@ impl GuestThreads {
             Ok(output) => return Ok(output),
             Err(unfinished) => unfinished,
         };
+
+        // Move the rest of the call to the threads for long calls. It waits for a core until they poll it.
         cpu.start_waiting();
         let waker = Arc::new(MeteredWaker { cpu, task: AtomicWaker::new() });
         let background_part = BackgroundCall { work, waker, foreground: foreground.handle().clone() };
-        let threads = if LOADING.try_get().is_ok() { loading } else { background };
-        AbortOnDropHandle::new(threads.spawn(background_part)).await.map_err(|error| error.to_string())
+        let is_loading = LOADING.try_get().is_ok();
+        let runtime = if is_loading { loading } else { background };
+        AbortOnDropHandle::new(runtime.spawn(background_part)).await.map_err(|error| error.to_string())
     }
 
     fn runtimes(&self) -> &Runtimes {

@@ -103,16 +103,20 @@ fn classify(ended: CallEnd, observed: &Observations, limits: &Limits) -> Verdict
         CallEnd::Returned(Ok(())) => Verdict { outcome: Outcome::Success, evidence: Evidence::Success },
         CallEnd::Returned(Err(Failure::Retry(retry))) => {
             let after = retry.after_ms.map(Duration::from_millis);
-            let evidence = match after {
-                _ if observed.message_is_to_blame => Evidence::None,
-                None if observed.refusal.is_some() => Evidence::UnexplainedRetry(Reason::Denied),
-                None if !observed.has_acted => Evidence::UnexplainedRetry(Reason::Retry),
-                _ => Evidence::None,
+            // A retry with a delay is deliberate.
+            let evidence = if after.is_some() || observed.message_is_to_blame {
+                Evidence::None
+            } else if observed.refusal.is_some() {
+                Evidence::UnexplainedRetry(Reason::Denied)
+            } else if observed.has_acted {
+                Evidence::None
+            } else {
+                Evidence::UnexplainedRetry(Reason::Retry)
             };
-            Verdict { outcome: Outcome::Retry { error: observed.explain(&retry.reason), after }, evidence }
+            Verdict { outcome: Outcome::Retry { error: observed.with_host_errors(&retry.reason), after }, evidence }
         }
         CallEnd::Returned(Err(Failure::Cancel(reason))) => {
-            without_evidence(Outcome::Cancel { error: observed.explain(&reason) })
+            without_evidence(Outcome::Cancel { error: observed.with_host_errors(&reason) })
         }
         CallEnd::TimedOut => deadline_exceeded(observed),
         CallEnd::Stopped => interrupted(),
@@ -128,34 +132,15 @@ fn classify_error(error: &wasmtime::Error, observed: &Observations, limits: &Lim
     if observed.exceeded_limit == Some(ExceededLimit::HostMemory) {
         return host_fault(Reason::Overload, "the memory limit for all plugins together is reached".into());
     }
-    let trap = error.downcast_ref::<Trap>();
-    if trap == Some(&Trap::Interrupt) {
-        return match observed.interrupted {
-            Some(Interrupt::Stop) => interrupted(),
-            Some(Interrupt::Deadline) => deadline_exceeded(observed),
-            Some(Interrupt::Replaced) => {
-                host_fault(Reason::Overload, "its plugin was replaced while the call waited for a CPU core".into())
-            }
-            Some(Interrupt::Buffers) => {
-                let limit = BUFFERED_BYTES_MAX >> 20;
-                let description = format!("holds more than {limit} MiB of headers and requests that it does not send");
-                plugin_fault(Reason::Memory, observed, format!("{description}{}", failed_function(error)))
-            }
-            Some(Interrupt::Cpu) | None => {
-                let advice = |location| format!(", last seen at {location}; end the loop, or raise the limit");
-                let location = observed.location.as_ref().map_or_else(|| failed_function(error), advice);
-                plugin_fault(
-                    Reason::Cpu,
-                    observed,
-                    format!("spent its CPU budget of {} (limits.cpu){location}", format_duration_ms(limits.cpu)),
-                )
-            }
-        };
+    if error.downcast_ref::<Trap>() == Some(&Trap::Interrupt) {
+        return classify_interrupt(error, observed, limits);
     }
+    // A `Halt` is the error with which a host function ends the call.
     if let Some(halt) = error.downcast_ref::<Halt>() {
         let error = halt.to_string();
         return match halt {
             Halt::Denied(_) => plugin_fault(Reason::Denied, observed, error),
+            // Other messages may stay within the limit, so this says nothing about the plugin.
             Halt::OverLimit(_) => without_evidence(plugin_fault(Reason::Denied, observed, error).outcome),
             Halt::TooManyHops(_) => without_evidence(Outcome::Refused { reason: Reason::Denied, error }),
             Halt::Unavailable(_) => host_fault(Reason::Overload, error),
@@ -168,15 +153,7 @@ fn classify_error(error: &wasmtime::Error, observed: &Observations, limits: &Lim
     if let Some(bug) = error.downcast_ref::<WasmtimeBug>() {
         return host_fault(Reason::Panic, format!("the sandbox has a bug, please report it: {bug}"));
     }
-    let description = match (trap, error.downcast_ref::<I32Exit>()) {
-        _ if is_exception(error, observed) => String::new(),
-        (_, Some(I32Exit(code))) => format!("called exit({code}) before returning"),
-        _ if error.root_cause().to_string().contains("fuel allocated for hostcalls") => {
-            format!("passed more than {} MiB to the relay at once (limits.upload)", limits.upload.div_ceil(1 << 20))
-        }
-        (Some(trap), _) => format!("{trap}{}", failed_function(error)),
-        _ => format!("{}{}", error.root_cause(), failed_function(error)),
-    };
+    let description = describe_crash(error, observed, limits);
     let suffix = if description.is_empty() { String::new() } else { format!("; {description}") };
     match observed.exceeded_limit {
         Some(ExceededLimit::Memory) => {
@@ -196,6 +173,48 @@ fn classify_error(error: &wasmtime::Error, observed: &Observations, limits: &Lim
     }
 }
 
+/// Decides the verdict on a call that the host has interrupted while the guest was running.
+fn classify_interrupt(error: &wasmtime::Error, observed: &Observations, limits: &Limits) -> Verdict {
+    match observed.interrupted {
+        Some(Interrupt::Stop) => interrupted(),
+        Some(Interrupt::Deadline) => deadline_exceeded(observed),
+        Some(Interrupt::Replaced) => {
+            host_fault(Reason::Overload, "its plugin was replaced while the call waited for a CPU core".into())
+        }
+        Some(Interrupt::Buffers) => {
+            let limit = BUFFERED_BYTES_MAX >> 20;
+            let description = format!("holds more than {limit} MiB of headers and requests that it does not send");
+            plugin_fault(Reason::Memory, observed, format!("{description}{}", in_failed_function(error)))
+        }
+        Some(Interrupt::Cpu) | None => {
+            let location = match &observed.location {
+                Some(location) => format!(", last seen at {location}; end the loop, or raise the limit"),
+                None => in_failed_function(error),
+            };
+            let budget = format_duration_ms(limits.cpu);
+            plugin_fault(Reason::Cpu, observed, format!("spent its CPU budget of {budget} (limits.cpu){location}"))
+        }
+    }
+}
+
+/// Describes a trap or an exit. The text is empty if the guest's stderr already explains it.
+fn describe_crash(error: &wasmtime::Error, observed: &Observations, limits: &Limits) -> String {
+    if is_exception(error, observed) {
+        return String::new();
+    }
+    if let Some(I32Exit(code)) = error.downcast_ref::<I32Exit>() {
+        return format!("called exit({code}) before returning");
+    }
+    // This is wasmtime's error for a host call that copies too many bytes out of the guest.
+    if error.root_cause().to_string().contains("fuel allocated for hostcalls") {
+        return format!("passed more than {} MiB to the relay at once (limits.upload)", limits.upload.div_ceil(1 << 20));
+    }
+    match error.downcast_ref::<Trap>() {
+        Some(trap) => format!("{trap}{}", in_failed_function(error)),
+        None => format!("{}{}", error.root_cause(), in_failed_function(error)),
+    }
+}
+
 /// Returns whether the guest's language runtime ended the call after it had printed an exception or
 /// a panic. The exit code or trap is then left out of the error, since it wouldn't help the
 /// plugin's author.
@@ -210,7 +229,7 @@ pub(crate) fn is_exception(error: &wasmtime::Error, observed: &Observations) -> 
 
 impl Observations {
     /// Appends the host's refusal and network error to the guest's message.
-    fn explain(&self, message: &str) -> String {
+    fn with_host_errors(&self, message: &str) -> String {
         let mut text = message.to_string();
         for fact in [&self.refusal, &self.failure].into_iter().flatten() {
             // The guest may already have quoted the host's error.
@@ -229,15 +248,16 @@ fn without_evidence(outcome: Outcome) -> Verdict {
 
 /// Builds a plugin fault. The end of stderr comes first, since it contains the panic message.
 fn plugin_fault(reason: Reason, observed: &Observations, description: String) -> Verdict {
-    let text =
-        if observed.stderr_tail.is_empty() || description.is_empty() { description + &observed.stderr_tail } else { format!("{}\n{description}", observed.stderr_tail) };
-    let outcome = Outcome::Fault { reason, error: observed.explain(&text), blame: Blame::Message };
+    let stderr = &observed.stderr_tail;
+    let separator = if stderr.is_empty() || description.is_empty() { "" } else { "\n" };
+    let text = format!("{stderr}{separator}{description}");
+    let outcome = Outcome::Fault { reason, error: observed.with_host_errors(&text), blame: Blame::Message };
     let is_caused_by_message = observed.message_is_to_blame && matches!(reason, Reason::Denied | Reason::Trap);
     Verdict { outcome, evidence: if is_caused_by_message { Evidence::None } else { Evidence::Fault } }
 }
 
 fn deadline_exceeded(observed: &Observations) -> Verdict {
-    let error = observed.explain(&format!("did not respond within {} (limits.deadline)", format_duration_ms(observed.time_limit)));
+    let error = observed.with_host_errors(&format!("did not respond within {} (limits.deadline)", format_duration_ms(observed.time_limit)));
     without_evidence(Outcome::Fault { reason: Reason::Deadline, error, blame: Blame::Message })
 }
 
@@ -253,8 +273,9 @@ fn host_fault(reason: Reason, error: String) -> Verdict {
     without_evidence(Outcome::Fault { reason, error: safe_text(&error, ERROR_BYTES_MAX), blame: Blame::Host })
 }
 
-/// Names the function that failed: the first frame that is not part of the language's panic handling.
-fn failed_function(error: &wasmtime::Error) -> String {
+/// Returns " in NAME" for the function that failed, or nothing if it is unknown. That function is the
+/// first frame that is not part of the language's panic handling.
+fn in_failed_function(error: &wasmtime::Error) -> String {
     const PANIC_HANDLING: [&str; 9] = [
         "panic",
         "abort",
@@ -267,6 +288,7 @@ fn failed_function(error: &wasmtime::Error) -> String {
         "lang_start",
     ];
     let Some(backtrace) = error.downcast_ref::<WasmBacktrace>() else { return String::new() };
+    // A frame is shown as `INDEX: ADDRESS - MODULE!FUNCTION`.
     let shown = backtrace.to_string();
     let names: Vec<&str> =
         shown.lines().filter_map(|line| line.split_once(" - ").map(|(_, name)| name.trim())).collect();

@@ -13,7 +13,6 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures::StreamExt;
-use futures::future::OptionFuture;
 use futures::stream::FuturesUnordered;
 use metrics::counter;
 use outboxd_base::plugins::pacing::Paced;
@@ -60,7 +59,7 @@ pub(super) async fn deliver(sandbox: &Arc<Sandbox>, version: &Version, mut membe
         if opened.elapsed() > UNCHECKED_WAIT_MAX {
             release_cancelled(&mut part).await;
         }
-        delivery.call(part).await;
+        delivery.call_plugin(part).await;
     }
     delivery.finish();
 }
@@ -68,6 +67,7 @@ pub(super) async fn deliver(sandbox: &Arc<Sandbox>, version: &Version, mut membe
 /// Removes and releases the members that a producer has cancelled. All members belong to one
 /// outbox.
 async fn release_cancelled(members: &mut Vec<Member>) {
+    // The handle for checkpoints is also the way to ask the outbox about cancellations.
     let Some(outbox) = members.first().and_then(|member| member.control.checkpoints.clone()) else { return };
     let cancelled = outbox.cancelled(members.iter().map(|member| member.claim.message.id).collect()).await;
     for member in members.extract_if(.., |member| cancelled.contains(&member.claim.message.id)) {
@@ -83,6 +83,7 @@ struct Delivery<'a> {
     bisection: Bisection<Member>,
     /// The messages that failed alone. They are recorded last, when it is known whether the plugin delivers others.
     isolated: Vec<(Member, MessageReport, Arc<Report>)>,
+    /// Whether any message of the batch was delivered.
     has_succeeded: bool,
     has_split: bool,
 }
@@ -90,71 +91,96 @@ struct Delivery<'a> {
 impl Delivery<'_> {
     /// Calls the plugin with the batch or a part of it. Each member then either gets its result, or
     /// is kept for a further call or for [`Self::finish`].
-    async fn call(&mut self, mut part: Vec<Member>) {
+    async fn call_plugin(&mut self, mut part: Vec<Member>) {
         for stopped in part.extract_if(.., |member| member.control.stop.is_cancelled()) {
             stopped.respond(AttemptResult::without_call(interrupted().outcome));
         }
+        // The gate applies the relay's limits on calls.
         let gate = part.first().and_then(|member| member.control.batch_gate.clone());
-        let _permit = match OptionFuture::from(gate.as_ref().map(|gate| gate.enter(part.len()))).await {
-            Some(Err(outcome)) => return self.postpone(part, || AttemptResult::without_call(outcome.clone())),
-            permit => permit,
+        let _permit = match &gate {
+            Some(gate) => match gate.enter(part.len()).await {
+                Ok(permit) => Some(permit),
+                Err(outcome) => return self.postpone(part, || AttemptResult::without_call(outcome.clone())),
+            },
+            None => None,
         };
         let Some(batch_result) = call_until_stopped(self.sandbox, self.version, &part).await else { return };
-        let BatchReport { mut call, per_message, needs_split, is_repeatable } = match batch_result {
+        match batch_result {
             Ok(report) if report.call.paced.is_held_back() => {
-                return self.postpone(part, || AttemptResult::held_back(report.call.paced));
+                self.postpone(part, || AttemptResult::held_back(report.call.paced));
             }
-            Ok(report) => report,
+            Ok(report) => self.apply_report(part, report),
             Err(error) => {
                 tracing::error!("a batch of {} messages: {error}", part.len());
                 let outcome = Outcome::Fault { reason: Reason::Panic, error, blame: Blame::Host };
-                return part.into_iter().for_each(|member| member.respond(AttemptResult::without_call(outcome.clone())));
+                for member in part {
+                    member.respond(AttemptResult::without_call(outcome.clone()));
+                }
             }
-        };
-        // The handler has returned an outcome for each message, so those that failed were not stored.
-        if call.paced == Paced::PartlyThrottled && per_message.iter().any(|message_report| message_report.verdict.outcome == Outcome::Success)
-        {
-            call.paced = Paced::Throttled;
         }
-        let (version, call, count) = (self.version, Arc::new(call), part.len());
-        version.usage.record(&part[0].claim.message.topic, call.cpu, call.memory);
+    }
+
+    /// Responds to the members that a call has delivered, and decides what happens to the others.
+    fn apply_report(&mut self, part: Vec<Member>, report: BatchReport) {
+        // `needs_split` means that one message may have caused the failures of the others.
+        let BatchReport { call: mut call_report, per_message, needs_split, is_repeatable } = report;
+        let is_success = |message_report: &MessageReport| message_report.verdict.outcome == Outcome::Success;
+        // A success shows that the handler has returned an outcome for each message. So the target
+        // has stored none of those that failed, and they were simply throttled.
+        if call_report.paced == Paced::PartlyThrottled && per_message.iter().any(is_success) {
+            call_report.paced = Paced::Throttled;
+        }
+        let (version, call_report, count) = (self.version, Arc::new(call_report), part.len());
+        version.usage.record(&part[0].claim.message.topic, call_report.cpu, call_report.memory);
         counter!("outboxd_batch_calls_total", "plugin" => version.name.to_string()).increment(1);
         counter!("outboxd_batch_messages_total", "plugin" => version.name.to_string()).increment(count as u64);
+
         let (delivered, failed): (Vec<_>, Vec<_>) =
-            part.into_iter().zip(per_message).partition(|(_, message_report)| message_report.verdict.outcome == Outcome::Success);
+            part.into_iter().zip(per_message).partition(|(_, message_report)| is_success(message_report));
         if !delivered.is_empty() {
             self.has_succeeded = true;
             self.bisection.succeeded();
         }
         // Successes come first, so that the plugin's health counts them before it judges the failures.
-        delivered.into_iter().for_each(|(member, message_report)| member.record(version, message_report, &call, count));
-        // If the handler reports a refusal that its only message caused, the plugin and the target are working.
-        let has_returned = call.verdict.outcome == Outcome::Success && call.target != Target::Failed;
-        let is_explained = |message_report: &MessageReport| has_returned && message_report.verdict.evidence == Evidence::None;
-        if count > 1 && (call.paced != Paced::No || !is_repeatable) && needs_split {
-            // One message may have caused the failure, but the call can't be repeated now.
-            retry_smaller(version, failed, &call, count);
-        } else if !needs_split
-            && is_repeatable
-            && call.paced == Paced::No
-            && is_retried_as_a_whole(&failed, &call, count)
-        {
-            // The handler asked to retry all messages, and the call is safe to repeat.
-            self.isolate_final_attempts(failed, call);
-        } else if !needs_split || (count == 1 && failed.iter().all(|(_, message_report)| is_explained(message_report))) {
-            // Splitting the batch wouldn't change these results.
-            failed.into_iter().for_each(|(member, message_report)| member.record(version, message_report, &call, count));
-        } else if count > 1 {
-            // One message may have caused the failure, and the call is safe to repeat.
-            self.split(failed, count);
-        } else if let Some((member, message_report)) = failed.into_iter().next() {
-            // The search has found a message that fails alone. An exception before any request is
-            // cheap, so it doesn't count toward giving up.
-            if call.had_effects || !matches!(message_report.verdict.outcome, Outcome::Fault { reason: Reason::Trap, .. }) {
-                self.bisection.failed_alone();
-            }
-            self.isolated.push((member, message_report, call));
+        for (member, message_report) in delivered {
+            member.record_and_respond(version, message_report, &call_report, count);
         }
+
+        let was_refused = call_report.paced != Paced::No;
+        let can_repeat_now = is_repeatable && !was_refused;
+        if !needs_split {
+            if can_repeat_now && is_retried_as_a_whole(&failed, &call_report, count) {
+                self.isolate_final_attempts(failed, call_report);
+            } else {
+                for (member, message_report) in failed {
+                    member.record_and_respond(version, message_report, &call_report, count);
+                }
+            }
+        } else if count > 1 {
+            if can_repeat_now {
+                self.split(failed, count);
+            } else {
+                retry_smaller(version, failed, &call_report, count);
+            }
+        } else if let Some((member, message_report)) = failed.into_iter().next() {
+            self.handle_lone_failure(member, message_report, call_report);
+        }
+    }
+
+    /// Handles a message that has failed alone, in a way that would have split a larger batch.
+    fn handle_lone_failure(&mut self, member: Member, message_report: MessageReport, call_report: Arc<Report>) {
+        // If the handler has returned, and neither the target nor the plugin has failed, then the
+        // message itself was refused. Its result doesn't depend on how the search ends.
+        let has_returned = call_report.verdict.outcome == Outcome::Success;
+        if has_returned && call_report.target != Target::Failed && message_report.verdict.evidence == Evidence::None {
+            return member.record_and_respond(self.version, message_report, &call_report, 1);
+        }
+        // An exception before any request is cheap, so it doesn't count toward giving up the search.
+        let is_exception = matches!(message_report.verdict.outcome, Outcome::Fault { reason: Reason::Trap, .. });
+        if call_report.had_effects || !is_exception {
+            self.bisection.failed_alone();
+        }
+        self.isolated.push((member, message_report, call_report));
     }
 
     /// Releases messages that have to wait for a limit. If the batch was already split, their next
@@ -172,17 +198,18 @@ impl Delivery<'_> {
     /// Handles a batch whose messages all got the same retry. The target may be rejecting the whole
     /// request because of one message, which must not dead-letter the others. So the messages in
     /// their final attempt are searched, while the others simply get their retry.
-    fn isolate_final_attempts(&mut self, failed: Vec<(Member, MessageReport)>, call: Arc<Report>) {
+    fn isolate_final_attempts(&mut self, failed: Vec<(Member, MessageReport)>, call_report: Arc<Report>) {
         let (count, mut final_attempts) = (failed.len(), vec![]);
         for (mut member, message_report) in failed {
             if count == 1 && member.last_retry.is_some() {
+                // The search has narrowed an earlier retry down to this message.
                 self.bisection.failed_alone();
-                self.isolated.push((member, message_report, call.clone()));
+                self.isolated.push((member, message_report, call_report.clone()));
             } else if count > 1 && self.version.manifest.retry.is_final(member.claim.attempt) {
-                member.last_retry = Some(Box::new((message_report.clone(), call.clone())));
+                member.last_retry = Some(Box::new((message_report.clone(), call_report.clone())));
                 final_attempts.push((member, message_report));
             } else {
-                member.record(self.version, message_report, &call, count);
+                member.record_and_respond(self.version, message_report, &call_report, count);
             }
         }
         self.split(final_attempts, count);
@@ -194,8 +221,10 @@ impl Delivery<'_> {
         let Some((_, first)) = failed.first() else { return };
         let plugin = &self.version.name;
         counter!("outboxd_batch_splits_total", "plugin" => plugin.to_string()).increment(1);
-        if !std::mem::replace(&mut self.has_split, true) {
-            let error = one_line(first.verdict.outcome.parts().1.unwrap_or_default(), 300);
+        if !self.has_split {
+            self.has_split = true;
+            let (_, error, _) = first.verdict.outcome.parts();
+            let error = one_line(error.unwrap_or_default(), 300);
             tracing::info!(%plugin, "plugin {plugin}: a batch of {count} messages is split: {error}");
         }
         self.bisection.split(failed.into_iter().map(|(member, _)| member).collect());
@@ -205,58 +234,63 @@ impl Delivery<'_> {
     /// on.
     fn finish(self) {
         let Delivery { version, bisection, isolated, has_succeeded, .. } = self;
-        let last = isolated.last().map(|(_, message_report, call)| (message_report.verdict.clone(), call.clone()));
-        for (member, message_report, call) in isolated {
+        let last_failure = isolated.last().map(|(_, message_report, call_report)| (message_report.verdict.clone(), call_report.clone()));
+        for (member, message_report, call_report) in isolated {
             if has_succeeded {
                 // The plugin has delivered other messages of this batch. Recording a success
                 // between the failures keeps them from counting as faults in a row, which would
                 // park it.
                 version.record_success();
             }
-            member.record(version, message_report, &call, 1);
+            member.record_and_respond(version, message_report, &call_report, 1);
         }
-        let Some((last, call)) = last else { return };
-        let cause = last.outcome.parts().1.unwrap_or_default();
+
+        // The messages that the search gave up on get their error from the last one that failed alone.
+        let Some((last_verdict, last_call)) = last_failure else { return };
+        let (_, cause, _) = last_verdict.outcome.parts();
+        let cause = cause.unwrap_or_default();
         let error = format!("its batch failed, and so did three other messages of it alone; the last one: {cause}");
-        let reason = if let Outcome::Fault { reason, .. } = last.outcome { reason } else { Reason::Retry };
+        let reason = if let Outcome::Fault { reason, .. } = last_verdict.outcome { reason } else { Reason::Retry };
         for mut member in bisection.abandoned() {
-            if let Some((message_report, call)) = member.last_retry.take().map(|retry| *retry) {
-                member.record(version, message_report, &call, 1);
+            if let Some(retry) = member.last_retry.take() {
+                let (message_report, call_report) = *retry;
+                member.record_and_respond(version, message_report, &call_report, 1);
                 continue;
             }
             // If the call had effects, this message may have been sent, which uses an attempt. But
             // only a call with a single message may use the final attempt.
-            let uses_attempt = call.had_effects && !version.manifest.retry.is_final(member.claim.attempt);
+            let uses_attempt = last_call.had_effects && !version.manifest.retry.is_final(member.claim.attempt);
             let blame = if uses_attempt { Blame::Message } else { Blame::Plugin };
             let outcome = Outcome::Fault { reason, error: error.clone(), blame };
             let handled = Handled { digest: Some(version.digest().clone()), ..Handled::new(outcome) };
-            let result = CallResult { contacts: call.contacts.clone(), ..handled.into() };
+            let result = CallResult { contacts: last_call.contacts.clone(), ..handled.into() };
             // Use the evidence of the last failure, or a canary would count this as a good call.
-            member.respond(AttemptResult { result, evidence: last.evidence });
+            member.respond(AttemptResult { result, evidence: last_verdict.evidence });
         }
     }
 }
 
 /// Fails the messages of a call that can't be repeated at once, and limits the size of their next
 /// batch unless they were only throttled. The plugin's health counts this as a single fault.
-fn retry_smaller(version: &Version, failed: Vec<(Member, MessageReport)>, call: &Report, count: usize) {
+fn retry_smaller(version: &Version, failed: Vec<(Member, MessageReport)>, call_report: &Report, count: usize) {
     for (index, (member, mut message_report)) in failed.into_iter().enumerate() {
+        // The version's health gets the evidence of the first message only. A canary gets that of each.
         let evidence = message_report.verdict.evidence;
         if index > 0 {
             message_report.verdict.evidence = Evidence::None;
         }
-        let batch_max = (call.paced != Paced::Throttled).then(|| BatchLimits::after_failure_of(count));
-        let result = CallResult { batch_max, ..member.result(version, message_report, call, count) };
+        let batch_max = (call_report.paced != Paced::Throttled).then(|| BatchLimits::after_failure_of(count));
+        let result = CallResult { batch_max, ..member.record_verdict(version, message_report, call_report, count) };
         member.respond(AttemptResult { result, evidence });
     }
 }
 
 /// Returns whether all `count` messages got the same retry without a delay. A delay would suggest
 /// an overloaded target rather than a bad message.
-fn is_retried_as_a_whole(failed: &[(Member, MessageReport)], call: &Report, count: usize) -> bool {
+fn is_retried_as_a_whole(failed: &[(Member, MessageReport)], call_report: &Report, count: usize) -> bool {
     let outcomes = || failed.iter().map(|(_, message_report)| &message_report.verdict.outcome);
     let Some(first @ Outcome::Retry { after: None, .. }) = outcomes().next() else { return false };
-    failed.len() == count && call.retry_after.is_none() && outcomes().all(|outcome| outcome == first)
+    failed.len() == count && call_report.retry_after.is_none() && outcomes().all(|outcome| outcome == first)
 }
 
 /// Calls the plugin, and stops the call if any member's lease is lost: another relay may be delivering that message,
@@ -286,38 +320,39 @@ async fn call_until_stopped(
 
 impl Member {
     /// Responds with the verdict of a call that had `count` messages, and counts it for the plugin's health.
-    fn record(self, version: &Version, message_report: MessageReport, call: &Report, count: usize) {
+    fn record_and_respond(self, version: &Version, message_report: MessageReport, call_report: &Report, count: usize) {
         let evidence = message_report.verdict.evidence;
-        let result = self.result(version, message_report, call, count);
+        let result = self.record_verdict(version, message_report, call_report, count);
         self.respond(AttemptResult { result, evidence });
     }
 
     /// Builds this message's result, and counts its verdict for the plugin's health.
-    fn result(&self, version: &Version, message_report: MessageReport, call: &Report, count: usize) -> CallResult {
+    fn record_verdict(&self, version: &Version, message_report: MessageReport, call_report: &Report, count: usize) -> CallResult {
         let MessageReport { verdict, clues, .. } = message_report;
         // The last response may be about other messages. It must not pause the key of a delivered
         // message, or appear in that message's history.
         let is_about_this_message = count == 1 || verdict.outcome != Outcome::Success;
         let handled = Handled {
             digest: Some(version.digest().clone()),
-            http_status: call.http_status,
-            response_excerpt: if is_about_this_message { call.response_excerpt.clone() } else { None },
+            http_status: call_report.http_status,
+            response_excerpt: if is_about_this_message { call_report.response_excerpt.clone() } else { None },
             clues,
-            target: if is_about_this_message { call.target } else { Target::Answered },
-            retry_after: call.retry_after,
-            ..Handled::new(version.record(verdict, call, &self.claim, &self.past))
+            target: if is_about_this_message { call_report.target } else { Target::Answered },
+            retry_after: call_report.retry_after,
+            ..Handled::new(version.record(verdict, call_report, &self.claim, &self.past))
         };
         let log = match handled.outcome {
-            Outcome::Success => call.success_log.clone(),
+            Outcome::Success => call_report.success_log.clone(),
+            _ if count == 1 => call_report.log.clone(),
             // The log of a larger batch is about other messages too, which may be another tenant's.
-            _ => call.log.clone().filter(|_| count == 1),
+            _ => None,
         };
         CallResult {
-            contacts: call.contacts.clone(),
+            contacts: call_report.contacts.clone(),
             log,
-            transcript: call.transcripts.of(self.claim.message.id),
-            had_effects: call.had_effects,
-            paced: call.paced,
+            transcript: call_report.transcripts.of(self.claim.message.id),
+            had_effects: call_report.had_effects,
+            paced: call_report.paced,
             ..handled.into()
         }
     }

@@ -49,14 +49,15 @@ pub(super) struct Collector {
     /// One permit per concurrent call with retries. It has fewer than `calls` where possible, which
     /// leaves some calls for first attempts.
     retry_calls: Semaphore,
-    /// A single permit. It lets one call run without a permit from the pool that all plugins share.
+    /// A single permit, so that one call can always run. Further calls need one of the sandbox's
+    /// `extra_batch_calls`, which all plugins share.
     first_call: Semaphore,
-    open: Mutex<HashMap<BatchKey, Arc<Batch>>>,
+    open_batches: Mutex<HashMap<BatchKey, Arc<Batch>>>,
 }
 
 #[derive(Default)]
 struct Batch {
-    /// Locked only while [`Collector::open`] is.
+    /// Locked only while [`Collector::open_batches`] is.
     members: Mutex<Members>,
     /// Ends the wait for more messages.
     ready: Notify,
@@ -74,15 +75,15 @@ struct Members {
 }
 
 impl Batch {
-    /// Ends the wait for more messages at `due_at`. If `claimed` is given, it first waits until all
+    /// Ends the wait for more messages at `due_at`. If `still_joining` is given, it also waits until all
     /// messages of the same claim have joined.
-    async fn end_wait_at(self: Arc<Self>, due_at: tokio::time::Instant, claimed: Option<TaskTracker>) {
-        // A timer takes up to a millisecond, even if it has expired.
+    async fn end_wait_at(self: Arc<Self>, due_at: tokio::time::Instant, still_joining: Option<TaskTracker>) {
+        // Skip a timer that has expired, since even that takes up to a millisecond.
         if due_at > tokio::time::Instant::now() {
             tokio::time::sleep_until(due_at).await;
         }
-        if let Some(claimed) = claimed {
-            claimed.wait().await;
+        if let Some(still_joining) = still_joining {
+            still_joining.wait().await;
         }
         self.ready.notify_one();
     }
@@ -100,7 +101,7 @@ impl Collector {
             calls,
             retry_calls: Semaphore::new(SlotUse { slots: handler.concurrency, retries: 0 }.retry_room()),
             first_call: Semaphore::new(1),
-            open: Mutex::default(),
+            open_batches: Mutex::default(),
         }))
     }
 
@@ -117,6 +118,7 @@ impl Collector {
             previous.carryover.batch_max,
         );
         let key = BatchKey { outbox: control.outbox.clone(), is_retry: previous.past.is_retry, count_max };
+        // The sender is dropped without a result only if the batch's task has panicked or was aborted.
         self.join(key, claim, previous, control).await.unwrap_or_else(|_| {
             let error = "outboxd itself failed during a batch, please report it".into();
             AttemptResult::without_call(Outcome::Fault { reason: Reason::Panic, error, blame: Blame::Host })
@@ -131,36 +133,36 @@ impl Collector {
         previous: &Previous,
         mut control: CallControl,
     ) -> oneshot::Receiver<AttemptResult> {
+        // Dropped when this returns, which tells waiting batches that the message has joined.
         let joining = control.joining.take();
         let size = claim.message.bytes();
-        let mut open = self.open.lock();
-        let close = |open: &mut HashMap<BatchKey, Arc<Batch>>| {
+        let mut open = self.open_batches.lock();
+        // The next message then opens a new batch, and this one's task stops waiting for more.
+        let mark_full = |open: &mut HashMap<BatchKey, Arc<Batch>>| {
             if let Some(batch) = open.remove(&key) {
                 batch.ready.notify_one();
             }
         };
-        if open.get(&key).is_some_and(|batch| batch.members.lock().bytes + size > self.limits.bytes) {
-            close(&mut open);
+        let would_overflow = open.get(&key).is_some_and(|batch| batch.members.lock().bytes + size > self.limits.bytes);
+        if would_overflow {
+            mark_full(&mut open);
         }
-        let batch = open.entry(key.clone()).or_insert_with(|| {
-            let batch = Arc::<Batch>::default();
-            batch.results.close();
-            let wait_max = control.batch_gate.as_ref().map_or(Duration::MAX, |gate| gate.fill_wait_max());
-            let wait = control.batch_wait.clone().map(|until| (self.limits.wait.min(wait_max), until));
-            self.sandbox.threads().spawn(self.clone().run(key.clone(), batch.clone(), wait));
-            batch
-        });
+        let batch = open.entry(key.clone()).or_insert_with(|| self.start_batch(&key, &control));
+        // Without `batch_wait`, the relay won't send enough messages to fill the batch.
         if control.batch_wait.is_none() {
             batch.ready.notify_one();
         }
+
+        // An ordered message has already waited in the table, which counts toward `batch.wait`.
         let mut members = batch.members.lock();
         let due_at = tokio::time::Instant::now() + self.limits.wait.saturating_sub(previous.age);
         let is_ordered = matches!(claim.order, Order::ByKey { .. }) && claim.message.key.is_some();
-        if is_ordered && members.ordered_due_at.is_none_or(|first| due_at < first) {
+        if is_ordered && members.ordered_due_at.is_none_or(|earliest| due_at < earliest) {
             members.ordered_due_at = Some(due_at);
-            let claimed = joining.as_ref().map(|joining| joining.task_tracker().clone());
-            self.sandbox.threads().spawn(batch.clone().end_wait_at(due_at, claimed));
+            let still_joining = joining.as_ref().map(|joining| joining.task_tracker().clone());
+            self.sandbox.threads().spawn(batch.clone().end_wait_at(due_at, still_joining));
         }
+
         let (respond, response) = oneshot::channel();
         let returning = batch.results.token();
         let past = previous.past.clone();
@@ -169,12 +171,24 @@ impl Collector {
         // The batch is also full if another message of the average size wouldn't fit, since the
         // relay claims no more than that.
         let count = members.all.len();
-        let is_full = count >= self.limits.fitting(members.bytes.div_ceil(count)).min(key.count_max);
+        let average_size = members.bytes.div_ceil(count);
+        let is_full = count >= self.limits.fitting(average_size).min(key.count_max);
         drop(members);
         if is_full {
-            close(&mut open);
+            mark_full(&mut open);
         }
         response
+    }
+
+    /// Creates an empty batch, and spawns the task that delivers it. `control` is that of its first message.
+    fn start_batch(self: &Arc<Self>, key: &BatchKey, control: &CallControl) -> Arc<Batch> {
+        let batch = Arc::<Batch>::default();
+        // A tracker has to be closed for a wait on it to end. It still hands out tokens.
+        batch.results.close();
+        let wait_max = control.batch_gate.as_ref().map_or(Duration::MAX, |gate| gate.fill_wait_max());
+        let wait = control.batch_wait.clone().map(|end_early| (self.limits.wait.min(wait_max), end_early));
+        self.sandbox.threads().spawn(self.clone().run(key.clone(), batch.clone(), wait));
+        batch
     }
 
     /// Delivers a batch once it is full or has waited long enough. The batch keeps growing until a
@@ -184,24 +198,28 @@ impl Collector {
     /// the [`CallControl::batch_wait`] of the first member.
     async fn run(self: Arc<Self>, key: BatchKey, batch: Arc<Batch>, wait: Option<(Duration, CancellationToken)>) {
         let opened = Instant::now();
-        if let Some((wait, until)) = wait {
+        if let Some((wait_max, end_early)) = wait {
             tokio::select! {
-                () = until.cancelled() => {}
-                () = tokio::time::sleep(wait) => {}
+                () = end_early.cancelled() => {}
+                () = tokio::time::sleep(wait_max) => {}
                 () = batch.ready.notified() => {}
             }
         }
-        let retry_wait_max = if key.count_max < self.limits.count { REDUCED_BATCH_WAIT_MAX } else { Duration::MAX };
-        let retry_permit =
-            if key.is_retry { Some(tokio::time::timeout(retry_wait_max, self.retry_calls.acquire()).await) } else { None };
-        if matches!(retry_permit, Some(Err(_))) {
-            let error = "released because its smaller batch waited too long for a free slot".into();
-            let released = Outcome::Fault { reason: Reason::Overload, error, blame: Blame::Host };
-            return self
-                .close(&key, &batch)
-                .into_iter()
-                .for_each(|member| member.respond(AttemptResult::without_call(released.clone())));
-        }
+        let _retry_permit = if key.is_retry {
+            let is_reduced = key.count_max < self.limits.count;
+            let wait_max = if is_reduced { REDUCED_BATCH_WAIT_MAX } else { Duration::MAX };
+            let Ok(permit) = tokio::time::timeout(wait_max, self.retry_calls.acquire()).await else {
+                let error = "released because its smaller batch waited too long for a free slot".into();
+                let released = Outcome::Fault { reason: Reason::Overload, error, blame: Blame::Host };
+                for member in self.close(&key, &batch) {
+                    member.respond(AttemptResult::without_call(released.clone()));
+                }
+                return;
+            };
+            Some(permit)
+        } else {
+            None
+        };
         let _call_permit = self.calls.acquire().await;
         let _instance_permit = tokio::select! {
             biased;
@@ -216,8 +234,9 @@ impl Collector {
 
     /// Stops the batch from accepting messages, and takes its members.
     fn close(&self, key: &BatchKey, batch: &Arc<Batch>) -> Vec<Member> {
-        let mut open = self.open.lock();
-        if open.get(key).is_some_and(|open| Arc::ptr_eq(open, batch)) {
+        let mut open = self.open_batches.lock();
+        // If the batch was full, a newer one may have taken its place.
+        if open.get(key).is_some_and(|current| Arc::ptr_eq(current, batch)) {
             open.remove(key);
         }
         std::mem::take(&mut batch.members.lock().all)

@@ -33,12 +33,12 @@ impl OverrideGuard {
     /// Returns the plugins that are blocked, each with an error for the operator.
     pub fn errors(&self) -> BTreeMap<String, String> {
         let blocked = self.suspects.iter().filter(|(plugin, _)| self.blocks(plugin));
-        let error = |plugin, unused| {
+        let error = |plugin, lost_override| {
             format!(
-                "it may be the renamed owner of [plugin.{unused}] in outboxd.toml, which matches no plugin; rename that to [plugin.{plugin}] or remove it, and restart the relay"
+                "it may be the renamed owner of [plugin.{lost_override}] in outboxd.toml, which matches no plugin; rename that to [plugin.{plugin}] or remove it, and restart the relay"
             )
         };
-        blocked.map(|(plugin, unused)| (plugin.clone(), error(plugin, unused))).collect()
+        blocked.map(|(plugin, lost_override)| (plugin.clone(), error(plugin, lost_override))).collect()
     }
 
     pub(crate) fn blocks(&self, plugin: &str) -> bool {
@@ -48,9 +48,14 @@ impl OverrideGuard {
     /// Applies a scan, which maps each plugin to the override that it may have lost. A suspect
     /// whose manifest the scan could not read remains a suspect, since its version keeps running.
     pub(crate) fn update_suspects(&mut self, scanned: BTreeMap<String, Option<String>>) {
-        self.suspects.retain(|plugin, _| !scanned.contains_key(plugin));
-        self.suspects.extend(scanned.into_iter().filter_map(|(plugin, unused)| Some((plugin, unused?))));
+        for (plugin, lost_override) in scanned {
+            match lost_override {
+                Some(name) => self.suspects.insert(plugin, name),
+                None => self.suspects.remove(&plugin),
+            };
+        }
         self.first_suspects.get_or_insert_with(|| self.suspects.keys().cloned().collect());
+        // The trust may have been given before there was a first scan.
         if self.trusts_first_scan {
             self.trust_first_scan();
         }

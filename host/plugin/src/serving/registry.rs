@@ -21,7 +21,7 @@ use super::event_types::TypeCheck;
 use super::version_handler::VersionHandler;
 use super::override_guard::OverrideGuard;
 use super::renamed::AfterFormerNames;
-use super::subscribers::{Declaration, FAN_OUT_PLUGIN, FanOut, is_giving_up_topic, names_before, renamed_topic};
+use super::subscribers::{Declaration, FAN_OUT_PLUGIN, FanOut, is_becoming_subscriber, names_before, renamed_topic};
 use super::usage::count_reload;
 use super::version::Version;
 use crate::cache::Cache;
@@ -39,6 +39,7 @@ pub(crate) struct Plugin {
     /// The maximum number of concurrent calls.
     pub(crate) concurrency: usize,
     policy: Arc<RetryPolicy>,
+    /// Calls the version, after the checks for endpoints and event types that its manifest needs.
     handler: Arc<dyn Handler>,
 }
 
@@ -51,8 +52,10 @@ impl Plugin {
     /// Returns the limits of the plugin's batches. Returns `None` while it has a canary without
     /// batches, which could not take a whole batch's attempts at once.
     fn batch(&self) -> Option<BatchLimits> {
-        let canary = self.canary.as_ref();
-        self.version.manifest.batch.filter(|_| canary.is_none_or(|canary| canary.version.manifest.batch.is_some()))
+        match &self.canary {
+            Some(canary) if canary.version.manifest.batch.is_none() => None,
+            _ => self.version.manifest.batch,
+        }
     }
 
     /// Returns the topics of the running version and of its canary.
@@ -80,6 +83,7 @@ impl PluginSet {
         self.plugins.iter().find(|plugin| plugin.version.manifest.topics.iter().any(|pattern| pattern.matches(topic)))
     }
 
+    /// Returns the running versions and the canaries. A version may appear twice.
     fn versions(&self) -> impl Iterator<Item = &Arc<Version>> {
         self.plugins.iter().flat_map(|plugin| [&plugin.version, plugin.newest()])
     }
@@ -186,28 +190,57 @@ impl Registry {
 
     /// Returns the plugin that owns the topic, or that has taken over its copies by a rename.
     fn owner<'a>(&self, topic: &str, set: &'a PluginSet) -> Option<&'a Arc<Plugin>> {
-        set.owner(topic).or_else(|| set.owner(&renamed_topic(topic, &self.declarations.load())?))
+        if let Some(owner) = set.owner(topic) {
+            return Some(owner);
+        }
+        let renamed = renamed_topic(topic, &self.declarations.load())?;
+        set.owner(&renamed)
     }
 
     /// Makes an ordered route wait for the copies under its plugin's former names.
     fn keep_order(&self, topic: &str, route: Route) -> Route {
-        let is_ordered = matches!(route.order, Order::ByKey { .. });
-        match is_ordered.then(|| names_before(topic, &self.declarations.load())).flatten() {
-            Some(names) => {
-                let handler =
-                    Arc::new(AfterFormerNames { inner: route.handler, names, outboxes: self.outboxes.clone() });
-                Route { handler, ..route }
-            }
-            None => route,
+        if !matches!(route.order, Order::ByKey { .. }) {
+            return route;
+        }
+        let Some(names) = names_before(topic, &self.declarations.load()) else { return route };
+        let handler = Arc::new(AfterFormerNames { inner: route.handler, names, outboxes: self.outboxes.clone() });
+        Route { handler, ..route }
+    }
+
+    /// Returns the route that calls the plugin itself.
+    fn plugin_route(&self, plugin: &Plugin) -> Route {
+        let version = &plugin.version;
+        // A version that keeps exhausting its CPU or memory gets one message at a time.
+        let one_at_a_time = version.is_throttled();
+        // If only the canary's manifest names a shared limit, that limit already applies.
+        let shared = version.extras.shared_limit.clone().or_else(|| plugin.newest().extras.shared_limit.clone());
+        Route {
+            plugin: version.name.clone(),
+            handler: plugin.handler.clone(),
+            policy: plugin.policy.clone(),
+            limits: PluginLimits {
+                concurrency: if one_at_a_time { 1 } else { plugin.concurrency },
+                scaling: if one_at_a_time { None } else { self.scaling_of(version) },
+                batch: if one_at_a_time { None } else { plugin.batch() },
+                rate: version.manifest.rate,
+                shared,
+                pacing: version.extras.pacing,
+                has_several_servers: version.manifest.grants.has_several_servers(),
+                deadline: Some(version.manifest.limits.deadline),
+                at_most_once: version.extras.at_most_once,
+            },
+            order: version.manifest.order,
+            spacing: version.manifest.spacing,
+            admission: version.admission(),
         }
     }
 
     /// Returns the route of a topic that has subscribers.
     fn fan_out_route(&self, topic: &str, set: &PluginSet) -> Option<Route> {
-        let serving = set.plugins.iter().map(|plugin| plugin.version.clone()).collect();
+        let running = set.plugins.iter().map(|plugin| plugin.version.clone()).collect();
         let fan_out = FanOut {
             topic: topic.into(),
-            serving,
+            running,
             declarations: self.declarations.load_full(),
             outboxes: self.outboxes.clone(),
         };
@@ -234,8 +267,8 @@ impl Registry {
             policy: self.fan_out_policy.clone(),
             limits: PluginLimits {
                 concurrency: self.default_concurrency.max(1),
-                // Concurrent lookups of endpoints share one statement, so a higher concurrency gets
-                // more done in each round trip.
+                // Let the concurrency grow, with no deadline or instance memory to limit it. Concurrent
+                // lookups of endpoints share one statement, so each round trip then gets more done.
                 scaling: Some(Scaling { deadline: Duration::MAX, instance_bytes: 0 }),
                 pacing: Some(false),
                 ..PluginLimits::default()
@@ -257,8 +290,10 @@ impl Registry {
             .keys()
             .any(|broker| self.sandbox.protocol_of(broker) == Some(outboxd_brokers::Protocol::Smtp));
         let is_fixed = manifest.concurrency.is_some() || manifest.batch.is_some() || sends_email;
-        (!is_fixed)
-            .then(|| Scaling { deadline: manifest.limits.deadline, instance_bytes: version.usage.recent_memory() })
+        if is_fixed {
+            return None;
+        }
+        Some(Scaling { deadline: manifest.limits.deadline, instance_bytes: version.usage.recent_memory() })
     }
 
     /// Promotes the canary, or rolls it back until its file changes.
@@ -277,9 +312,9 @@ impl Registry {
             self.save_last_good(name, &canary.content);
             canary.version.clone()
         } else {
-            let last = canary.version.stats.last_error().unwrap_or_default();
+            let last_error = canary.version.stats.last_error().unwrap_or_default();
             let why =
-                format!("it was rolled back: it failed on {faults} messages in {calls} calls; last error: {last}");
+                format!("it was rolled back: it failed on {faults} messages in {calls} calls; last error: {last_error}");
             tracing::warn!(plugin = %name, %digest, "plugin {name} {}: {why}; the previous version keeps running", &digest[..12]);
             count_reload(name, "rolled-back");
             self.cache.mark_rolled_back(&self.dir, name, digest).ok();
@@ -291,13 +326,14 @@ impl Registry {
         self.replace_set(set.plugins.iter().map(swap).collect());
     }
 
-    /// Makes these the running plugins. The caller holds `changing`.
+    /// Makes these the running plugins, and marks the versions that no longer run as replaced. The caller holds `changing`.
     pub(crate) fn replace_set(&self, plugins: Vec<Arc<Plugin>>) {
         let new = Arc::new(PluginSet { plugins });
         let running = BTreeSet::from_iter(new.versions().map(Arc::as_ptr));
         let old = self.set.swap(new.clone());
         for version in old.versions().chain(new.versions()) {
-            version.code.setup.is_replaced.store(!running.contains(&Arc::as_ptr(version)), Relaxed);
+            let is_replaced = !running.contains(&Arc::as_ptr(version));
+            version.code.setup.is_replaced.store(is_replaced, Relaxed);
         }
     }
 }
@@ -312,47 +348,26 @@ impl Plugins for Registry {
             return Some(route);
         }
         let Some(plugin) = self.owner(topic, &set) else { return self.fan_out_route(topic, &set) };
-        if is_giving_up_topic(&plugin.version.name, topic, &self.declarations.load())
+        // Without a route, the topic's messages wait.
+        if is_becoming_subscriber(&plugin.version.name, topic, &self.declarations.load())
             || self.override_guard.borrow().blocks(&plugin.version.name)
         {
             return None;
         }
-        match (plugin.version.manifest.endpoints.is_some(), CopyTopic::is_for_endpoints(topic)) {
-            // The plugin delivers to endpoints, so the host first makes a copy for each.
-            (true, false) => return Some(self.keep_order(topic, self.endpoint_fan_out_route(plugin)?)),
-            // The manifest has lost its `endpoints`. The copies wait, rather than go to the plugin's own URL.
-            (false, true) => return None,
-            _ => {}
+        let delivers_to_endpoints = plugin.version.manifest.endpoints.is_some();
+        let holds_endpoint_copies = CopyTopic::is_for_endpoints(topic);
+        if delivers_to_endpoints && !holds_endpoint_copies {
+            // The host first makes a copy for each endpoint.
+            return Some(self.keep_order(topic, self.endpoint_fan_out_route(plugin)?));
         }
-        let is_throttled = plugin.version.is_throttled();
-        let route = Route {
-            plugin: plugin.version.name.clone(),
-            handler: plugin.handler.clone(),
-            policy: plugin.policy.clone(),
-            limits: PluginLimits {
-                concurrency: if is_throttled { 1 } else { plugin.concurrency },
-                scaling: self.scaling_of(&plugin.version).filter(|_| !is_throttled),
-                batch: plugin.batch().filter(|_| !is_throttled),
-                rate: plugin.version.manifest.rate,
-                // If only the canary's manifest names a shared limit, that limit already applies.
-                shared: plugin
-                    .version
-                    .extras
-                    .shared_limit
-                    .clone()
-                    .or_else(|| plugin.newest().extras.shared_limit.clone()),
-                pacing: plugin.version.extras.pacing,
-                has_several_servers: plugin.version.manifest.grants.has_several_servers(),
-                deadline: Some(plugin.version.manifest.limits.deadline),
-                at_most_once: plugin.version.extras.at_most_once,
-            },
-            order: plugin.version.manifest.order,
-            spacing: plugin.version.manifest.spacing,
-            admission: plugin.version.admission(),
-        };
-        Some(self.keep_order(topic, route))
+        if holds_endpoint_copies && !delivers_to_endpoints {
+            // The manifest has lost its `endpoints`. The copies wait, rather than go to the plugin's own URL.
+            return None;
+        }
+        Some(self.keep_order(topic, self.plugin_route(plugin)))
     }
 
+    /// Fan-out counts as one more plugin, since it has its own slots.
     fn count(&self) -> usize {
         let plugins = &self.set.load().plugins;
         let has_fan_out = plugins
@@ -372,13 +387,20 @@ impl Plugins for Registry {
         if let Some(owner) = self.owner(topic, &set) {
             return Vec::from_iter(owner.version.extras.dead_letter_topic.clone());
         }
-        let live = set.plugins.iter().filter(|plugin| plugin.subscriptions().any(|wanted| wanted.matches(topic)));
+        let mut topics = BTreeSet::new();
+        for plugin in &set.plugins {
+            if plugin.subscriptions().any(|subscription| subscription.matches(topic)) {
+                topics.extend(plugin.version.extras.dead_letter_topic.clone());
+            }
+        }
+        // Subscribers that are not running count too.
         let declarations = self.declarations.load();
-        let others = declarations.iter().filter(|other| other.subscribes_to(topic) && set.find(&other.name).is_none());
-        let topics = live
-            .filter_map(|plugin| plugin.version.extras.dead_letter_topic.clone())
-            .chain(others.filter_map(|other| other.dead_letter_topic.clone()));
-        Vec::from_iter(BTreeSet::from_iter(topics))
+        for declaration in declarations.iter() {
+            if declaration.subscribes_to(topic) && set.find(&declaration.name).is_none() {
+                topics.extend(declaration.dead_letter_topic.clone());
+            }
+        }
+        Vec::from_iter(topics)
     }
 
     fn routing(&self) -> Vec<outboxd_core::Routing> {
@@ -397,6 +419,7 @@ impl Plugins for Registry {
         self.scaling_of(&self.set.load().find(name)?.version)
     }
 
+    /// A status says what limits a plugin. Only the relay knows that, so it replaces this empty list.
     fn statuses(&self) -> Vec<PluginStatus> {
         Vec::new()
     }

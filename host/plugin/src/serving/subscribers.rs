@@ -65,14 +65,15 @@ pub(super) fn renamed_topic(topic: &str, declarations: &[Declaration]) -> Option
 /// If a rename was undone, each of the two names precedes the other.
 pub(super) fn names_before(topic: &str, declarations: &[Declaration]) -> Option<Vec<FormerName>> {
     let name = CopyTopic::parse(topic)?.plugin();
-    let own = declarations.iter().find(|own| own.name == name || own.was_named(name))?;
-    let end = if own.name == name {
-        own.former_names.len()
-    } else {
-        own.former_names.iter().rposition(|former| former.name == name)?
-    };
-    let names = Vec::from_iter(own.former_names[..end].iter().filter(|former| former.name != name).cloned());
-    (!names.is_empty()).then_some(names)
+    let subscriber = declarations.iter().find(|declaration| declaration.name == name || declaration.was_named(name))?;
+    let mut earlier = subscriber.former_names.as_slice();
+    if subscriber.name != name {
+        // The topic has a former name, so only the names before its last use count.
+        let last_use = earlier.iter().rposition(|former| former.name == name)?;
+        earlier = &earlier[..last_use];
+    }
+    let names = Vec::from_iter(earlier.iter().filter(|former| former.name != name).cloned());
+    if names.is_empty() { None } else { Some(names) }
 }
 
 impl Declaration {
@@ -103,12 +104,13 @@ impl Declaration {
     /// taken over the other's copies. `other` then gets no copy of its own.
     fn supersedes(&self, other: &Subscriber, topic: &str) -> bool {
         let copies = CopyTopic::Subscriber { name: &other.name, original: topic };
-        (self.name == other.name && self.is_valid && self.subscribes_to(topic))
-            || self.was_named(&other.name)
-            || other.former_name.as_ref() == Some(&self.name)
-            || (self.subscribes_to(topic) && self.wants_to_own(&copies.to_string()))
+        let is_same_subscriber = self.name == other.name && self.is_valid && self.subscribes_to(topic);
+        let is_renamed = self.was_named(&other.name) || other.former_name.as_ref() == Some(&self.name);
+        let takes_over_copies = || self.subscribes_to(topic) && self.wants_to_own(&copies.to_string());
+        is_same_subscriber || is_renamed || takes_over_copies()
     }
 
+    /// Returns whether it has subscriptions, or is invalid and so may have been meant to have some.
     pub(crate) fn may_subscribe(&self) -> bool {
         !self.is_valid || !self.subscriptions.is_empty()
     }
@@ -169,31 +171,45 @@ impl Declaration {
 
 /// Returns whether the running version of `owner` must stop delivering `topic`, because its manifest is being changed
 /// to a subscription. The other subscribers would miss what it delivers.
-pub(super) fn is_giving_up_topic(owner: &str, topic: &str, declarations: &[Declaration]) -> bool {
-    declarations.iter().find(|own| own.name == owner).is_some_and(|own| {
-        own.subscribes_to(topic) || (!own.is_valid && declarations.iter().any(|other| other.subscribes_to(topic)))
-    })
+pub(super) fn is_becoming_subscriber(owner: &str, topic: &str, declarations: &[Declaration]) -> bool {
+    let Some(declaration) = declarations.iter().find(|declaration| declaration.name == owner) else { return false };
+    if declaration.subscribes_to(topic) {
+        return true;
+    }
+    // An invalid manifest may have been meant to subscribe. Assume so if another one subscribes.
+    !declaration.is_valid && declarations.iter().any(|other| other.subscribes_to(topic))
 }
 
 /// Returns the name and the order of each subscriber that gets a copy of `topic`. A name may appear
 /// more than once. The list is empty unless a running version subscribes to the topic.
+/// `remembered` has the subscribers from the database.
 fn recipients<'a>(
     topic: &str,
-    serving: &'a [Arc<Version>],
+    running: &'a [Arc<Version>],
     declarations: &'a [Declaration],
     remembered: &'a BTreeSet<Subscriber>,
 ) -> Vec<(&'a str, Order)> {
-    // A version whose manifest was disabled or renamed only delivers the copies that it has.
-    let subscribes = |version: &&Arc<Version>| {
-        version.manifest.subscriptions.iter().any(|subscription| subscription.matches(topic))
-            && declarations.iter().any(|declaration| *declaration.name == *version.name)
-    };
-    let present = serving.iter().filter(subscribes).map(|version| (&*version.name, version.manifest.order));
-    let mut recipients: Vec<_> = present.collect();
-    if !recipients.is_empty() {
-        recipients.extend(declarations.iter().filter_map(|declaration| Some((&*declaration.name, declaration.order_of_copies(topic)?))));
-        let others = remembered.iter().filter(|other| !declarations.iter().any(|own| own.supersedes(other, topic)));
-        recipients.extend(others.filter_map(|other| Some((&*other.name, other.order_of_copies(topic)?))));
+    let mut recipients = Vec::new();
+    for version in running {
+        let subscribes = version.manifest.subscriptions.iter().any(|subscription| subscription.matches(topic));
+        // A version whose manifest was disabled or renamed has no declaration, and gets no new copies.
+        if subscribes && declarations.iter().any(|declaration| *declaration.name == *version.name) {
+            recipients.push((&*version.name, version.manifest.order));
+        }
+    }
+    if recipients.is_empty() {
+        return recipients;
+    }
+    for declaration in declarations {
+        if let Some(order) = declaration.order_of_copies(topic) {
+            recipients.push((declaration.name.as_str(), order));
+        }
+    }
+    for subscriber in remembered {
+        let is_superseded = declarations.iter().any(|declaration| declaration.supersedes(subscriber, topic));
+        if !is_superseded && let Some(order) = subscriber.order_of_copies(topic) {
+            recipients.push((subscriber.name.as_str(), order));
+        }
     }
     recipients
 }
@@ -201,7 +217,7 @@ fn recipients<'a>(
 /// Delivers a message by publishing its copies.
 pub(super) struct FanOut {
     pub(super) topic: String,
-    pub(super) serving: Vec<Arc<Version>>,
+    pub(super) running: Vec<Arc<Version>>,
     pub(super) declarations: Arc<Vec<Declaration>>,
     pub(super) outboxes: Arc<Outboxes>,
 }
@@ -210,7 +226,7 @@ impl FanOut {
     /// Returns the topic's order, or `None` if its messages have to wait.
     pub(super) fn order(&self) -> Option<Order> {
         let (topic, remembered) = (&*self.topic, self.outboxes.remembered.load());
-        let recipients_of = |topic| recipients(topic, &self.serving, &self.declarations, &remembered);
+        let recipients_of = |topic| recipients(topic, &self.running, &self.declarations, &remembered);
         // If the topic itself holds copies for a plugin that isn't running, they wait for that
         // plugin.
         let waits_for_its_plugin = match CopyTopic::parse(topic) {
@@ -220,7 +236,11 @@ impl FanOut {
             Some(CopyTopic::Endpoints { .. }) => true,
             None => false,
         };
-        let all = Some(recipients_of(topic)).filter(|all| !all.is_empty() && !waits_for_its_plugin)?;
+        let all = recipients_of(topic);
+        if all.is_empty() || waits_for_its_plugin {
+            return None;
+        }
+        // The strictest order among the recipients applies.
         Some(Spreading::to(all, topic).order)
     }
 
@@ -229,27 +249,33 @@ impl FanOut {
         let declines = |types: &Option<EventTypes>| {
             types.as_ref().is_some_and(|types| !types.wants(&self.topic, &message.headers))
         };
-        let mut running = self.serving.iter().filter(|version| *version.name == *name);
-        self.declarations.iter().any(|own| own.name == name && own.is_valid && declines(&own.event_types))
-            && running.all(|version| declines(&version.extras.event_types))
+        let manifest_declines = self
+            .declarations
+            .iter()
+            .any(|declaration| declaration.name == name && declaration.is_valid && declines(&declaration.event_types));
+        let mut versions = self.running.iter().filter(|version| *version.name == *name);
+        manifest_declines && versions.all(|version| declines(&version.extras.event_types))
     }
 
     /// Returns the copies to publish. The list is empty if no subscriber wants the message's event
     /// type. Returns `None` if the topic has no subscriber that could get the message.
     fn copies(&self, message: &Message, remembered: &BTreeSet<Subscriber>) -> Option<Vec<FollowUp>> {
         let topic = &*self.topic;
-        let recipients_of = |topic| recipients(topic, &self.serving, &self.declarations, remembered);
+        let recipients_of = |topic| recipients(topic, &self.running, &self.declarations, remembered);
         let mut all = recipients_of(topic);
-        // A subscription can match the topic of copies whose plugin is gone. Leave out whoever
-        // subscribes to their original topic. They already got this event, and another copy could
-        // match the subscription again, which would never end.
+        // The message can itself be a copy, if its plugin is gone and a subscription matches its topic.
+        // Leave out the subscribers of each topic that it descends from. They already got this event,
+        // and another copy could match the subscription again, which would never end.
         if Lineage::of(message) != Lineage::Original {
             let originals = std::iter::successors(CopyTopic::original_of(topic), |topic| CopyTopic::original_of(topic));
-            let served: Vec<&str> = originals.flat_map(recipients_of).map(|(name, _)| name).collect();
-            all.retain(|(name, _)| !served.contains(name));
+            let already_served: Vec<&str> = originals.flat_map(recipients_of).map(|(name, _)| name).collect();
+            all.retain(|(name, _)| !already_served.contains(name));
+        }
+        if all.is_empty() {
+            return None;
         }
         let wanting = all.iter().copied().filter(|(name, _)| !self.is_unwanted(name, message));
-        (!all.is_empty()).then(|| Spreading::to(wanting, topic).copies)
+        Some(Spreading::to(wanting, topic).copies)
     }
 }
 
@@ -257,6 +283,7 @@ impl FanOut {
 impl Handler for FanOut {
     async fn attempt(&self, claim: &Arc<Claim>, _: &Previous, call: CallControl) -> CallResult {
         let release = |reason, error| Handled::new(Outcome::Fault { reason, error, blame: Blame::Host }).into();
+        // First read the subscribers from the database, unless that was done very recently.
         let copies = match self.outboxes.get(&call.outbox) {
             Some(outbox) => match self.outboxes.sync_sightings(&outbox, READ_INTERVAL_MIN).await {
                 Ok(synced) => self.copies(&claim.message, &synced.remembered),

@@ -84,25 +84,30 @@ impl Version {
         if let Outcome::Retry { error, .. } | Outcome::Cancel { error } | Outcome::Fault { error, .. } = &outcome {
             self.stats.set_last_error(error);
         }
-        let (reason, error) = match (evidence, outcome) {
-            (Evidence::Fault, Outcome::Fault { reason, error, .. }) => (reason, error),
+        match (evidence, outcome) {
+            (Evidence::Fault, Outcome::Fault { reason, error, .. }) => self.record_fault(reason, error, call, claim, past),
             (Evidence::UnexplainedRetry(reason), Outcome::Retry { error, .. }) if self.retry_counts_as_fault(reason, claim, past) => {
-                (reason, error)
+                self.record_fault(reason, error, call, claim, past)
             }
             (evidence, outcome) => {
                 if evidence == Evidence::Success {
                     self.record_success();
                 }
-                return outcome;
+                outcome
             }
-        };
+        }
+    }
+
+    /// Counts a fault for the version's health, and returns it with the blame that the health assigns.
+    fn record_fault(&self, reason: Reason, error: String, call: &Report, claim: &Claim, past: &Past) -> Outcome {
         self.stats.faults.fetch_add(1, Ordering::Relaxed);
+        let has_exhausted_a_limit = matches!(reason, Reason::Cpu | Reason::Memory);
         let fault = Fault {
             message: claim.message.id,
             is_new_message: past.is_new_to(self.digest()),
             had_effects: call.had_effects,
             target_failed: call.target == Target::Failed || call.http_status.is_some_and(|status| status >= 400),
-            exhausted: matches!(reason, Reason::Cpu | Reason::Memory).then_some(call.cpu),
+            exhausted: has_exhausted_a_limit.then_some(call.cpu),
         };
         let mut health = self.health();
         let was_parked = health.is_parked();
@@ -120,11 +125,13 @@ impl Version {
         Outcome::Fault { reason, error, blame }
     }
 
-    /// Returns whether a retry without an external cause counts as a fault.
+    /// Returns whether a retry without an external cause counts as a fault. That is possible only if
+    /// the version has not yet succeeded here, since such a retry then suggests a wrong setting or grant.
     fn retry_counts_as_fault(&self, reason: Reason, claim: &Claim, past: &Past) -> bool {
+        let is_first_attempt = !past.is_retry;
         match reason {
             Reason::Denied => !self.health().has_succeeded(),
-            _ => self.health().suspects_retry(!past.is_retry, self.manifest.retry.is_final(claim.attempt)),
+            _ => self.health().suspects_retry(is_first_attempt, self.manifest.retry.is_final(claim.attempt)),
         }
     }
 
@@ -135,6 +142,7 @@ impl Version {
         self.code.is_noisy.store(false, Ordering::Relaxed);
     }
 
+    /// Returns whether the version keeps exhausting its CPU or memory, and so gets one call at a time.
     pub(super) fn is_throttled(&self) -> bool {
         self.health().is_throttled()
     }

@@ -42,16 +42,18 @@ impl VersionHandler {
 
     /// Calls the plugin with one message.
     pub(super) async fn call(&self, claim: &Arc<Claim>, previous: &Previous, call: CallControl) -> AttemptResult {
-        // Until the version is known to have delivered a message, check before each call whether
-        // another relay has recorded that, and record it after a success.
+        // A proof is the database's record that this version has delivered a message. Until it is
+        // known to exist, look for it before each call, and store it after a success.
         let proof = &self.version.proof;
-        let outbox = if proof.is_stored() { None } else { self.outboxes.get(&call.outbox) };
+        let outbox_without_proof = if proof.is_stored() { None } else { self.outboxes.get(&call.outbox) };
         // Boxed, so that the future stays small for the usual case, which skips this.
-        if let Some(outbox) = &outbox {
+        if let Some(outbox) = &outbox_without_proof {
             Box::pin(proof.look_up(&self.outboxes, outbox)).await;
         }
         let attempt_result = self.call_and_record(claim, previous, call).await;
-        if let Some(outbox) = outbox.filter(|_| attempt_result.result.handled.outcome == Outcome::Success) {
+        if let Some(outbox) = outbox_without_proof
+            && attempt_result.result.handled.outcome == Outcome::Success
+        {
             Box::pin(proof.store(&self.version.name, &outbox)).await;
         }
         attempt_result
@@ -62,8 +64,11 @@ impl VersionHandler {
         if let Err(released) = self.version.admit(claim) {
             return AttemptResult::without_call(released);
         }
-        if let Some((check, key)) = self.version.code.setup.order_check.as_ref().zip(claim.message.key.as_deref())
-            && !matches!(self.version.manifest.topics[..], [TopicPattern::Exact(_)])
+        // Warn if a key appears in several topics, since its order holds only within each.
+        let has_single_topic = matches!(self.version.manifest.topics[..], [TopicPattern::Exact(_)]);
+        if !has_single_topic
+            && let Some(check) = &self.version.code.setup.order_check
+            && let Some(key) = &claim.message.key
         {
             check.check_key(key, self.version.code.setup.shown_topic(&claim.message));
         }
@@ -73,9 +78,11 @@ impl VersionHandler {
         let call_result = self.version.code.call(&self.sandbox, claim.clone(), call, None).await;
         let digest = Some(self.version.digest().clone());
         match call_result {
+            // `doubt` is set if a write may have arrived, and `at_most_once` forbids repeating it.
             Ok(report) if report.paced.is_held_back() && report.doubt.is_none() => AttemptResult::held_back(report.paced),
             Ok(report) => {
                 self.version.usage.record(&claim.message.topic, report.cpu, report.memory);
+                // This warns about idempotency keys that change between attempts.
                 self.version.code.compare_keys(claim, &report.keys, &report.verdict.outcome);
                 let evidence = report.verdict.evidence;
                 let handled = Handled {
@@ -97,6 +104,7 @@ impl VersionHandler {
                     evidence,
                 }
             }
+            // outboxd itself has failed, so it is unknown what the call has done.
             Err(error) => {
                 tracing::error!(message.id = %claim.message.id, "message {}: {error}", claim.message.id);
                 let outcome = Outcome::Fault { reason: Reason::Panic, error, blame: Blame::Host };

@@ -48,7 +48,8 @@ impl TestCheckpoint {
 
     pub(super) fn compare(&self, actual: Option<&[u8]>) -> Result<(), String> {
         let actual = actual.ok_or("expected a checkpoint, got none")?;
-        if actual == self.bytes() || serde_json::to_value(&self.0).is_ok_and(|saved| is_json_of(actual, &saved)) {
+        let is_same_json = || serde_json::to_value(&self.0).is_ok_and(|expected| is_json_of(actual, &expected));
+        if actual == self.bytes() || is_same_json() {
             return Ok(());
         }
         Err(format!("unexpected checkpoint: {}", safe_text(&String::from_utf8_lossy(actual), 500)))
@@ -84,7 +85,9 @@ impl ExpectedFollowUp {
         if self.topic != actual.topic {
             return Err(format!("expected topic {:?}, got {:?}", self.topic, actual.topic));
         }
-        if let Some(key) = self.key.as_ref().filter(|_| self.key != actual.key) {
+        if let Some(key) = &self.key
+            && actual.key.as_ref() != Some(key)
+        {
             return Err(format!("expected key {key:?}, got {}", Value::from(actual.key.clone())));
         }
         if let Some((name, value)) = self.headers.iter().find(|(name, value)| actual.headers.get(*name) != Some(value))
@@ -100,7 +103,10 @@ impl ExpectedFollowUp {
             return Err(format!("expected content type {expected:?}, got {content_type:?}"));
         }
         let bytes = actual.payload_bytes();
-        self.payload_base64.iter().try_for_each(|expected| expected.compare("payload", &bytes))?;
+        if let Some(expected) = &self.payload_base64 {
+            expected.compare("payload", &bytes)?;
+        }
+        // Only a binary payload has a content type. An expected string is then its exact content.
         let is_same = |payload: &Value| match payload {
             Value::String(text) if actual.content_type().is_some() => *text.as_bytes() == *bytes,
             json => is_json_of(&bytes, json),

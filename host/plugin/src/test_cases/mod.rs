@@ -82,8 +82,8 @@ struct TestMessage {
 }
 
 impl TestMessage {
-    /// Builds the claim to call the plugin with. `retries` is added to the attempt's number.
-    fn claim(&self, default_id: Uuid, default_topic: &str, retries: u32) -> Claim {
+    /// Builds the claim to call the plugin with. `extra_attempts` is added to the attempt's number.
+    fn claim(&self, default_id: Uuid, default_topic: &str, extra_attempts: u32) -> Claim {
         let TestMessage { id, topic, key, payload, payload_base64, content_type, mut headers, attempt, created_at_ms } =
             self.clone();
         let payload = match (payload_base64, &content_type) {
@@ -104,7 +104,7 @@ impl TestMessage {
         Claim {
             message,
             lease_id: LeaseId(Uuid::nil()),
-            attempt: Attempt(attempt.unwrap_or(1).saturating_add(retries)),
+            attempt: Attempt(attempt.unwrap_or(1).saturating_add(extra_attempts)),
             lapses: 0,
             lapsed: false,
             order: Order::None,
@@ -129,11 +129,8 @@ impl TestMessage {
 
 /// Returns a first attempt of a message with a key and the payload `{}`.
 pub(crate) fn empty_claim(topic: &str, key: &str) -> Claim {
-    TestMessage { key: Some(key.into()), payload: ExactJson::Object(BTreeMap::new()), ..TestMessage::default() }.claim(
-        Uuid::nil(),
-        topic,
-        0,
-    )
+    let message = TestMessage { key: Some(key.into()), payload: ExactJson::Object(BTreeMap::new()), ..TestMessage::default() };
+    message.claim(Uuid::nil(), topic, 0)
 }
 
 /// The field `expect` of a test case.
@@ -196,10 +193,12 @@ impl TestCase {
                 Ok(vec![ExpectedOutcome { outcome: outcome.clone(), error: error.clone(), after_ms: *after_ms }; count])
             }
             (None, None) => Err("it is not a valid test case: missing field `outcome` in expect".into()),
-            (None, Some(each)) if error.is_none() && after_ms.is_none() => match each.len() {
-                entries if entries == count => Ok(each.clone()),
-                entries => Err(format!("expect.outcomes has {entries} entries for {count} messages")),
-            },
+            (None, Some(outcomes)) if error.is_none() && after_ms.is_none() => {
+                if outcomes.len() != count {
+                    return Err(format!("expect.outcomes has {} entries for {count} messages", outcomes.len()));
+                }
+                Ok(outcomes.clone())
+            }
             (_, Some(_)) => Err("with expect.outcomes, put outcome, error and after_ms in its entries".into()),
         }
     }
@@ -207,8 +206,8 @@ impl TestCase {
     /// Runs the test case on `version`. The error describes how the result differs from the
     /// expected one.
     ///
-    /// If it passes, this returns the code that it ran, which has the clock that it passed with,
-    /// and the idempotency keys that were sent.
+    /// A test case may have several clock times, and needs to pass at only one. This then returns
+    /// the code as it was linked with that time, and the idempotency keys that were sent.
     pub(crate) async fn verify(
         &self,
         sandbox: &Arc<Sandbox>,
@@ -232,53 +231,61 @@ impl TestCase {
         sandbox: &Arc<Sandbox>,
         version: &Version,
     ) -> Result<Option<String>, String> {
-        let (first, keys) = self.verify(sandbox, version).await?;
+        let (first_code, keys) = self.verify(sandbox, version).await?;
         if keys.is_empty() {
             return Ok(None);
         }
-        // A minute later, so that a timestamp in seconds changes too.
-        let clock = first.setup.clock_start.unwrap_or_else(|| SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default());
+        // The retry runs a minute later, so that a timestamp in seconds changes too.
+        let clock = first_code.setup.clock_start.unwrap_or_else(|| SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default());
         let code = self.link(sandbox, version, Some((clock.as_millis() as u64).saturating_add(60_000)))?;
-        code.skip_warnings_of(&first);
+        code.skip_warnings_of(&first_code);
         // The expectations do not apply to the retry, since a handler may act on the attempt's number.
-        let (retry, _) = self.call(sandbox, version, &code, 1).await?;
-        Ok(retry.call.keys.changed_since(&keys).map(|warning| redact::text_with_urls(&warning).into_owned()))
+        let (retry_report, _) = self.call(sandbox, version, &code, 1).await?;
+        let warning = retry_report.call.keys.changed_since(&keys);
+        Ok(warning.map(|warning| redact::text_with_urls(&warning).into_owned()))
     }
 
-    /// Calls the plugin against mock targets, and returns the report and those targets.
+    /// Calls the plugin against mock targets, and returns the report and the mocks, which have
+    /// recorded what was sent. `extra_attempts` is added to each message's attempt number.
     async fn call(
         &self,
         sandbox: &Arc<Sandbox>,
         version: &Version,
         code: &Arc<GuestCode>,
-        retries: u32,
+        extra_attempts: u32,
     ) -> Result<(BatchReport, Arc<Script>), String> {
-        let script = Arc::new(Script::new(&self.replies, BrokerScript::new(&self.brokers, &self.confirms)));
-        let gateway = code.setup.gateway.rehearsal(script.clone());
+        let mocks = Arc::new(Script::new(&self.replies, BrokerScript::new(&self.brokers, &self.confirms)));
+        // It has the plugin's grants, but sends everything to the mocks.
+        let gateway = code.setup.gateway.rehearsal(mocks.clone());
         let (topic, control) =
             (version.manifest.default_topic(&version.name), control_with_saved_bytes(self.saved.as_ref().map(TestCheckpoint::bytes)));
         let Some(messages) = &self.messages else {
-            let claim = Arc::new(self.message.clone().unwrap_or_default().claim(Uuid::nil(), topic, retries));
-            return Ok((BatchReport::of_single(code.call(sandbox, claim, control, Some(gateway)).await?), script));
+            let claim = Arc::new(self.message.clone().unwrap_or_default().claim(Uuid::nil(), topic, extra_attempts));
+            let report = code.call(sandbox, claim, control, Some(gateway)).await?;
+            return Ok((BatchReport::of_single(report), mocks));
         };
         let claims = (1..)
             .zip(messages)
-            .map(|(n, message)| Arc::new(message.claim(Uuid::from_u128(n), topic, retries)))
+            .map(|(n, message)| Arc::new(message.claim(Uuid::from_u128(n), topic, extra_attempts)))
             .collect();
-        Ok((code.call_batch(sandbox, claims, control, Some(gateway)).await?, script))
+        Ok((code.call_batch(sandbox, claims, control, Some(gateway)).await?, mocks))
     }
 
     /// Calls the plugin once, and compares the result with the expectations.
     async fn call_and_compare(&self, sandbox: &Arc<Sandbox>, version: &Version, code: &Arc<GuestCode>) -> Result<SentKeys, String> {
-        let (BatchReport { call: report, per_message, .. }, script) = self.call(sandbox, version, code, 0).await?;
+        let (BatchReport { call: report, per_message, .. }, mocks) = self.call(sandbox, version, code, 0).await?;
         ExpectedOutcome::compare_all(&self.outcomes()?, &per_message)?;
-        self.compare_requests(&script.sent())?;
-        self.expect.published.iter().try_for_each(|expected| ExpectedFollowUp::compare_all(expected, &report.published))?;
-        self.expect.saved.iter().try_for_each(|expected| expected.compare(report.saved.as_deref()))?;
-        self.expect
-            .sends
-            .iter()
-            .try_for_each(|expected| ExpectedSend::compare_all(expected, &script.brokers.sent()))?;
+        self.compare_requests(&mocks.sent())?;
+        if let Some(expected) = &self.expect.published {
+            ExpectedFollowUp::compare_all(expected, &report.published)?;
+        }
+        if let Some(expected) = &self.expect.saved {
+            expected.compare(report.saved.as_deref())?;
+        }
+        if let Some(expected) = &self.expect.sends {
+            ExpectedSend::compare_all(expected, &mocks.brokers.sent())?;
+        }
+        // A passed delivery shows that the version works, so later faults aren't taken for a bad deploy.
         if per_message.iter().any(|message_report| message_report.verdict.evidence == Evidence::Success) {
             version.record_success();
         }
@@ -309,7 +316,9 @@ impl ExpectedRequest {
                 return Err(format!("expected header {name}: {value}, got {actual:?}"));
             }
         }
-        self.body_base64.iter().try_for_each(|expected| expected.compare("body", &sent.body))?;
+        if let Some(expected) = &self.body_base64 {
+            expected.compare("body", &sent.body)?;
+        }
         let same = match &self.body {
             None => true,
             Some(Value::String(text)) => sent.body == text.as_bytes(),

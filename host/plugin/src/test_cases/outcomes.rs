@@ -37,13 +37,15 @@ impl ExpectedOutcome {
 
     fn compare(&self, message_report: &MessageReport) -> Result<(), String> {
         // The expected text may be in either form of the error, but only the redacted one is shown.
-        let ((actual, error, after), (_, unredacted, _)) = (message_report.verdict.outcome.parts(), message_report.unredacted.parts());
+        let (actual, error, after) = message_report.verdict.outcome.parts();
+        let (_, unredacted, _) = message_report.unredacted.parts();
         let (error, unredacted) = (error.unwrap_or_default(), unredacted.unwrap_or_default());
         if actual != self.outcome {
             return Err(format!("expected {}, got {actual}: {}", self.outcome, safe_text(error, 500)));
         }
-        if let Some(expected_text) =
-            self.error.as_ref().filter(|expected_text| ![error, unredacted].iter().any(|error| wording::contains(error, expected_text)))
+        if let Some(expected_text) = &self.error
+            && !wording::contains(error, expected_text)
+            && !wording::contains(unredacted, expected_text)
         {
             return Err(format!("expected {expected_text:?} in the error text {:?}", safe_text(error, 500)));
         }

@@ -45,8 +45,12 @@ impl ExpectedSend {
     fn compare(&self, broker: &str, sent: &Outgoing) -> Result<(), String> {
         expect_equal("broker", Some(&self.broker), Some(broker))?;
         expect_equal("destination", Some(&self.destination), Some(&sent.destination))?;
-        self.key.iter().try_for_each(|key| expect_equal("key", key.as_deref(), sent.key.as_deref()))?;
-        self.id.iter().try_for_each(|id| expect_equal("id", Some(id), Some(&sent.id)))?;
+        if let Some(key) = &self.key {
+            expect_equal("key", key.as_deref(), sent.key.as_deref())?;
+        }
+        if let Some(id) = &self.id {
+            expect_equal("id", Some(id), Some(&sent.id))?;
+        }
         for (name, value) in &self.headers {
             let actual = sent.headers.iter().find(|(actual, _)| actual == name).map(|(_, value)| value.as_str());
             expect_equal(&format!("header {name}"), Some(value), actual)?;

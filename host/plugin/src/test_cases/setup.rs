@@ -17,12 +17,10 @@ impl TestCase {
     ///
     /// Without `now_ms`, the time at which its newest message was created is tried too.
     pub(super) fn clocks(&self) -> Vec<Option<u64>> {
-        let created =
-            self.message.iter().chain(self.messages.iter().flatten()).map(|message| message.created_at_ms).max();
-        match (self.now_ms, created) {
-            (None, Some(1..)) => vec![None, created],
-            (now_ms, _) => vec![now_ms],
-        }
+        let messages = self.message.iter().chain(self.messages.iter().flatten());
+        // Zero means that no message has a creation time.
+        let newest_ms = messages.map(|message| message.created_at_ms).max().unwrap_or(0);
+        if self.now_ms.is_none() && newest_ms > 0 { vec![None, Some(newest_ms)] } else { vec![self.now_ms] }
     }
 
     /// Returns the version's code, linked with this test case's settings and clock.
@@ -41,8 +39,10 @@ impl TestCase {
         // Allow the hosts in the test case's own settings, so that it still passes when the
         // manifest's hosts change. Secrets that are bound to hosts may be sent to them too.
         for host in self.settings.values().filter_map(|value| origin(value)) {
-            let bound = manifest.grants.secrets.values_mut().filter(|hosts| !hosts.is_empty());
-            bound.chain([&mut manifest.grants.hosts]).for_each(|hosts| hosts.push(host.clone()));
+            for bound_hosts in manifest.grants.secrets.values_mut().filter(|hosts| !hosts.is_empty()) {
+                bound_hosts.push(host.clone());
+            }
+            manifest.grants.hosts.push(host);
         }
         let mut code = version.code.relink(sandbox, &manifest, sandbox.secrets.clone())?;
         code.setup.clock_start = clock.map(Duration::from_millis);

@@ -4,6 +4,7 @@
 //! An *account* is one limit together with its current use, and its *room* is how many more
 //! messages it allows. A message is claimed, and later started, only if every account has room.
 
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use outboxd_base::plugins::Bottleneck;
@@ -84,11 +85,13 @@ impl Account {
     pub const ALL: [Account; 5] = [Account::Relay, Account::Plugin, Account::Rate, Account::Outbox, Account::SharedLimit];
 
     /// Lowers `room` to what this account allows. Returns the bottleneck if the relay's slots, the
-    /// rate limit or the shared limit leave no room.
+    /// rate limit or the shared limit leave no room. A limit that the plugin doesn't have leaves
+    /// `room` as it is, which is what each `?` below does.
     pub fn limit<M>(self, capacity: &mut Capacity<M>, request: &RoomRequest, room: &mut Room) -> Option<Bottleneck> {
         let RoomRequest { outbox, plugin: name, mode, now, .. } = *request;
         match self {
             Account::Relay => {
+                // The relay's prefetch limit covers all plugins. Those with batches don't prefetch.
                 let unbatched = capacity.plugins.values().filter(|plugin| plugin.limits.batch.is_none());
                 let prefetched = unbatched.map(|plugin| plugin.messages().saturating_sub(plugin.slots())).sum();
                 room.prefetch = room.prefetch.saturating_sub(prefetched);
@@ -101,18 +104,23 @@ impl Account {
                 *room = room.at_most(tokens);
                 return (tokens == 0).then_some(Bottleneck::Rate);
             }
+            // A single outbox shares with nobody, and successors are claimed only while no other outbox waits.
             Account::Outbox if capacity.outbox_count <= 1 || mode == ClaimMode::Successors => {}
             Account::Outbox => *room = outbox_room(capacity.plugins.get_mut(name)?, outbox, *room, now),
             Account::SharedLimit => {
                 let (name, plugin) = capacity.plugins.get_key_value(name)?;
-                let (limit, shared) = capacity.shared.get_key_value(plugin.limits.shared.as_ref()?)?;
-                let usage = capacity.shared_usage(limit);
-                let calls = shared.claimable(name, usage, plugin.prefetch.sustained_calls_per_window(), now);
+                let (limit_name, shared) = capacity.shared.get_key_value(plugin.limits.shared.as_ref()?)?;
+                let usage = capacity.shared_usage(limit_name);
+                let prefetch = plugin.prefetch.sustained_calls_per_window();
+                let calls = shared.claimable(name, usage, prefetch, now);
                 let is_bottleneck = calls == 0 && room.total() > 0;
-                let estimated = plugin.batch_load().map(|load| load.messages_per_call);
-                let messages_per_call = estimated.or(plugin.limits.batch.map(|batch| batch.count));
-                *room = room.at_most(calls.saturating_mul(messages_per_call.unwrap_or(1)));
-                return is_bottleneck.then(|| Bottleneck::Shared { problem: shared.problem(limit), name: limit.clone() });
+                let messages_per_call = match plugin.batch_load() {
+                    Some(load) => load.messages_per_call,
+                    // Before its first message, assume that a plugin's batches will be full.
+                    None => plugin.limits.batch.map_or(1, |batch| batch.count),
+                };
+                *room = room.at_most(calls.saturating_mul(messages_per_call));
+                return is_bottleneck.then(|| Bottleneck::Shared { problem: shared.problem(limit_name), name: limit_name.clone() });
             }
         }
         None
@@ -127,15 +135,18 @@ impl Account {
                 let needs_slot = plugin.relay_slots_for(total.running + 1) > plugin.relay_slots_for(total.running);
                 (!needs_slot || capacity.running_calls() < capacity.calls_max).then_some(now)
             }
+            // The messages of a batch need no slot to start, since they wait in the collector.
             Account::Plugin => (plugin.limits.batch.is_some() || total.running < plugin.slots()).then_some(now),
-            Account::Rate => Some(plugin.bucket_after_starts(0, now).map_or(now, |bucket| now + bucket.until_next())),
+            Account::Rate => match plugin.bucket_after_starts(0, now) {
+                Some(current_bucket) => Some(now + current_bucket.until_next()),
+                None => Some(now),
+            },
+            // Some outbox must have a queued message, other than retries that exceed their share.
             Account::Outbox => {
                 let blocked_retries = if plugin.may_retry() { 0 } else { total.queued_retries };
                 (total.queued > blocked_retries).then_some(now)
             }
-            // A shared limit counts a batch as one call, in `Capacity::start_batch`, so it does not
-            // hold up the single messages of a batch.
-            Account::SharedLimit => match plugin.limits.shared.as_ref().filter(|_| plugin.limits.batch.is_none()) {
+            Account::SharedLimit => match shared_limit_per_message(plugin) {
                 Some(name) => capacity.shared.get(name)?.next_start(capacity.shared_usage(name).running, now),
                 None => Some(now),
             },
@@ -154,7 +165,7 @@ impl Account {
                 account.running_retries += usize::from(slot.info.is_retry);
             }),
             Account::SharedLimit => {
-                let Some(name) = plugin.limits.shared.clone().filter(|_| plugin.limits.batch.is_none()) else { return };
+                let Some(name) = shared_limit_per_message(plugin).cloned() else { return };
                 let running = capacity.shared_usage(&name).running;
                 slot.shared_start = capacity.shared_account(&name).start(running, now);
             }
@@ -165,9 +176,11 @@ impl Account {
     /// limit gets its token back, and the shared limit its start time.
     pub fn finish<M>(self, capacity: &mut Capacity<M>, slot: &Slot, finished: Finished, now: Instant) {
         let plugin = capacity.existing_plugin(&slot.plugin);
-        match (self, finished.call_end()) {
-            // Records whether a fixed limit is the bottleneck, which operators are shown.
-            (Account::Relay, Some(_)) if now >= slot.started + IO_BOUND_CALL_MIN => {
+        let has_sent_nothing = finished.call_end().is_none();
+        match self {
+            // The relay's use is computed from the plugins' counts, so there is nothing to free.
+            // Record whether a fixed limit is the bottleneck, which operators are shown.
+            Account::Relay if !has_sent_nothing && now >= slot.started + IO_BOUND_CALL_MIN => {
                 if plugin.outboxes.total.running >= plugin.slots() {
                     plugin.limit_reached = Some((now, Restraint::PluginSetting));
                 } else if capacity.running_calls() + capacity.plugin_count > capacity.calls_max {
@@ -175,22 +188,31 @@ impl Account {
                     capacity.existing_plugin(&slot.plugin).limit_reached = Some((now, Restraint::RelaySetting));
                 }
             }
-            (Account::Plugin, _) => plugin.finish(slot, finished, now),
-            (Account::Rate, None) => {
-                plugin.bucket.iter_mut().for_each(|(bucket, _)| bucket.fill(bucket.rate().interval()))
+            Account::Plugin => plugin.finish(slot, finished, now),
+            Account::Rate if has_sent_nothing => {
+                if let Some((bucket, _)) = &mut plugin.bucket {
+                    let time_per_token = bucket.rate().interval();
+                    bucket.fill(time_per_token);
+                }
             }
-            (Account::Outbox, _) => plugin.outboxes.change(slot.info.outbox, |account| {
+            Account::Outbox => plugin.outboxes.change(slot.info.outbox, |account| {
                 account.running -= 1;
                 account.running_retries -= usize::from(slot.info.is_retry);
             }),
-            (Account::SharedLimit, None) => {
+            Account::SharedLimit if has_sent_nothing => {
                 if let Some((name, start)) = plugin.limits.shared.clone().zip(slot.shared_start.clone()) {
                     capacity.shared_account(&name).add_start_time(start);
                 }
             }
-            (Account::Relay | Account::Rate | Account::SharedLimit, _) => {}
+            Account::Relay | Account::Rate | Account::SharedLimit => {}
         }
     }
+}
+
+/// Returns the name of the shared limit that counts each of the plugin's messages. With batches
+/// there is none, because `Capacity::start_batch` counts a whole batch as one call.
+fn shared_limit_per_message<M>(plugin: &PluginAccount<M>) -> Option<&Arc<str>> {
+    if plugin.limits.batch.is_some() { None } else { plugin.limits.shared.as_ref() }
 }
 
 /// Returns how much of the relay's `free` room a plugin can use. It prefetches only if the claim
@@ -209,9 +231,11 @@ fn plugin_room<M>(plugin: &mut PluginAccount<M>, free: Room, mode: ClaimMode, no
         None => {
             let idle = slots.saturating_sub(plugin.messages()).min(free.idle);
             let prefetch_max = plugin.prefetch_max(now);
-            let prefetch = (slots + prefetch_max).saturating_sub(plugin.messages() + idle);
+            let messages_before_prefetch = plugin.messages() + idle;
+            let prefetch = (slots + prefetch_max).saturating_sub(messages_before_prefetch);
             let is_large_enough = prefetch >= claim_min(prefetch_max) || mode == ClaimMode::Successors;
-            let is_worthwhile = plugin.messages() + idle >= slots && is_large_enough;
+            let fills_all_slots = messages_before_prefetch >= slots;
+            let is_worthwhile = fills_all_slots && is_large_enough;
             Room { idle, prefetch: if is_worthwhile { prefetch.min(free.prefetch) } else { 0 } }
         }
     };
@@ -224,21 +248,25 @@ fn outbox_room<M>(plugin: &mut PluginAccount<M>, outbox: OutboxId, room: Room, n
     let room = if is_next { room } else { Room::default() };
     let prefetch_max = plugin.prefetch_max(now);
     if let Some(load) = plugin.batch_load() {
+        // One batch at a time, so that the outboxes take turns.
         room.at_most(load.messages_per_call)
     } else if prefetch_max == 0 {
-        // The plugin is too slow to prefetch. The outbox splits the free slots with the waiting
-        // outboxes. It leaves one more share for an outbox that arrives later, in case this claim
-        // hangs.
-        let spare = usize::from(plugin.slots() >= SPARE_SLOT_CONCURRENCY_MIN && plugin.outboxes.account(outbox).claimed() > 0);
-        let idle = room.idle.min(plugin.slots().saturating_sub(plugin.messages() + spare));
+        // The plugin doesn't prefetch, so the outboxes split its free slots.
+        let has_messages = plugin.outboxes.account(outbox).claimed() > 0;
+        let spare_slots = usize::from(has_messages && plugin.slots() >= SPARE_SLOT_CONCURRENCY_MIN);
+        let free = room.idle.min(plugin.slots().saturating_sub(plugin.messages() + spare_slots));
+        // Besides the waiting outboxes, there is a share for this one, and one for an outbox that
+        // arrives while this claim hangs.
         let shares = plugin.outboxes.others_waiting(outbox) + 2;
-        Room { idle: (idle / shares).max(idle.min(1)), prefetch: 0 }
+        let idle = if free == 0 { 0 } else { (free / shares).max(1) };
+        Room { idle, prefetch: 0 }
     } else if has_backlog(plugin, outbox) || plugin.messages() > 2 * prefetch_max {
-        // Outboxes with a backlog claim one after another, because a few large claims are cheaper
-        // than many small ones.
+        // The outbox has a backlog, or the plugin already has plenty of work. Then only the outbox
+        // that is next claims, and takes up to half of what may be prefetched. A few large claims
+        // are cheaper than many small ones.
         Room { prefetch: room.prefetch.min(prefetch_max.div_ceil(2)), ..room }
     } else {
-        // An outbox without a backlog may make a small claim even if it is not next, since a fast
+        // An outbox without a backlog may claim one message per slot even if it is not next, since a fast
         // plugin gets to those messages soon.
         Room { prefetch: plugin.slots() - room.idle, ..room }
     }

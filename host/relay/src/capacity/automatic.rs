@@ -28,7 +28,7 @@ pub(super) struct AutomaticSlots {
     own_limit: Limit,
     servers: HashMap<Dependency, Server>,
     /// The calls in flight, by `Slot::number`. A call that has moved also has a [`Line`], which
-    /// says where it went and whether it is a retry.
+    /// has its server as the `destination`, and says whether it is a retry.
     calls: HashMap<u64, (Call, Option<Line>)>,
     moved: MovedCalls,
     next_cleanup: Instant,
@@ -87,9 +87,9 @@ impl AutomaticSlots {
         self.headroom.slots.min(self.headroom.instances).clamp(CONCURRENCY_START, CONCURRENCY_MAX)
     }
 
-    /// Returns the moved calls that have freed a slot. The plugin's `own_slots` and these calls
-    /// together stay within [`AutomaticSlots::slots_max`], so any further moved call still occupies
-    /// an own slot.
+    /// Counts the moved calls that have freed a slot. That is all of them, unless they and
+    /// `own_slots` together would exceed [`AutomaticSlots::slots_max`]. The excess calls then keep
+    /// their own slots.
     pub fn moved(&self, own_slots: usize) -> MovedCalls {
         let calls = self.moved.calls.min(self.slots_max().saturating_sub(own_slots));
         MovedCalls { calls, retries: self.moved.retries.min(calls) }
@@ -106,6 +106,7 @@ impl AutomaticSlots {
         self.servers.get(&line.destination).map_or(SLOW_CALL, |server| server.call_time(now).max(SLOW_CALL))
     }
 
+    /// Counts a call that starts in an own slot. A *crash suspect* is a message that may have crashed a relay.
     pub fn start(&mut self, number: u64, is_crash_suspect: bool, now: Instant) {
         self.calls.insert(number, (self.own_limit.start(is_crash_suspect, now), None));
     }
@@ -116,8 +117,11 @@ impl AutomaticSlots {
     /// If the server is full, the error says what the request does instead: it asks again shortly,
     /// or its call is held back. A request that can do neither exceeds the limit.
     pub fn move_call(&mut self, caller: &Caller, request: PacingRequest, now: Instant) -> Result<bool, PacingDecision> {
-        // A request may outlive its call for a moment.
-        let Some(unmoved @ (_, None)) = self.calls.get_mut(&caller.number) else { return Ok(false) };
+        // The call may have ended, since a request can outlive it for a moment.
+        let Some((call, moved_to)) = self.calls.get_mut(&caller.number) else { return Ok(false) };
+        if moved_to.is_some() {
+            return Ok(false);
+        }
         if now >= self.next_cleanup {
             self.next_cleanup = now + FORGET_SERVER_AFTER;
             self.servers.retain(|_, server| server.limit.idle_for(now) < FORGET_SERVER_AFTER);
@@ -126,11 +130,12 @@ impl AutomaticSlots {
         let new_server = || Server { limit: Limit::new(now), retries: 0, last_start: now, last_call_duration: Duration::ZERO };
         let server = self.servers.entry(line.destination).or_insert_with(new_server);
         if server.room(line.is_retry, now) == 0 {
-            let would_wait_long = !caller.may_wait_long && server.call_time(now) >= SLOW_CALL;
-            if request.can_hold && (would_wait_long || request.wait_max.is_zero()) {
+            let is_too_slow = !caller.may_wait_long && server.call_time(now) >= SLOW_CALL;
+            let can_wait = !request.wait_max.is_zero();
+            if request.can_hold && (is_too_slow || !can_wait) {
                 return Err(PacingDecision::HoldBack(line));
             }
-            if !request.wait_max.is_zero() {
+            if can_wait {
                 return Err(PacingDecision::AskAgain);
             }
         }
@@ -139,7 +144,10 @@ impl AutomaticSlots {
         server.retries += usize::from(line.is_retry);
         self.moved.calls += 1;
         self.moved.retries += usize::from(line.is_retry);
-        *unmoved = (server.limit.start(false, now), Some(line));
+        // Only the plugin's own limit reacts to crash suspects.
+        let is_crash_suspect = false;
+        *call = server.limit.start(is_crash_suspect, now);
+        *moved_to = Some(line);
         Ok(true)
     }
 
@@ -151,7 +159,9 @@ impl AutomaticSlots {
         if let Some(line) = line
             && let Some(server) = self.servers.get_mut(&line.destination)
         {
-            server.last_call_duration = end.map_or(server.last_call_duration, |_| now - call.started);
+            if end.is_some() {
+                server.last_call_duration = now - call.started;
+            }
             server.retries -= usize::from(line.is_retry);
             self.moved.calls -= 1;
             self.moved.retries -= usize::from(line.is_retry);
@@ -160,8 +170,9 @@ impl AutomaticSlots {
         // A retry that times out says more about its message than about the server, so it does not
         // count as a timeout. The exception is a server that is already known to be overloaded,
         // since only retries may be left then.
-        let (calls, restraint) = limit.get(now);
-        let was_overloaded = calls < CONCURRENCY_START && restraint != Restraint::Refusals;
+        let (slots, restraint) = limit.get(now);
+        // Only timeouts and refusals push a limit below its initial value.
+        let was_overloaded = slots < CONCURRENCY_START && restraint != Restraint::Refusals;
         match end {
             Some(CallEnd::TimedOut) if is_retry && !was_overloaded => {
                 limit.end(call, CallEnd::Other, self.headroom, now)

@@ -118,8 +118,8 @@ impl<M> Capacity<M> {
             self.shared.entry(shared.clone()).or_default();
         }
         let plugin = self.plugins.entry(name.clone()).or_insert_with(|| PluginAccount::new(now));
-        // A plugin scales only if the relay's concurrency is automatic.
-        let scaling = self.memory_budget.and(limits.scaling);
+        let is_relay_automatic = self.memory_budget.is_some();
+        let scaling = if is_relay_automatic { limits.scaling } else { None };
         plugin.set_limits(PluginLimits { scaling, ..limits.clone() }, now);
         plugin
     }
@@ -142,26 +142,28 @@ impl<M> Capacity<M> {
         let used: usize = self.plugins.values().map(|plugin| plugin.relay_slots_for(plugin.messages())).sum();
         let free = self.calls_max.saturating_sub(used).min(at_most);
         let busy_plugins = self.plugins.values().filter(|plugin| plugin.messages() > 0).count();
-        let own_slot = usize::from(self.plugins.get(name).is_none_or(|plugin| plugin.messages() == 0));
-        let other_idle_plugins = self.plugin_count.saturating_sub(busy_plugins + own_slot);
-        free.saturating_sub(other_idle_plugins).max(own_slot.min(free))
+        let is_idle = self.plugins.get(name).is_none_or(|plugin| plugin.messages() == 0);
+        let other_idle_plugins = self.plugin_count.saturating_sub(busy_plugins + usize::from(is_idle));
+        let available = free.saturating_sub(other_idle_plugins);
+        if is_idle && free > 0 { available.max(1) } else { available }
     }
 
     /// Counts the calls of all plugins that use the shared limit `name`.
     pub fn shared_usage(&self, name: &str) -> SharedUsage {
         let mut usage = SharedUsage::default();
         for plugin in self.plugins.values().filter(|plugin| plugin.limits.shared.as_deref() == Some(name)) {
-            let (running, all) = match plugin.batch_load() {
+            let (running, running_or_upcoming) = match plugin.batch_load() {
                 Some(load) => {
                     // A call that has started takes no more messages, however few it has. So the
                     // remaining messages need further calls.
-                    let waiting = load.messages.saturating_sub(plugin.batched_messages).div_ceil(load.messages_per_call);
-                    (plugin.batch_calls, (plugin.batch_calls + waiting).min(load.concurrency))
+                    let waiting_messages = load.messages.saturating_sub(plugin.batched_messages);
+                    let further_calls = waiting_messages.div_ceil(load.messages_per_call);
+                    (plugin.batch_calls, (plugin.batch_calls + further_calls).min(load.concurrency))
                 }
                 None => (plugin.outboxes.total.running, plugin.messages()),
             };
             usage.running += running;
-            usage.upcoming += all.saturating_sub(running);
+            usage.upcoming += running_or_upcoming.saturating_sub(running);
         }
         usage
     }
@@ -169,20 +171,26 @@ impl<M> Capacity<M> {
     /// Returns when all accounts let one of the plugin's messages start. Returns `None` if time
     /// alone is not enough, for example because a call has to finish first.
     fn next_start_of(&self, plugin: &PluginAccount<M>, now: Instant) -> Option<Instant> {
-        let mut accounts = Account::ALL.into_iter().rev();
-        accounts.try_fold(now, |at, account| Some(at.max(account.next_start(self, plugin, now)?)))
+        let mut latest = now;
+        // The relay's account comes last, because it is the most expensive to check.
+        for account in Account::ALL.into_iter().rev() {
+            latest = latest.max(account.next_start(self, plugin, now)?);
+        }
+        Some(latest)
     }
 
     /// Starts a message, if one can start. The plugin that has waited longest goes first.
     pub fn start(&mut self, now: Instant) -> Option<Start<M>> {
         let ready =
             self.plugins.iter().filter(|(_, plugin)| self.next_start_of(plugin, now).is_some_and(|at| at <= now));
-        let name = ready.min_by_key(|(_, plugin)| plugin.outboxes.oldest_queued_at())?.0.clone();
+        let (name, _) = ready.min_by_key(|(_, plugin)| plugin.outboxes.oldest_queued_at())?;
+        let name = name.clone();
         let plugin = self.plugins.get_mut(&name)?;
         let Queued { message, info, since } = plugin.outboxes.pop(plugin.may_retry())?;
         plugin.started_messages += 1;
         let mut slot =
             Slot { plugin: name, info, number: plugin.started_messages, started: now, exceeds_failing_share: false, shared_start: None };
+        // In reverse, because the shared limit needs the number of running calls without this one.
         for account in Account::ALL.into_iter().rev() {
             account.start(self, &mut slot, now);
         }
@@ -195,13 +203,13 @@ impl<M> Capacity<M> {
         if let Some(shared) = self.plugins.get(name).and_then(|plugin| plugin.limits.shared.clone()) {
             let running = self.shared_usage(&shared).running;
             let account = self.shared.entry(shared).or_default();
-            let at = account.next_start(running, now);
-            if at.is_none_or(|at| at > now) {
-                return Err(at);
+            let next_start = account.next_start(running, now);
+            if next_start.is_none_or(|at| at > now) {
+                return Err(next_start);
             }
             account.start(running, now);
         }
-        let plugin = self.plugins.get_mut(name).ok_or(None)?;
+        let Some(plugin) = self.plugins.get_mut(name) else { return Err(None) };
         plugin.batch_calls += 1;
         plugin.batched_messages += messages;
         Ok(())
@@ -212,8 +220,9 @@ impl<M> Capacity<M> {
         if let Some(plugin) = self.plugins.get_mut(name) {
             plugin.batch_calls -= 1;
             plugin.batched_messages -= messages;
-            let needs_claim = !plugin.allows_successors(outbox, now);
-            if needs_claim && plugin.has_room_for_claim(now) {
+            // If the batch's settles may claim their keys' next messages, the outbox need not be woken.
+            let settles_claim_next = plugin.allows_successors(outbox, now);
+            if !settles_claim_next && plugin.has_room_for_claim(now) {
                 self.to_wake.push(outbox);
             }
         }
@@ -247,7 +256,10 @@ impl<M> Capacity<M> {
         let Some(scaling) = self.plugins.get(name).and_then(|plugin| plugin.limits.scaling) else { return };
         let mut slots = self.calls_max.saturating_sub(SLOTS_KEPT_FREE);
         let mut memory = self.memory_budget.unwrap_or(0);
-        for (_, other) in self.plugins.iter().filter(|(other, plugin)| ***other != *name && plugin.messages() > 0) {
+        for (other_name, other) in &self.plugins {
+            if &**other_name == name || other.messages() == 0 {
+                continue;
+            }
             let instance_bytes = other.limits.scaling.map_or(0, |scaling| scaling.instance_bytes);
             slots = slots.saturating_sub(other.slots());
             memory = memory.saturating_sub(instance_bytes * other.slots() as u64);
@@ -263,10 +275,14 @@ impl<M> Capacity<M> {
     /// `except` is not woken for a shared limit.
     pub fn wake_waiting(&mut self, except: Option<OutboxId>, now: Instant) {
         for plugin in self.plugins.values_mut() {
-            self.to_wake.extend(plugin.outboxes.next_to_claim(None).filter(|_| plugin.has_room_for_claim(now)));
+            if let Some(outbox) = plugin.outboxes.next_to_claim(None)
+                && plugin.has_room_for_claim(now)
+            {
+                self.to_wake.push(outbox);
+            }
         }
-        let refused = self.shared.values().flat_map(SharedAccount::waiting_outboxes);
-        self.to_wake.extend(refused.filter(|outbox| Some(*outbox) != except));
+        let waiting_for_shared = self.shared.values().flat_map(SharedAccount::waiting_outboxes);
+        self.to_wake.extend(waiting_for_shared.filter(|outbox| Some(*outbox) != except));
     }
 
     /// Returns when a message can start or has to be released, if nothing else happens until then.
@@ -299,6 +315,7 @@ impl<M> Capacity<M> {
     /// Forgets an outbox that has stopped.
     pub fn remove_outbox(&mut self, outbox: OutboxId, now: Instant) {
         self.outbox_count -= 1;
+        // It awaits no plugin any more, which takes it off all wait lists.
         self.update_wait_list(outbox, &[], false, now);
         self.end_reservation(outbox, now);
         self.plugins.values_mut().for_each(|plugin| plugin.outboxes.forget(outbox));
@@ -312,6 +329,7 @@ impl<M> Capacity<M> {
             self.to_release.extend(queued.map(Released::Stopped));
             plugin.outboxes.update_wait_list(outbox, None);
         }
+        // With no due plugins, it no longer waits for any shared limit.
         self.shared.values_mut().for_each(|shared| shared.set_due(outbox, None, std::iter::empty(), now));
         self.wake_waiting(None, now);
     }
@@ -319,5 +337,8 @@ impl<M> Capacity<M> {
 
 /// Returns the earlier of two times. A missing time is ignored.
 pub(super) fn earlier(one: Option<Instant>, other: Option<Instant>) -> Option<Instant> {
-    one.min(other).or(one).or(other)
+    match (one, other) {
+        (Some(one), Some(other)) => Some(one.min(other)),
+        _ => one.or(other),
+    }
 }

@@ -34,14 +34,14 @@ impl<M> Capacity<M> {
         let moved = if plugin.has_limit_per_server() { plugin.automatic.move_call(caller, request, now) } else { Ok(false) };
         let has_moved = match moved {
             Ok(has_moved) => has_moved,
-            Err(turn) => return (turn, false),
+            Err(decision) => return (decision, false),
         };
-        let turn = plugin.held_back.take_turn(caller, request, plugin.slots(), now);
+        let decision = plugin.held_back.take_turn(caller, request, plugin.slots(), now);
         if has_moved && plugin.has_room_for_claim(now) {
             self.wake_waiting(None, now);
             self.to_wake.push(caller.outbox);
         }
-        (turn, has_moved)
+        (decision, has_moved)
     }
 
     /// Returns the pacing state of a plugin's destinations.
@@ -57,7 +57,7 @@ impl<M> Capacity<M> {
         plugin.held_back.push(line, server_wait, messages_per_call, now)
     }
 
-    /// Returns the room of a line. `cause` identifies the line, and is stored with its messages.
+    /// Returns the room of a line. `cause` is the line's ID in the table, where it is stored with each held-back message.
     pub fn line_room(&self, plugin: &str, cause: Dependency, now: Instant) -> LineRoom {
         let Some(plugin) = self.plugins.get(plugin) else { return LineRoom::default() };
         let messages_per_call = plugin.batch_load().map(|load| load.messages_per_call);
@@ -65,7 +65,7 @@ impl<M> Capacity<M> {
         let Some(line) = plugin.held_back.line(cause) else { return room };
         let allowed_by_pacing = plugin.held_back.requests_allowed(line, now);
         let allowed_by_server = plugin.automatic.room(line, now);
-        let calls = allowed_by_pacing.into_iter().chain(allowed_by_server).min();
+        let calls = [allowed_by_pacing, allowed_by_server].into_iter().flatten().min();
         LineRoom { calls, is_refused: plugin.held_back.is_refused(line, now), ..room }
     }
 }

@@ -24,7 +24,7 @@ const FALLBACK_DELAY: Duration = Duration::from_secs(300);
 #[derive(Default)]
 pub struct HeldBack {
     pub paces: Paces,
-    /// By [`Line::cause`], which is stored with the line's messages.
+    /// By [`Line::cause`], the ID under which the line's messages are stored in the table.
     lines: BTreeMap<Dependency, LineEnd>,
 }
 
@@ -40,11 +40,12 @@ impl HeldBack {
     /// Decides when a request of a running call may be sent. `slots` is the plugin's concurrency.
     pub(super) fn take_turn(&mut self, caller: &Caller, request: PacingRequest, slots: usize, now: Instant) -> PacingDecision {
         let line = Line { destination: self.paces.choose(request.to, now), is_retry: caller.is_retry };
-        let wait = self.paces.next_send(line, now).map_or(Duration::ZERO, |turn| turn.at - now);
-        let wait_max = if caller.may_wait_long { request.wait_max } else { BRIEF_WAIT };
-        if request.can_hold && wait > wait_max {
+        let wait = self.paces.next_send(line, now).map_or(Duration::ZERO, |next_send| next_send.at - now);
+        let hold_back_after = if caller.may_wait_long { request.wait_max } else { BRIEF_WAIT };
+        if request.can_hold && wait > hold_back_after {
             return PacingDecision::HoldBack(line);
         }
+        // A request that is not held back is sent when its time is up, even if that is too early for the pace.
         let wait = wait.min(request.wait_max);
         PacingDecision::SendAfter { wait, ticket: self.paces.start(line, slots, wait, now) }
     }
@@ -52,9 +53,10 @@ impl HeldBack {
     /// Puts a message at the end of a line, and returns the delay after which it is due.
     ///
     /// Each message is due three gaps after the one before it. If the line isn't paced,
-    /// `server_wait` is used as the gap. Batches are different, because the waker can't fill a
-    /// large one: `messages_per_call` messages are due together, one gap after the batch before
-    /// them.
+    /// `server_wait` is used as the gap.
+    ///
+    /// `messages_per_call` is set if the plugin takes batches. The waker wakes too few messages at
+    /// a time to fill a large batch. So that many are due together, one gap after the batch before.
     pub(super) fn push(
         &mut self,
         line: Line,
@@ -66,17 +68,21 @@ impl HeldBack {
             // A line is added, so this is a good time to forget those whose messages are all due.
             self.lines.retain(|_, end| now < end.due + FALLBACK_DELAY);
         }
-        let turn = self.paces.next_send(line, now);
-        let gap = turn.map_or(server_wait, |turn| turn.gap);
+        let next_send = self.paces.next_send(line, now);
+        let gap = next_send.map_or(server_wait, |next_send| next_send.gap);
         let end = self.lines.entry(line.cause()).or_insert(LineEnd { line, due: now, batch_room: 0 });
-        if end.batch_room == 0 || end.due <= now {
-            let step = if messages_per_call.is_some() { gap } else { 3 * gap };
+        let takes_batches = messages_per_call.is_some();
+        let joins_last_batch = end.batch_room > 0 && end.due > now;
+        if !joins_last_batch {
+            let step = if takes_batches { gap } else { 3 * gap };
             end.due = (end.due.max(now) + step).min(now + HOLD_MAX);
             end.batch_room = messages_per_call.unwrap_or(1);
         }
         end.batch_room -= 1;
         let due_in = end.due - now;
-        let waits_to_be_woken = if messages_per_call.is_some() { self.is_refused(line, now) } else { turn.is_some() };
+        // Batches rely on their due time, unless they would only be refused again.
+        let is_paced = next_send.is_some();
+        let waits_to_be_woken = if takes_batches { self.is_refused(line, now) } else { is_paced };
         if waits_to_be_woken { due_in + FALLBACK_DELAY } else { due_in }
     }
 
@@ -85,12 +91,13 @@ impl HeldBack {
         Some(self.lines.get(&cause)?.line)
     }
 
-    /// Returns how many requests a paced line may send until the waker reads its next page. Returns
+    /// Returns how many requests a paced line may send within [`BRIEF_WAIT`] from now. Returns
     /// `None` if the line isn't paced.
     pub(super) fn requests_allowed(&self, line: Line, now: Instant) -> Option<usize> {
-        let turn = self.paces.next_send(line, now)?;
-        let time_left = (now + BRIEF_WAIT).checked_duration_since(turn.at);
-        Some(time_left.map_or(0, |time_left| 1 + time_left.div_duration_f64(turn.gap) as usize))
+        let next_send = self.paces.next_send(line, now)?;
+        let Some(time_left) = (now + BRIEF_WAIT).checked_duration_since(next_send.at) else { return Some(0) };
+        // The next request, and one more for each gap that fits after it.
+        Some(1 + time_left.div_duration_f64(next_send.gap) as usize)
     }
 
     /// Returns whether a line has retries for a destination that refuses every request.

@@ -19,7 +19,7 @@ pub struct Outboxes<M> {
     queues: VecDeque<Queue<M>>,
     /// The outboxes that have due messages and got no slot, in the order of their arrival.
     wait_list: Vec<Waiter>,
-    /// The sum of all accounts.
+    /// The sum of all accounts. Its `last_claim_size` and `drained_at` have no meaning.
     pub total: OutboxAccount,
 }
 
@@ -91,9 +91,9 @@ impl<M> Outboxes<M> {
     /// quiet outbox doesn't wait behind a backlog.
     pub fn push(&mut self, queued: Queued<M>, head_start: usize) {
         let outbox = queued.info.outbox;
-        let reserved = self.account(outbox).reserved.min(1);
+        let has_reserved_slot = self.account(outbox).reserved > 0;
         self.change(outbox, |account| {
-            account.reserved -= reserved;
+            account.reserved -= usize::from(has_reserved_slot);
             account.last_claim_size += 1;
             account.queued += 1;
             account.queued_retries += usize::from(queued.info.is_retry);
@@ -109,15 +109,21 @@ impl<M> Outboxes<M> {
     /// A queue that moves to the back remembers its length, and may start that many messages in a
     /// row the next time. Their results then arrive together, and are written in one statement.
     pub fn pop(&mut self, may_retry: bool) -> Option<Queued<M>> {
-        let (index, position) = self.queues.iter().enumerate().find_map(|(index, queue)| {
-            Some((index, queue.messages.iter().position(|queued| may_retry || !queued.info.is_retry)?))
+        let may_start = |queued: &Queued<M>| may_retry || !queued.info.is_retry;
+        let (queue_index, message_index) = self.queues.iter().enumerate().find_map(|(queue_index, queue)| {
+            let message_index = queue.messages.iter().position(may_start)?;
+            Some((queue_index, message_index))
         })?;
-        let mut queue = self.queues.remove(index)?;
-        let queued = queue.messages.remove(position)?;
-        match queue.messages.len() {
-            0 => {}
-            _ if queue.starts_left > 1 => self.queues.push_front(Queue { starts_left: queue.starts_left - 1, ..queue }),
-            length => self.queues.push_back(Queue { starts_left: length, ..queue }),
+        let mut queue = self.queues.remove(queue_index)?;
+        let queued = queue.messages.remove(message_index)?;
+        if !queue.messages.is_empty() {
+            if queue.starts_left > 1 {
+                queue.starts_left -= 1;
+                self.queues.push_front(queue);
+            } else {
+                queue.starts_left = queue.messages.len();
+                self.queues.push_back(queue);
+            }
         }
         self.count_removal(&queued);
         Some(queued)
@@ -127,7 +133,9 @@ impl<M> Outboxes<M> {
     pub fn remove_while(&mut self, matches: impl Fn(&Queued<M>) -> bool) -> Vec<Queued<M>> {
         let mut removed = Vec::new();
         self.queues.retain_mut(|queue| {
-            removed.extend(std::iter::from_fn(|| queue.messages.pop_front_if(|queued| matches(queued))));
+            while let Some(queued) = queue.messages.pop_front_if(|queued| matches(queued)) {
+                removed.push(queued);
+            }
             !queue.messages.is_empty()
         });
         removed.iter().for_each(|queued| self.count_removal(queued));
@@ -166,7 +174,7 @@ impl<M> Outboxes<M> {
     }
 
     /// Returns the ready outbox that has the fewest claimed messages. If several do, it is the
-    /// first on the wait list. `asking` counts as ready, and as last if it isn't on the list.
+    /// first on the wait list. `asking` is an outbox that is about to claim. It counts as ready, and as last if it isn't on the list.
     ///
     /// Counting messages instead of claims keeps an outbox with slow calls from collecting all the
     /// slots.
@@ -174,10 +182,12 @@ impl<M> Outboxes<M> {
         let ready = self.wait_list.iter().filter(|waiter| waiter.is_ready || Some(waiter.outbox) == asking);
         let mut next: Option<(usize, OutboxId)> = None;
         for outbox in ready.map(|waiter| waiter.outbox).chain(asking) {
-            match self.account(outbox).claimed() {
-                0 => return Some(outbox),
-                claimed if next.is_none_or(|(fewest, _)| claimed < fewest) => next = Some((claimed, outbox)),
-                _ => {}
+            let claimed = self.account(outbox).claimed();
+            if claimed == 0 {
+                return Some(outbox);
+            }
+            if next.is_none_or(|(fewest, _)| claimed < fewest) {
+                next = Some((claimed, outbox));
             }
         }
         next.map(|(_, outbox)| outbox)

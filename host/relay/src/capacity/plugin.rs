@@ -47,6 +47,7 @@ pub(super) struct PluginAccount<M> {
     endpoint_calls: EndpointCalls,
     /// The rate limit's token bucket, and when it was last refilled.
     pub bucket: Option<(Bucket, Instant)>,
+    /// Decides who gets the slot that is left over when retries and first attempts split the slots.
     odd_slot: OddSlot,
     /// When a call last ended while a fixed limit was reached, and which limit that was.
     pub limit_reached: Option<(Instant, Restraint)>,
@@ -82,9 +83,9 @@ impl<M> PluginAccount<M> {
         if self.limits.rate != limits.rate {
             self.bucket = limits.rate.map(|rate| (Bucket::full(rate), now));
         }
-        // If the new version takes no batches, the old version's messages are still counted in
-        // batches while many are running. They would otherwise count as one call each, and fill the
-        // relay.
+        // If the new version takes no batches, the old version's may still be running. Keep counting
+        // those as batches while they have more messages than the new concurrency. Each message
+        // would otherwise count as one call, and together they would fill the relay.
         let has_old_batches = self.outboxes.total.running > limits.concurrency;
         if limits.batch.is_none() && !has_old_batches {
             self.batch = None;
@@ -94,24 +95,27 @@ impl<M> PluginAccount<M> {
     }
 
     pub fn update_slots(&mut self, now: Instant) {
-        self.own_slots =
-            if self.limits.scaling.is_some() { self.automatic_limit(now).0 } else { self.limits.concurrency.max(1) };
+        self.own_slots = if self.is_automatic() { self.automatic_limit(now).0 } else { self.limits.concurrency.max(1) };
+    }
+
+    fn is_automatic(&self) -> bool {
+        self.limits.scaling.is_some()
     }
 
     /// Returns its own slots under automatic concurrency, and what keeps that number from growing.
     pub fn automatic_limit(&self, now: Instant) -> (usize, Restraint) {
-        match self.automatic.own_slots(now) {
-            // With a limit per server, the own slots never drop below their initial number. No
-            // server would have caused such a drop, and it would never end, because successes count
-            // for the servers' limits.
-            (slots, _) if slots < CONCURRENCY_START && self.has_limit_per_server() => (CONCURRENCY_START, Restraint::Demand),
-            limit => limit,
+        let (slots, restraint) = self.automatic.own_slots(now);
+        // With a limit per server, the own slots never drop below their initial number. They could
+        // not recover from that, because successful calls have moved, and raise only their server's limit.
+        if slots < CONCURRENCY_START && self.has_limit_per_server() {
+            return (CONCURRENCY_START, Restraint::Demand);
         }
+        (slots, restraint)
     }
 
     /// Returns how many calls it may have in flight now, including those that have moved.
     pub fn slots(&self) -> usize {
-        if self.limits.scaling.is_none() {
+        if !self.is_automatic() {
             return self.own_slots;
         }
         // After the limit was lowered, the retries in flight could fill it. Those beyond their
@@ -122,11 +126,11 @@ impl<M> PluginAccount<M> {
     /// Returns whether each of its servers has its own limit. That requires pacing, since only
     /// pacing sees where a call goes.
     pub fn has_limit_per_server(&self) -> bool {
-        self.limits.scaling.is_some() && self.limits.has_several_servers && self.limits.pacing != Some(false)
+        self.is_automatic() && self.limits.has_several_servers && self.limits.pacing != Some(false)
     }
 
     fn moved(&self) -> MovedCalls {
-        if self.limits.scaling.is_some() { self.automatic.moved(self.own_slots) } else { MovedCalls::default() }
+        if self.is_automatic() { self.automatic.moved(self.own_slots) } else { MovedCalls::default() }
     }
 
     /// Returns its own slots, and how many of them are used by retries.
@@ -144,7 +148,11 @@ impl<M> PluginAccount<M> {
     pub fn relay_slots_for(&self, messages: usize) -> usize {
         match self.batch {
             Some(size) => size.load(self.slots(), self.batch_calls, messages).calls(),
-            None => messages.min(self.slots().max(self.outboxes.total.running)),
+            None => {
+                // More calls than slots can be running if the concurrency was lowered.
+                let calls_max = self.slots().max(self.outboxes.total.running);
+                messages.min(calls_max)
+            }
         }
     }
 
@@ -165,16 +173,23 @@ impl<M> PluginAccount<M> {
     }
 
     /// Returns the size of its next claim if its batches deliver as fast as a plugin that
-    /// prefetches, and `None` otherwise.
-    ///
-    /// Such a claim doesn't mark a key's backlog as held in order to find more keys behind it,
-    /// because that would only slow fast batches down. It may find nothing but retries, so its size
-    /// stays within the retries' share.
+    /// prefetches, and `None` otherwise. The caller then claims as for such a plugin, and skips the
+    /// store's search for more keys, which would only slow fast batches down.
     pub fn fast_batch_claim_size(&mut self, now: Instant) -> Option<usize> {
-        let is_fast = self.last_call_duration < FAST_BATCH && self.own_slot_use().retries == 0;
-        let load = self.batch_load().filter(|_| is_fast && self.limits.shared.is_none())?;
-        let finished = self.prefetch.queue_size(CONCURRENCY_START, now);
-        (finished > 0).then(|| (4 * finished).clamp(load.messages_per_call, self.own_slot_use().retry_room() * load.messages_per_call))
+        let has_running_retries = self.own_slot_use().retries > 0;
+        if self.last_call_duration >= FAST_BATCH || has_running_retries || self.limits.shared.is_some() {
+            return None;
+        }
+        let messages_per_call = self.batch_load()?.messages_per_call;
+        // The messages that it finishes in 50 ms, or zero if a plugin with the initial concurrency
+        // would not prefetch at that rate.
+        let throughput = self.prefetch.queue_size(CONCURRENCY_START, now);
+        if throughput == 0 {
+            return None;
+        }
+        // Claim 200 ms of work. The claim may find nothing but retries, so it stays within their share.
+        let retries_max = self.own_slot_use().retry_room() * messages_per_call;
+        Some((4 * throughput).clamp(messages_per_call, retries_max))
     }
 
     /// Returns whether there is room for a claim of a worthwhile size. Without that minimum, each
@@ -183,8 +198,9 @@ impl<M> PluginAccount<M> {
         if let Some(load) = self.batch_load() {
             return load.room(self.slots()) > 0;
         }
-        let prefetch = self.prefetch_max(now);
-        self.messages() <= self.slots() + prefetch - claim_min(prefetch)
+        let prefetch_max = self.prefetch_max(now);
+        let messages_max = self.slots() + prefetch_max;
+        self.messages() <= messages_max - claim_min(prefetch_max)
     }
 
     /// Returns the token bucket as it is once the messages that are queued or being claimed have started.
@@ -204,13 +220,17 @@ impl<M> PluginAccount<M> {
     /// Sets slots aside for an outbox's claim, and returns the retries' share of them.
     pub fn reserve(&mut self, outbox: OutboxId, slots: usize, now: Instant) -> RetryAllowance {
         let retries = self.own_slot_use().retries + self.outboxes.total.queued_retries;
-        let mut share = self.odd_slot.divide(self.messages() - self.moved().calls, retries, slots, now);
-        share.is_optional &= self.limits.batch.is_none();
+        let unmoved_messages = self.messages() - self.moved().calls;
+        let mut allowance = self.odd_slot.divide(unmoved_messages, retries, slots, now);
+        if self.limits.batch.is_some() {
+            // `may_retry` doesn't limit the retries of batches, so the claim has to.
+            allowance.is_optional = false;
+        }
         self.outboxes.change(outbox, |account| {
             account.reserved += slots;
             account.last_claim_size = 0;
         });
-        share
+        allowance
     }
 
     /// Returns whether a queued retry may start without exceeding the share of the slots that
@@ -233,14 +253,20 @@ impl<M> PluginAccount<M> {
     pub fn start(&mut self, slot: &Slot, now: Instant) -> bool {
         self.automatic.start(slot.number, slot.info.has_lost_lease, now);
         let slots = if self.has_limit_per_server() { self.automatic.slots_max() } else { self.own_slots };
-        slot.info.endpoint.is_some_and(|standing| !self.endpoint_calls.start(standing, slots, now))
+        let Some(standing) = slot.info.endpoint else { return false };
+        let is_within_share = self.endpoint_calls.start(standing, slots, now);
+        !is_within_share
     }
 
     pub fn finish(&mut self, slot: &Slot, finished: Finished, now: Instant) {
-        if let Some(standing) = slot.info.endpoint.filter(|_| !slot.exceeds_failing_share) {
+        // A call that exceeded the share was never counted.
+        if let Some(standing) = slot.info.endpoint
+            && !slot.exceeds_failing_share
+        {
             self.endpoint_calls.end(standing);
         }
-        let end = finished.call_end().filter(|_| self.limits.scaling.is_some());
+        // With a fixed concurrency, the automatic limit learns nothing from the call.
+        let end = if self.is_automatic() { finished.call_end() } else { None };
         self.automatic.finish(slot.number, slot.info.is_retry, end, now);
         self.update_slots(now);
         if slot.info.is_retry {

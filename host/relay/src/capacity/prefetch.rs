@@ -71,9 +71,11 @@ impl Prefetch {
         let is_fast_start = self.latest == 0 && self.calls >= FAST_START_CALLS * concurrency && !elapsed.is_zero();
         if elapsed >= WINDOW || is_fast_start {
             let calls_per_window = self.calls as f64 * (WINDOW.as_secs_f64() / elapsed.as_secs_f64());
+            let messages_max = PREFETCH_MAX.min(PREFETCH_BYTES_MAX / self.message_bytes_max);
             self.previous = self.latest;
-            self.latest = (calls_per_window as usize).min(PREFETCH_MAX).min(PREFETCH_BYTES_MAX / self.message_bytes_max);
-            // The largest size decays with a half-life of about seven seconds, since another large payload may follow.
+            self.latest = (calls_per_window as usize).min(messages_max);
+            // Another large payload may follow, so the largest size is forgotten only slowly. Losing
+            // 1/200 per measurement halves it in about seven seconds.
             let decayed = self.message_bytes_max - self.message_bytes_max.div_ceil(200);
             (self.since, self.calls, self.message_bytes_max) = (now, 0, decayed.max(1));
         }

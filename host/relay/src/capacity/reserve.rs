@@ -57,8 +57,8 @@ pub struct Reservation {
     pub topics: Vec<(Arc<str>, Order)>,
     /// The most messages to claim, including prefetched ones.
     pub slots: usize,
-    /// How many of those messages could start immediately. If the store finds fewer, it searches
-    /// for more keys.
+    /// How many of those messages have an idle slot, and so could start immediately. If the store
+    /// finds fewer than this, it searches for more keys.
     pub idle: usize,
     pub retries: RetryAllowance,
 }
@@ -69,8 +69,13 @@ impl Reservation {
     pub fn lanes(&self, topics: &[(Arc<str>, Order)], slots: usize, taken: usize) -> Vec<Lane> {
         let idle = self.idle.saturating_sub(taken).min(slots);
         let shares = split(slots, topics.len()).zip(split(idle, topics.len()));
-        let lanes = topics.iter().zip(shares).filter(|(_, (slots, _))| *slots > 0);
-        lanes.map(|((topic, order), (slots, idle))| Lane { topic: topic.clone(), slots, idle, order: *order }).collect()
+        let mut lanes = Vec::new();
+        for ((topic, order), (slots, idle)) in topics.iter().zip(shares) {
+            if slots > 0 {
+                lanes.push(Lane { topic: topic.clone(), slots, idle, order: *order });
+            }
+        }
+        lanes
     }
 }
 
@@ -100,66 +105,63 @@ impl<M> Capacity<M> {
             let members = due.iter().filter(|demand| demand.limits.shared.as_ref() == Some(name));
             shared.set_due(outbox, outbox_name, members.map(|demand| &demand.plugin), now);
         }
-        // Plugins without a shared limit go first, oldest due first. The others follow, starting
-        // with the one that claimed least recently. Among those that have not claimed yet, the
-        // newest goes first, because the oldest is the backlog.
-        let last_claim_of = |demand: &Demand| Some(self.shared.get(demand.limits.shared.as_ref()?)?.last_claim_number(&demand.plugin));
-        let mut due = Vec::from_iter(due.into_iter().enumerate());
-        due.sort_by_key(|(index, demand)| last_claim_of(demand).map(|claim| (claim, Reverse(*index))));
 
         let mut plan = ClaimPlan::default();
-        for (_, Demand { plugin: name, topics, .. }) in due {
+        for Demand { plugin: name, topics, .. } in self.in_claim_order(due) {
             let (mut room, bottleneck) = self.room(&RoomRequest { outbox, plugin: &name, calls_max, mode, now });
             let Some(plugin) = self.plugins.get_mut(&name) else { continue };
-            let has_no_room = room.total() == 0;
-            if let Some((limit, shared)) =
-                plugin.limits.shared.as_ref().and_then(|limit| Some((limit, self.shared.get_mut(limit)?)))
+            let has_room = room.total() > 0;
+
+            // Record what the plugin's messages wait for, if anything.
+            if let Some(limit) = &plugin.limits.shared
+                && let Some(shared) = self.shared.get_mut(limit)
             {
                 plan.has_shared_limit |= shared.problem(limit).is_none();
                 if !matches!(bottleneck, Bottleneck::Shared { .. }) {
-                    shared.stop_waiting(outbox, &name, !has_no_room);
+                    shared.stop_waiting(outbox, &name, has_room);
                 }
             }
             match &bottleneck {
                 Bottleneck::Shared { problem: Some(problem), .. } => {
                     let previous = plugin.last_refusal.replace((now, bottleneck.clone()));
-                    if previous.is_none_or(|(_, before)| before != bottleneck) {
+                    let is_new_problem = previous.is_none_or(|(_, before)| before != bottleneck);
+                    if is_new_problem {
                         plan.new_limit_problems.push((name, problem.clone()));
                     }
                     // The outbox doesn't join the wait list, which would keep `run --once` waiting.
                     continue;
                 }
                 Bottleneck::Shared { .. } => plan.waits_for_shared_limit = true,
+                // Only the outbox that is next to claim waits for the rate limit's next token.
                 Bottleneck::Rate if plugin.outboxes.next_to_claim(Some(outbox)) == Some(outbox) => {
-                    let claim_again_at = plugin.bucket_after_claims(now).map(|bucket| now + bucket.until_next());
-                    plan.claim_again_at = earlier(plan.claim_again_at, claim_again_at);
+                    let next_token_at = plugin.bucket_after_claims(now).map(|bucket| now + bucket.until_next());
+                    plan.claim_again_at = earlier(plan.claim_again_at, next_token_at);
                 }
                 Bottleneck::Rate | Bottleneck::Relay | Bottleneck::Plugin => {}
             }
             // A careful claim is kept small because of messages that may crash the relay. So an
             // outbox with a backlog stays on the wait list, and claims more afterwards.
             let can_exceed_slots = plugin.prefetch_max(now) > 0 || plugin.limits.batch.is_some();
-            let wants_more = has_no_room || (mode == ClaimMode::Careful && can_exceed_slots && has_backlog(plugin, outbox));
+            let is_kept_small = mode == ClaimMode::Careful && can_exceed_slots && has_backlog(plugin, outbox);
+            let wants_more = !has_room || is_kept_small;
             if wants_more && self.outbox_count > 1 {
                 plan.awaited_plugins.push(name.clone());
             }
-            if has_no_room {
-                // Stop settles from claiming successors, which would take the slots that these
-                // messages wait for. If the relay is full, that applies to the successors of every
-                // plugin.
-                let waits_for_relay = bottleneck == Bottleneck::Relay;
+            if !has_room {
+                let is_relay_full = bottleneck == Bottleneck::Relay;
                 plugin.last_refusal = Some((now, bottleneck));
-                for (_, plugin) in self.plugins.iter_mut().filter(|(other, _)| waits_for_relay || **other == name) {
-                    plugin.outboxes.change(outbox, |account| account.drained_at = None);
-                }
+                self.forbid_successors(outbox, &name, is_relay_full);
                 continue;
             }
+
+            // Reserve the room, which leaves fewer calls for the remaining plugins.
             let messages = plugin.messages();
             let added_calls = plugin.relay_slots_for(messages + room.idle) - plugin.relay_slots_for(messages);
             calls_max = calls_max.saturating_sub(added_calls);
             plan.prefetches |= room.prefetch > 0 || room.idle > plugin.slots();
             if let Some(claim_size) = plugin.fast_batch_claim_size(now) {
-                // Without idle slots, the store doesn't search for more keys.
+                // A search for more keys would only slow fast batches down. The store doesn't search
+                // if a claim has no idle slots, so all messages count as prefetched.
                 room = Room { idle: 0, prefetch: room.total().min(claim_size) };
                 // Settles may claim successors only for a while after a claim. The next claim has
                 // to end before that time is over.
@@ -168,8 +170,36 @@ impl<M> Capacity<M> {
             let retries = plugin.reserve(outbox, room.total(), now);
             plan.reservations.push(Reservation { plugin: name, topics, slots: room.total(), idle: room.idle, retries });
         }
-        self.update_wait_list(outbox, &plan.awaited_plugins, plan.reservations.is_empty(), now);
+        // With a reservation, the outbox is about to run its claim, and so can't react to a wakeup.
+        let is_ready = plan.reservations.is_empty();
+        self.update_wait_list(outbox, &plan.awaited_plugins, is_ready, now);
         plan
+    }
+
+    /// Takes the demands, oldest due first, and returns them in the order in which they get slots.
+    ///
+    /// Plugins without a shared limit go first, and keep their order. The others follow, starting
+    /// with the one that claimed least recently. Among those that have not claimed yet, the newest
+    /// goes first, because the oldest is the backlog.
+    fn in_claim_order(&self, due: Vec<Demand>) -> Vec<Demand> {
+        let mut due = Vec::from_iter(due.into_iter().enumerate());
+        due.sort_by_key(|(index, demand)| {
+            // Without a shared limit, the key is `None`, which sorts first.
+            let shared = self.shared.get(demand.limits.shared.as_ref()?)?;
+            Some((shared.last_claim_number(&demand.plugin), Reverse(*index)))
+        });
+        due.into_iter().map(|(_, demand)| demand).collect()
+    }
+
+    /// Stops the outbox's settles from claiming their keys' next messages (see
+    /// [`super::successors`]), which would take the slots that `waiting_plugin` waits for. If the
+    /// relay is full, that applies to the successors of every plugin.
+    fn forbid_successors(&mut self, outbox: OutboxId, waiting_plugin: &str, is_relay_full: bool) {
+        for (name, plugin) in &mut self.plugins {
+            if is_relay_full || **name == *waiting_plugin {
+                plugin.outboxes.change(outbox, |account| account.drained_at = None);
+            }
+        }
     }
 
     /// Returns how many of a plugin's messages all accounts let an outbox claim. The bottleneck is
@@ -178,6 +208,7 @@ impl<M> Capacity<M> {
         let mut room = Room { idle: request.calls_max, prefetch: PREFETCH_MAX };
         let mut bottleneck = None;
         for account in Account::ALL {
+            // Each account lowers `room`. The last one that names a bottleneck wins.
             bottleneck = account.limit(self, request, &mut room).or(bottleneck);
         }
         (room, bottleneck.unwrap_or(Bottleneck::Plugin))
@@ -199,7 +230,9 @@ impl<M> Capacity<M> {
     /// statement.
     pub fn update_wait_list(&mut self, outbox: OutboxId, awaited_plugins: &[Arc<str>], is_ready: bool, now: Instant) {
         for (name, plugin) in &mut self.plugins {
-            let is_no_longer_ready = plugin.outboxes.update_wait_list(outbox, awaited_plugins.contains(name).then_some(is_ready));
+            let readiness = if awaited_plugins.contains(name) { Some(is_ready) } else { None };
+            let is_no_longer_ready = plugin.outboxes.update_wait_list(outbox, readiness);
+            // This outbox may have been the next to claim, so another one gets that chance.
             if is_no_longer_ready && plugin.has_room_for_claim(now) {
                 self.to_wake.extend(plugin.outboxes.next_to_claim(None));
             }

@@ -17,6 +17,9 @@ const SLOW_RETRY: Duration = Duration::from_millis(250);
 /// would then starve. So retries can still get the odd slot during these seconds of every five
 /// minutes.
 const RETRIES_FAVORED: Range<u64> = 290..300;
+/// A claim may ignore the retries' share only if the plugin can then have at least this many
+/// messages.
+const OPTIONAL_SHARE_MESSAGES_MIN: usize = 4;
 
 /// Decides whether retries may have the odd slot.
 pub(super) struct OddSlot {
@@ -45,11 +48,14 @@ impl OddSlot {
     /// Divides a claim of `slots` messages. The plugin already has `messages`, of which `retries` are retries.
     pub(super) fn divide(&mut self, messages: usize, retries: usize, slots: usize, now: Instant) -> RetryAllowance {
         let favored_seconds = now.saturating_duration_since(self.first_attempts_favored.start).as_secs();
-        let is_exception = RETRIES_FAVORED.contains(&(favored_seconds % RETRIES_FAVORED.end));
-        let gets_odd_slot = now >= self.first_attempts_favored.end || is_exception;
+        let second_of_cycle = favored_seconds % RETRIES_FAVORED.end;
+        let gets_odd_slot = now >= self.first_attempts_favored.end || RETRIES_FAVORED.contains(&second_of_cycle);
         self.claims = self.claims.wrapping_add(1);
-        let share = RetryShare::of(messages, retries, slots, if gets_odd_slot { self.claims } else { 0 });
-        RetryAllowance { share, gets_odd_slot, is_optional: retries == 0 && messages + slots >= 4 }
+        // Retries take the odd slot only in odd rounds, so round 0 keeps it for first attempts.
+        let round = if gets_odd_slot { self.claims } else { 0 };
+        let share = RetryShare::of(messages, retries, slots, round);
+        let is_optional = retries == 0 && messages + slots >= OPTIONAL_SHARE_MESSAGES_MIN;
+        RetryAllowance { share, gets_odd_slot, is_optional }
     }
 
     /// After a slow retry, favors first attempts for as long as it `took`.

@@ -51,7 +51,7 @@ struct DueMessages {
     at: Instant,
     outbox_name: Option<Arc<str>>,
     /// Whether this limit is the only thing that keeps them waiting.
-    is_blocked: bool,
+    is_waiting: bool,
 }
 
 /// What has happened since the last renewal.
@@ -77,11 +77,14 @@ pub struct SharedUsage {
 impl SharedAccount {
     /// Returns why no call can start at all, whatever other relays do.
     pub fn problem(&self, name: &str) -> Option<Arc<str>> {
-        let unknown = || format!("outboxd.toml has no [limits.{name}]; add it, and send the relay SIGHUP").into();
-        if self.limit.is_none() { Some(unknown()) } else { self.error.clone() }
+        if self.limit.is_none() {
+            return Some(format!("outboxd.toml has no [limits.{name}]; add it, and send the relay SIGHUP").into());
+        }
+        self.error.clone()
     }
 
-    fn slots(&self, now: Instant) -> usize {
+    /// Returns this relay's slots, or 0 if its share has expired or the limit is not defined.
+    fn valid_slots(&self, now: Instant) -> usize {
         if self.limit.is_some() && self.expires.is_some_and(|at| now < at) { self.slots } else { 0 }
     }
 
@@ -98,7 +101,7 @@ impl SharedAccount {
     /// be renewed first.
     pub fn next_start(&self, running: usize, now: Instant) -> Option<Instant> {
         let at = if self.has_rate() { self.start_times.get(self.expired_count(now))?.start } else { now };
-        (running < self.slots(now)).then_some(at.max(now))
+        (running < self.valid_slots(now)).then_some(at.max(now))
     }
 
     /// Counts a call that starts while `running` others are in flight. Returns the start time that
@@ -129,7 +132,7 @@ impl SharedAccount {
         plugins: impl Iterator<Item = &'a Arc<str>>,
         now: Instant,
     ) {
-        let new_entry = || DueMessages { at: now, outbox_name: outbox_name.cloned(), is_blocked: true };
+        let new_entry = || DueMessages { at: now, outbox_name: outbox_name.cloned(), is_waiting: true };
         self.due.retain(|(id, _), due| *id != outbox && now < due.at + DUE_MESSAGES_KEPT_FOR);
         self.due.extend(plugins.map(|plugin| ((outbox, plugin.clone()), new_entry())));
         self.last_claims.retain(|plugin, _| self.due.keys().any(|(_, name)| name == plugin));
@@ -140,13 +143,20 @@ impl SharedAccount {
     /// among the waiting plugins. If there are too few, the plugins that claimed least recently get
     /// them. `prefetch` is how many messages may be claimed beyond the slots.
     pub fn claimable(&self, plugin: &Arc<str>, usage: SharedUsage, prefetch: usize, now: Instant) -> usize {
-        let slots = self.slots(now).saturating_add(if self.slots(now) > 0 { prefetch } else { 0 });
+        let slots = match self.valid_slots(now) {
+            0 => 0,
+            slots => slots.saturating_add(prefetch),
+        };
+        let free_slots = slots.saturating_sub(usage.running);
         let start_times = if self.has_rate() { self.start_times.len() - self.expired_count(now) } else { usize::MAX };
-        let free = slots.saturating_sub(usage.running).min(start_times).saturating_sub(usage.upcoming);
-        let blocked = self.due.iter().filter(|(_, due)| due.is_blocked).map(|((_, other), _)| other);
-        let others = BTreeSet::from_iter(blocked.filter(|other| *other != plugin));
-        let ahead = others.iter().filter(|other| self.last_claim_number(other) < self.last_claim_number(plugin)).count();
-        if free > ahead { free.div_ceil(others.len() + 1) } else { 0 }
+        // Each call needs both a slot and a start time, and the upcoming calls take theirs first.
+        let free_calls = free_slots.min(start_times).saturating_sub(usage.upcoming);
+
+        let waiting = self.due.iter().filter(|(_, due)| due.is_waiting).map(|((_, other), _)| other);
+        let other_plugins = BTreeSet::from_iter(waiting.filter(|other| *other != plugin));
+        let own_last_claim = self.last_claim_number(plugin);
+        let plugins_ahead = other_plugins.iter().filter(|other| self.last_claim_number(other) < own_last_claim).count();
+        if free_calls > plugins_ahead { free_calls.div_ceil(other_plugins.len() + 1) } else { 0 }
     }
 
     /// Returns the sequence number of the plugin's last claim, or 0 if it has made none.
@@ -157,15 +167,16 @@ impl SharedAccount {
     /// Records that a plugin doesn't wait for this limit: either it has claimed, or another limit
     /// stops it.
     pub fn stop_waiting(&mut self, outbox: OutboxId, plugin: &Arc<str>, has_claimed: bool) {
-        self.due.entry((outbox, plugin.clone())).and_modify(|due| due.is_blocked = false);
+        self.due.entry((outbox, plugin.clone())).and_modify(|due| due.is_waiting = false);
         if has_claimed {
-            self.last_claims.insert(plugin.clone(), self.last_claims.values().max().map_or(1, |last| last + 1));
+            let next_number = self.last_claims.values().max().map_or(1, |last| last + 1);
+            self.last_claims.insert(plugin.clone(), next_number);
         }
     }
 
     /// Returns the outboxes whose due messages wait only for this limit.
     pub fn waiting_outboxes(&self) -> impl Iterator<Item = OutboxId> {
-        self.due.iter().filter(|(_, due)| due.is_blocked).map(|((outbox, _), _)| *outbox)
+        self.due.iter().filter(|(_, due)| due.is_waiting).map(|((outbox, _), _)| *outbox)
     }
 
     pub fn has_due_messages(&self) -> bool {
@@ -177,21 +188,24 @@ impl SharedAccount {
         self.drop_expired(now);
         self.due.retain(|_, due| now < due.at + DUE_MESSAGES_KEPT_FOR);
         let Period { started, expired, peak_calls, ran_out_of_messages } = std::mem::take(&mut self.period);
-        // Ask for more start times if none expired and messages were always due. Ask for fewer if
-        // some expired unused.
-        self.start_times_target = match expired {
-            0 if ran_out_of_messages || started == 0 => self.start_times_target,
-            0 => self.start_times_target.max(4 * started),
-            _ => self.start_times_target.saturating_sub(expired).min(2 * started),
-        };
         let is_waiting = self.waiting_outboxes().next().is_some() || usage.upcoming > 0;
-        let wants_more = is_waiting || (self.has_due_messages() && started > 0);
+        let is_busy = self.has_due_messages() && started > 0;
+        let wants_start_times = is_waiting || is_busy;
         let calls = peak_calls.max(usage.running);
-        if !wants_more && calls == 0 {
+
+        if !wants_start_times && calls == 0 {
             self.start_times_target = 0;
+        } else if expired > 0 {
+            // There were too many. Drop those that expired, and keep at most twice what was used.
+            self.start_times_target = self.start_times_target.saturating_sub(expired).min(2 * started);
+        } else if !ran_out_of_messages {
+            // None was wasted and there is a backlog, so grow quickly, to four times what was used.
+            self.start_times_target = self.start_times_target.max(4 * started);
         }
+        let missing_start_times = self.start_times_target.max(1).saturating_sub(self.start_times.len());
+
         let slots = if is_waiting && calls >= self.slots && !ran_out_of_messages {
-            // All slots were in use, and there is a backlog.
+            // All slots were in use and there is a backlog, so double them.
             (2 * calls).max(1)
         } else if is_waiting {
             calls + 1
@@ -203,7 +217,7 @@ impl SharedAccount {
         ShareRequest {
             running: usage.running,
             slots,
-            starts: if wants_more { self.start_times_target.max(1).saturating_sub(self.start_times.len()) } else { 0 },
+            starts: if wants_start_times { missing_start_times } else { 0 },
             has_started_calls: started > 0,
             plugins: self.due_plugins(),
         }
@@ -235,8 +249,13 @@ impl SharedAccount {
     pub fn apply_renewal(&mut self, share: Share, clock_read: Range<Instant>, expires: Instant) {
         let interval = self.limit.and_then(|limit| limit.rate).map(|rate| rate.interval()).unwrap_or_default();
         let valid_for = interval.clamp(START_TIME_VALID_FOR.start, START_TIME_VALID_FOR.end);
-        let start_times = share.starts.into_iter().map(|after| clock_read.end + after..clock_read.start + after + valid_for);
-        start_times.filter(|start| !start.is_empty()).for_each(|start| self.add_start_time(start));
+        for after in share.starts {
+            let from = clock_read.end + after;
+            let until = clock_read.start + after + valid_for;
+            if from < until {
+                self.add_start_time(from..until);
+            }
+        }
         self.slots = share.slots;
         self.expires = Some(expires);
         self.error = None;

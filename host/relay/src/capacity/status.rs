@@ -42,17 +42,24 @@ impl<M> Capacity<M> {
 fn status<M>(name: &Arc<str>, plugin: &mut PluginAccount<M>, now: Instant) -> PluginStatus {
     plugin.update_slots(now);
     let is_automatic = plugin.limits.scaling.is_some();
-    let restraint = match plugin.limit_reached {
-        _ if plugin.held_back.has_paced_line(now) => Restraint::Refusals,
-        _ if is_automatic => plugin.automatic_limit(now).1,
-        Some((at, restraint)) if now < at + BOTTLENECK_SHOWN_FOR => restraint,
-        _ => Restraint::Demand,
+    let is_recent = |at: Instant| now < at + BOTTLENECK_SHOWN_FOR;
+    // The restraint is what keeps the plugin from running more calls.
+    let restraint = if plugin.held_back.has_paced_line(now) {
+        Restraint::Refusals
+    } else if is_automatic {
+        let (_slots, restraint) = plugin.automatic_limit(now);
+        restraint
+    } else {
+        match plugin.limit_reached {
+            Some((at, restraint)) if is_recent(at) => restraint,
+            _ => Restraint::Demand,
+        }
     };
     let concurrency = PluginConcurrency { plugin: name.clone(), limit: plugin.slots(), is_automatic, restraint };
     PluginStatus {
         plugin: name.clone(),
-        concurrency: plugin.limits.batch.is_none().then_some(concurrency),
-        waits_for: plugin.last_refusal.clone().filter(|(at, _)| now < *at + BOTTLENECK_SHOWN_FOR).map(|(_, bottleneck)| bottleneck),
+        concurrency: if plugin.limits.batch.is_some() { None } else { Some(concurrency) },
+        waits_for: plugin.last_refusal.clone().filter(|(at, _)| is_recent(*at)).map(|(_, bottleneck)| bottleneck),
         paced_destinations: plugin.held_back.paces.active(now),
     }
 }

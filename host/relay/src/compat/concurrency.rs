@@ -47,12 +47,14 @@ struct Shared {
 }
 
 struct Plugin {
+    /// Counts its calls, and computes its automatic limit from them.
     concurrency: Concurrency,
     /// The concurrency of its route, unless that is automatic.
     fixed: Option<usize>,
     /// Whether its concurrency may be automatic, as of `checked_at`.
     may_scale: bool,
     checked_at: Option<Instant>,
+    /// The memory that one of its calls takes.
     instance_bytes: u64,
     /// When a call last ended while a fixed limit was reached, and which limit that was.
     limit_reached: Option<(Instant, Restraint)>,
@@ -61,9 +63,14 @@ struct Plugin {
 impl ObservedHandlers {
     /// No plugin's concurrency grows beyond what fits into `memory_budget` bytes together with the others.
     pub fn new(inner: Arc<dyn Handlers>, options: &RelayOptions, memory_budget: u64) -> Self {
-        let (is_automatic, calls_max, (running, plugins)) =
-            (options.is_automatic(), options.calls_max(), Default::default());
-        ObservedHandlers(Arc::new(Shared { inner, is_automatic, calls_max, memory_budget, running, plugins }))
+        ObservedHandlers(Arc::new(Shared {
+            inner,
+            is_automatic: options.is_automatic(),
+            calls_max: options.calls_max(),
+            memory_budget,
+            running: AtomicUsize::new(0),
+            plugins: Mutex::default(),
+        }))
     }
 }
 
@@ -71,6 +78,7 @@ impl Handlers for ObservedHandlers {
     fn route(&self, topic: &str) -> Option<Route> {
         let (shared, now) = (&self.0, now());
         let route = shared.inner.route(topic)?;
+        // The concurrency of a plugin that takes batches is never automatic.
         if route.batch.is_some() {
             return Some(route);
         }
@@ -81,7 +89,8 @@ impl Handlers for ObservedHandlers {
         }
         // A plugin that may scale is automatic only while its route has the initial concurrency.
         // One that exhausts its CPU or memory gets a lower concurrency, which must stay in force.
-        plugin.fixed = Some(route.concurrency).filter(|fixed| !plugin.may_scale || *fixed != CONCURRENCY_START);
+        let is_automatic = plugin.may_scale && route.concurrency == CONCURRENCY_START;
+        plugin.fixed = if is_automatic { None } else { Some(route.concurrency) };
         let concurrency = plugin.limit(now);
         drop(plugin);
         let handler =
@@ -118,9 +127,15 @@ impl Handlers for ObservedHandlers {
         let status = |(name, state): (&Arc<str>, &Arc<Mutex<Plugin>>)| {
             let mut plugin = state.lock();
             let (limit, is_automatic) = (plugin.limit(now), plugin.fixed.is_none());
-            let reached = plugin.limit_reached.filter(|(at, _)| now < *at + BOTTLENECK_SHOWN_FOR).map(|(_, restraint)| restraint);
-            let restraint =
-                if is_automatic { plugin.concurrency.restraint() } else { reached.unwrap_or(Restraint::Demand) };
+            // The restraint is what keeps the plugin from running more calls.
+            let restraint = if is_automatic {
+                plugin.concurrency.restraint()
+            } else {
+                match plugin.limit_reached {
+                    Some((at, restraint)) if now < at + BOTTLENECK_SHOWN_FOR => restraint,
+                    _ => Restraint::Demand,
+                }
+            };
             PluginConcurrency { plugin: name.clone(), limit, is_automatic, restraint }
         };
         self.0.plugins.lock().iter().map(status).collect()
@@ -167,7 +182,9 @@ impl Handler for ObservedHandler {
 
     async fn attempt(&self, claim: &Arc<Claim>, past: &Past, control: CallControl) -> (Handled, CallDetails) {
         self.shared.running.fetch_add(1, Relaxed);
-        let started = self.state.lock().concurrency.start(now(), past.is_retry, claim.lapses > 0);
+        let has_lost_lease = claim.lapses > 0;
+        let started = self.state.lock().concurrency.start(now(), past.is_retry, has_lost_lease);
+        // Dropping `call` records how it ended, also if this future is dropped midway.
         let mut call = Call { handler: self, started, end: CallEnd::Other };
         let (handled, details) = self.inner.attempt(claim, past, control).await;
         call.end = call_end(&handled, &claim.message.topic, started);
@@ -186,18 +203,20 @@ impl Drop for Call<'_> {
         let mut plugin = state.lock();
         let running = plugin.concurrency.running();
         let should_adjust = plugin.concurrency.end(now, self.started, self.end);
-        match plugin.fixed {
-            Some(_) if now < self.started.at + IO_BOUND_CALL_MIN => {}
-            Some(fixed) if running >= fixed => plugin.limit_reached = Some((now, Restraint::PluginSetting)),
-            // The relay counts as full this early because each idle plugin keeps a slot.
-            Some(_) if all_running + shared.inner.plugins() > shared.calls_max => {
-                plugin.limit_reached = Some((now, Restraint::RelaySetting))
-            }
-            None if should_adjust => {
+        let Some(fixed) = plugin.fixed else {
+            if should_adjust {
                 drop(plugin);
                 shared.adjust(name, state, now);
             }
-            _ => {}
+            return;
+        };
+        // A fixed limit isn't adjusted, but operators are shown whether more slots would help.
+        let is_io_bound = now >= self.started.at + IO_BOUND_CALL_MIN;
+        if is_io_bound && running >= fixed {
+            plugin.limit_reached = Some((now, Restraint::PluginSetting));
+        } else if is_io_bound && all_running + shared.inner.plugins() > shared.calls_max {
+            // Each idle plugin keeps one of the relay's slots, so those count as used.
+            plugin.limit_reached = Some((now, Restraint::RelaySetting));
         }
     }
 }
@@ -207,8 +226,9 @@ impl Shared {
     fn adjust(&self, name: &str, state: &Mutex<Plugin>, now: Instant) {
         let Some(scaling) = self.inner.scaling(name) else { return };
         let (plugins, mut slots, mut memory) = (self.plugins.lock(), self.calls_max - SLOTS_KEPT_FREE, self.memory_budget);
-        for (_, other) in plugins.iter().filter(|(other, _)| ***other != *name) {
+        for (_, other) in plugins.iter().filter(|(other_name, _)| ***other_name != *name) {
             let mut other = other.lock();
+            // For an idle plugin, only the slots that it has gained beyond its initial ones count.
             let used = if other.concurrency.running() > 0 {
                 other.limit(now)
             } else {

@@ -55,7 +55,8 @@ impl RelayOptions {
         if self.is_automatic() { Concurrency::AUTOMATIC_CALLS_MAX } else { self.concurrency }
     }
 
-    /// Returns the concurrency of a plugin that has none of its own, or the one that it starts with.
+    /// Returns the concurrency of a plugin that has none of its own, which is a quarter of the
+    /// relay's. With automatic concurrency, it is the one that the plugin starts with.
     pub fn plugin_concurrency(&self) -> usize {
         (self.fixed_calls() / 4).max(1)
     }
@@ -63,7 +64,8 @@ impl RelayOptions {
     /// Returns the size of the result buffer. It limits the duplicates after a crash, so each slot
     /// that automatic concurrency adds gets only one entry, not `places_per_call`.
     fn result_buffer_size(&self) -> usize {
-        self.places_per_call * self.fixed_calls() + self.calls_max() - self.fixed_calls()
+        let added_slots = self.calls_max() - self.fixed_calls();
+        self.places_per_call * self.fixed_calls() + added_slots
     }
 
     /// Returns the configured concurrency, or the default if it is automatic.

@@ -16,9 +16,9 @@ use outboxd_base::plugins::pacing::{CallPacing, Caller, Paced};
 use outboxd_base::plugins::{BatchGate, CallControl, CallResult, Handled, Plugins, Route};
 use outboxd_core::concurrency::CallEnd;
 use outboxd_core::failure::{Carryover, Conclusion, Dependency, EndedAttempt, HELD_BACK, Outages, Previous};
-use outboxd_core::pacing::Reply;
+use outboxd_core::pacing::{Line, Reply};
 use outboxd_core::{
-    AttemptRecord, Blame, Claim, Held, Jitter, Order, Outcome, Reason, RetryPolicy, Settlement, Target, Transition,
+    Attempt, AttemptRecord, Blame, Claim, Held, Jitter, Order, Outcome, Reason, RetryPolicy, Settlement, Target, Transition,
     admit, in_doubt,
 };
 use outboxd_store::delivery::{DeliveryStore, Note};
@@ -88,10 +88,9 @@ impl Attempts {
     /// A message that is one expiry short of `max_lapses` is a crash suspect: it may be what kills relays. Only one
     /// suspect runs at a time, so that a poison message cannot get an innocent suspect dead-lettered with it.
     pub fn lease_expiries_max(&self) -> u32 {
-        match self.suspect_gate.available_permits() {
-            0 => self.max_lapses.saturating_sub(2),
-            _ => u32::MAX,
-        }
+        let is_suspect_running = self.suspect_gate.available_permits() == 0;
+        let expiries_of_suspect = self.max_lapses.saturating_sub(1);
+        if is_suspect_running { expiries_of_suspect.saturating_sub(1) } else { u32::MAX }
     }
 
     /// Makes an attempt and submits its result.
@@ -102,19 +101,18 @@ impl Attempts {
     pub async fn attempt(self: &Arc<Self>, mut leased: LeasedMessage, route: &Route, worker: &Worker<LeasedMessage>) -> Finished {
         let mut report = self.call(&mut leased, route, worker).await;
         let finished = report.call_end(route).map_or(Finished::NotCalled, Finished::Called);
-        let CallResult { handled, doubt, paced, .. } = &mut report.result;
-        // With `at_most_once`, a failed call whose write may have arrived must not be repeated.
-        if let Some(doubt) = doubt.as_ref().filter(|_| handled.outcome != Outcome::Success) {
-            handled.outcome = in_doubt::outcome(doubt, handled.outcome.parts().1);
-            *paced = Paced::No;
+        // With `at_most_once`, a failed call whose write may have arrived must not be repeated, not
+        // even as a message that was held back or throttled.
+        let result = &mut report.result;
+        if let Some(doubt) = &result.doubt
+            && result.handled.outcome != Outcome::Success
+        {
+            let (_, error, _) = result.handled.outcome.parts();
+            result.handled.outcome = in_doubt::outcome(doubt, error);
+            result.paced = Paced::No;
         }
         if let Paced::HeldBack(line) = report.result.paced {
-            metrics::counter!("outboxd_held_back_total", "plugin" => route.plugin.clone()).increment(1);
-            let due_in = self.slots.pool.with(|capacity, now| capacity.hold_back(&route.plugin, line, now));
-            let outcome = host_fault(Reason::Overload, HELD_BACK.into());
-            let mut not_sent = AttemptReport::not_called(Handled::new(outcome), Some(route));
-            not_sent.result.batch_max = report.result.batch_max;
-            not_sent.held_back = Some((line.cause(), due_in));
+            let not_sent = self.hold_back(route, line, report.result.batch_max);
             self.finish_when_buffer_has_space(leased, not_sent, Some(worker));
             return Finished::HeldBack;
         }
@@ -122,6 +120,7 @@ impl Attempts {
             let bytes = self.follow_ups.bytes(&report.result.handled.follow_ups, &leased.claim.message);
             report.follow_up_space = self.follow_ups.try_take(&route.plugin, bytes);
             if report.follow_up_space.is_none() {
+                // The follow-up buffer is full, so a task waits for space, and the worker moves on.
                 let attempts = self.clone();
                 self.spawn(async move {
                     report.follow_up_space = Some(attempts.follow_ups.take(bytes).await);
@@ -133,6 +132,18 @@ impl Attempts {
         }
         self.finish_when_buffer_has_space(leased, report, Some(worker));
         finished
+    }
+
+    /// Puts a message at the end of its destination's waiting line, and returns the report that
+    /// releases it until it is expected to be sent.
+    fn hold_back(&self, route: &Route, line: Line, batch_max: Option<usize>) -> AttemptReport {
+        metrics::counter!("outboxd_held_back_total", "plugin" => route.plugin.clone()).increment(1);
+        let due_in = self.slots.pool.with(|capacity, now| capacity.hold_back(&route.plugin, line, now));
+        let outcome = host_fault(Reason::Overload, HELD_BACK.into());
+        let mut report = AttemptReport::not_called(Handled::new(outcome), Some(route));
+        report.result.batch_max = batch_max;
+        report.held_back = Some((line.cause(), due_in));
+        report
     }
 
     /// Submits an outcome without calling the plugin, as soon as the result buffer has space.
@@ -171,7 +182,8 @@ impl Attempts {
         if self.stopping.is_cancelled() {
             return not_called(host_fault(Reason::Interrupted, STOPPED_ERROR.into()));
         }
-        if route.limits.at_most_once && claim.lapses > 0 {
+        let has_lost_lease = claim.lapses > 0;
+        if route.limits.at_most_once && has_lost_lease {
             return not_called(in_doubt::outcome(in_doubt::LOST_LEASE, None));
         }
         if let Err(refused) = admit(claim, &route.policy, self.max_lapses) {
@@ -183,6 +195,7 @@ impl Attempts {
             let error = "its lease was about to expire when a slot became free".into();
             return not_called(host_fault(Reason::Overload, error));
         }
+        // Postpone a message for a failing endpoint if those already have their share of the slots.
         if worker.slot.exceeds_failing_share && would_be_sent(&*self.endpoints, claim).await {
             return AttemptReport::not_called(postpone(route.limits.deadline, (self.draw_jitter)()), Some(route));
         }
@@ -193,65 +206,84 @@ impl Attempts {
             runtime: self.runtime.clone(),
             original_lease: Held { id: claim.message.id, lease_id: claim.lease_id },
         });
+        // If a crash of the database undid the claim, nothing would show that the call was made.
         if route.limits.at_most_once
             && let Err(error) = checkpoints.flush_lease().await
         {
             return not_called(host_fault(Reason::Overload, error));
         }
-        let slots = || self.slots.pool.clone();
-        let is_paced = route.limits.pacing.unwrap_or(self.paces_by_default);
-        let caller = || Caller {
-            plugin: route.plugin.clone(),
-            outbox: self.slots.outbox_id,
-            number: worker.slot.number,
-            is_retry: previous.past.is_retry,
-            may_wait_long: previous.carryover.held_back,
-        };
-        let pacing = is_paced.then(|| CallPacing::new(slots(), caller()));
-        let batch_gate = route.limits.batch.map(|_| -> Arc<dyn BatchGate> {
-            Arc::new(BatchCalls {
-                slots: slots(),
-                outbox: self.slots.outbox_id,
-                plugin: route.plugin.clone(),
-                has_shared_limit: route.limits.shared.is_some(),
-                stopping: self.stopping.clone(),
-            })
-        });
-        // A batch waits for more messages only if they can come. Crash suspects run one at a time.
-        // And a route without batches may lead to a canary that takes batches, for which the relay
-        // won't claim enough.
-        let can_fill_batch = route.limits.batch.is_some() && leased.suspect_permit.is_none();
-        let call = CallControl {
-            stop: lease.stop.clone(),
-            checkpoints: Some(checkpoints.clone()),
-            outbox: self.outbox.clone(),
-            endpoints: Some(self.endpoints.clone()),
-            recipient: None,
-            batch_wait: can_fill_batch.then(|| self.stopping.clone()),
-            pacing: pacing.map(Arc::new),
-            batch_gate,
-            joining,
-        };
+        let call = self.call_control(leased, route, worker, checkpoints.clone(), joining);
         let result = route.handler.attempt(claim, previous, call).await;
         let took = started.elapsed();
+
+        // A message that its producer has cancelled gets no dead-letter event. Finding that out takes
+        // a statement, so it is only done if there may be such an event.
         let may_be_dead_lettered = match result.handled.outcome {
             Outcome::Success => false,
             Outcome::Cancel { .. } => true,
             _ => route.policy.is_final(claim.attempt) || result.doubt.is_some(),
         };
-        let is_cancelled = may_be_dead_lettered
+        let is_cancelled_by_producer = may_be_dead_lettered
             && !self.plugins.dead_letter_topics(&claim.message.topic).is_empty()
             && !checkpoints.cancelled(vec![claim.message.id]).await.is_empty();
-        let called_plugin = Some(route.plugin.clone());
         AttemptReport {
             result,
-            called_plugin,
+            called_plugin: Some(route.plugin.clone()),
             held_back: None,
             took,
             policy: route.policy.clone(),
             spacing: route.spacing,
             follow_up_space: None,
-            is_cancelled,
+            is_cancelled_by_producer,
+        }
+    }
+
+    /// Builds what connects a call to the relay: its stop signal, its outbox, pacing and batching.
+    fn call_control(
+        &self,
+        leased: &LeasedMessage,
+        route: &Route,
+        worker: &Worker<LeasedMessage>,
+        checkpoints: Arc<LeasedCheckpoints>,
+        joining: Option<TaskTrackerToken>,
+    ) -> CallControl {
+        let mut pacing = None;
+        if route.limits.pacing.unwrap_or(self.paces_by_default) {
+            let caller = Caller {
+                plugin: route.plugin.clone(),
+                outbox: self.slots.outbox_id,
+                number: worker.slot.number,
+                is_retry: leased.previous.past.is_retry,
+                may_wait_long: leased.previous.carryover.held_back,
+            };
+            pacing = Some(Arc::new(CallPacing::new(self.slots.pool.clone(), caller)));
+        }
+        let takes_batches = route.limits.batch.is_some();
+        let mut batch_gate: Option<Arc<dyn BatchGate>> = None;
+        if takes_batches {
+            batch_gate = Some(Arc::new(BatchCalls {
+                slots: self.slots.pool.clone(),
+                outbox: self.slots.outbox_id,
+                plugin: route.plugin.clone(),
+                has_shared_limit: route.limits.shared.is_some(),
+                stopping: self.stopping.clone(),
+            }));
+        }
+        // A batch waits for more messages only if they can come. None come for a crash suspect,
+        // which runs alone. And if the route takes no batches but its canary does, the relay doesn't
+        // claim enough messages to fill one.
+        let is_crash_suspect = leased.suspect_permit.is_some();
+        let can_fill_batch = takes_batches && !is_crash_suspect;
+        CallControl {
+            stop: leased.lease.stop.clone(),
+            checkpoints: Some(checkpoints),
+            outbox: self.outbox.clone(),
+            endpoints: Some(self.endpoints.clone()),
+            recipient: None,
+            batch_wait: can_fill_batch.then(|| self.stopping.clone()),
+            pacing,
+            batch_gate,
+            joining,
         }
     }
 
@@ -266,45 +298,24 @@ impl Attempts {
     ) {
         let LeasedMessage { claim, previous, requested_at, lease, suspect_permit, _running, .. } = leased;
         let FinalLease::Trusted { until, lease_id, attempt } = lease.stop_renewing() else { return };
-        let AttemptReport { result, called_plugin, held_back, took, policy, spacing, follow_up_space, is_cancelled } = report;
-        let handled = &result.handled;
-        let ended = EndedAttempt {
-            claim: &claim,
-            past: &previous.past,
-            attempt,
-            policy: &policy,
-            spacing,
-            outcome: &handled.outcome,
-            cause: result.contacts.cause(),
-            target: handled.target,
-            has_error_response: handled.http_status.is_some_and(|status| status >= 500),
-            retry_after: handled.retry_after,
-            pause_key: handled.pause_key,
-            took,
-        };
-        let batch_max = result.batch_max.or(previous.carryover.batch_max);
-        let mut carryover = Carryover { held_back: held_back.is_some(), batch_max, ..previous.carryover };
-        let draw = &*self.draw_jitter;
-        let (Conclusion { transition, rest, wait }, is_noisy) = match (held_back, &called_plugin) {
-            (Some((cause, due_in)), _) => (ended.conclude_held_back(cause, due_in), true),
-            (None, Some(plugin)) => {
-                conclude(&ended, (plugin, &result), &mut carryover, &self.outages, self.waker.wakes_retries(), draw)
-            }
-            (None, None) => (ended.conclude(None, draw), false),
-        };
-        log_transition(&claim, &transition, requested_at, is_noisy);
+        let (Conclusion { transition, rest, wait }, carryover) =
+            self.decide_next_state(&claim, &previous, attempt, &report, requested_at);
+        let AttemptReport { result, took, policy, mut follow_up_space, is_cancelled_by_producer, .. } = report;
         let dead_letter_topics = || self.plugins.dead_letter_topics(&claim.message.topic);
         if let Some(wait) = &wait {
             self.waker.add(&claim.message.topic, wait, carryover.held_back);
         }
+
+        // Build what is written: the settlement, and a note if there is anything to add to it.
         let events = match transition {
-            Transition::Dead { .. } if !is_cancelled => {
+            Transition::Dead { .. } if !is_cancelled_by_producer => {
                 dead_letter_events(&dead_letter_topics(), &claim.message, &transition)
             }
             _ => Vec::new(),
         };
         let CallResult { handled, log, transcript, doubt, returning, .. } = result;
-        let carryover = if wait.is_some() { carryover } else { Carryover::default() };
+        let has_next_attempt = wait.is_some();
+        let carryover = if has_next_attempt { carryover } else { Carryover::default() };
         let note = Some(Note { wait, carryover, events, log, transcript }).filter(|note| *note != Note::default());
         let record = AttemptRecord {
             attempt,
@@ -317,28 +328,75 @@ impl Attempts {
         let Handled { follow_ups, has_checkpoint, .. } = handled;
         let settlement =
             Settlement { lease_id, rest, record, follow_ups, has_checkpoint, ..Settlement::of(&claim, transition) };
-        let follow_up_space = follow_up_space.filter(|_| !settlement.published().is_empty());
-        // If the database rejects the follow-ups, the attempt counts as failed, which may
-        // dead-letter the message.
-        let if_dead = || (policy.is_final(attempt) || doubt.is_some()).then(|| (claim.clone(), dead_letter_topics()));
-        let publishing = follow_up_space.is_some().then(|| Publishing {
-            buffer_space: follow_up_space,
-            policy: policy.clone(),
-            jitter: (self.draw_jitter)(),
-            if_dead: if_dead(),
-            doubt: doubt.clone(),
-        });
+
+        // Collect what the result keeps until it is written.
+        if settlement.published().is_empty() {
+            follow_up_space = None;
+        }
+        let mut publishing = None;
+        if follow_up_space.is_some() {
+            // If the database rejects the follow-ups, the attempt counts as failed, which may
+            // dead-letter the message.
+            let jitter = (self.draw_jitter)();
+            let is_last_attempt = policy.is_final(attempt) || doubt.is_some();
+            let if_dead = is_last_attempt.then(|| (claim.clone(), dead_letter_topics()));
+            publishing = Some(Publishing { buffer_space: follow_up_space, policy, jitter, if_dead, doubt });
+        }
         let counted_in = CountedIn::ResultBuffer { _permit: buffer_permit };
         let resources = Resources { give_up_at: until + self.settle_grace, counted_in, _suspect_permit: suspect_permit, publishing };
+
         let flush_at = self.flush_at(claim.order, worker);
         // The results of a slow batch call are written together. Those of a fast one may be split,
         // so that one part's keys get their next call while the other part is written.
-        let siblings = returning.as_ref().filter(|_| took >= LINGER).map(|returning| returning.task_tracker().clone());
+        let siblings = match &returning {
+            Some(token_of_batch) if took >= LINGER => Some(token_of_batch.task_tracker().clone()),
+            _ => None,
+        };
         self.results.submit(PendingResult { settlement, note, resources, flush_at, siblings });
     }
 
+    /// Decides and logs the message's next state. Also returns what its next attempt has to know.
+    fn decide_next_state(
+        &self,
+        claim: &Claim,
+        previous: &Previous,
+        attempt: Attempt,
+        report: &AttemptReport,
+        requested_at: Instant,
+    ) -> (Conclusion, Carryover) {
+        let result = &report.result;
+        let handled = &result.handled;
+        let ended = EndedAttempt {
+            claim,
+            past: &previous.past,
+            attempt,
+            policy: &report.policy,
+            spacing: report.spacing,
+            outcome: &handled.outcome,
+            cause: result.contacts.cause(),
+            target: handled.target,
+            has_error_response: handled.http_status.is_some_and(|status| status >= 500),
+            retry_after: handled.retry_after,
+            pause_key: handled.pause_key,
+            took: report.took,
+        };
+        let batch_max = result.batch_max.or(previous.carryover.batch_max);
+        let mut carryover = Carryover { held_back: report.held_back.is_some(), batch_max, ..previous.carryover };
+        let draw_jitter = &*self.draw_jitter;
+        let (conclusion, would_flood_log) = match (report.held_back, &report.called_plugin) {
+            (Some((cause, due_in)), _) => (ended.conclude_held_back(cause, due_in), true),
+            (None, Some(plugin)) => {
+                conclude(&ended, plugin, result, &mut carryover, &self.outages, self.waker.wakes_retries(), draw_jitter)
+            }
+            // No plugin was called, so no outage can be the cause.
+            (None, None) => (ended.conclude(None, draw_jitter), false),
+        };
+        log_transition(claim, &conclusion.transition, requested_at, would_flood_log);
+        (conclusion, carryover)
+    }
+
     /// Returns how many results have to be ready for this one to be written without waiting for
-    /// more.
+    /// more. `worker` is `None` if the result isn't submitted by the worker that made the call.
     fn flush_at(&self, order: Order, worker: Option<&Worker<LeasedMessage>>) -> usize {
         let account = worker
             .map(|worker| self.slots.pool.with(|capacity, _| capacity.account(self.slots.outbox_id, &worker.slot.plugin)));
@@ -390,9 +448,8 @@ struct AttemptReport {
     spacing: Duration,
     /// The buffer space reserved for its follow-ups, if it has any.
     follow_up_space: Option<OwnedSemaphorePermit>,
-    /// Whether a producer has cancelled the message, in which case it gets no dead-letter event.
-    /// This is only looked up if it would otherwise get one.
-    is_cancelled: bool,
+    /// If set, the message gets no dead-letter event. It is only looked up if there may be one.
+    is_cancelled_by_producer: bool,
 }
 
 impl AttemptReport {
@@ -402,6 +459,8 @@ impl AttemptReport {
         const TIMEOUT_MIN: Duration = Duration::from_secs(2);
         self.called_plugin.as_ref()?;
         let handled = &self.result.handled;
+        let is_slow = self.took >= TIMEOUT_MIN;
+        let is_gateway_timeout = |status| Reply::of_http(status, false) == Reply::TimedOut;
         Some(match (&handled.outcome, handled.http_status) {
             (Outcome::Success, _) => CallEnd::Success,
             _ if self.result.paced != Paced::No => CallEnd::Refused,
@@ -409,10 +468,8 @@ impl AttemptReport {
             // about the others.
             _ if route.limits.has_several_servers && route.limits.pacing == Some(false) => CallEnd::Other,
             (Outcome::Fault { reason: Reason::Deadline, .. }, _) => CallEnd::TimedOut,
-            (_, None) if handled.target == Target::Failed && self.took >= TIMEOUT_MIN => CallEnd::TimedOut,
-            (_, Some(status)) if Reply::of_http(status, false) == Reply::TimedOut && self.took >= TIMEOUT_MIN => {
-                CallEnd::TimedOut
-            }
+            (_, None) if is_slow && handled.target == Target::Failed => CallEnd::TimedOut,
+            (_, Some(status)) if is_slow && is_gateway_timeout(status) => CallEnd::TimedOut,
             _ => CallEnd::Other,
         })
     }
@@ -427,7 +484,7 @@ impl AttemptReport {
             policy,
             spacing: Duration::ZERO,
             follow_up_space: None,
-            is_cancelled: false,
+            is_cancelled_by_producer: false,
         }
     }
 }

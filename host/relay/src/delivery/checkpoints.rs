@@ -43,7 +43,7 @@ impl LeasedCheckpoints {
     /// Makes sure that the lease survives a crash of the database, by renewing it. PostgreSQL
     /// doesn't wait for a claim to reach the disk, but it does for a renewal.
     pub async fn flush_lease(&self) -> Result<(), String> {
-        let lease = self.leases.lease;
+        let lease = self.leases.duration;
         let renewed = self.fenced(|store, held| async move { Ok((store.renew(&[held], lease).await?[0], ())) }).await;
         renewed.map_err(|error| match error {
             CheckpointError::LeaseLost => "its lease was lost before its call".into(),

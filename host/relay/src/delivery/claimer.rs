@@ -38,6 +38,7 @@ pub struct Claimer {
     found_mostly_retries: bool,
     /// Whether none of those messages was a retry.
     found_no_retries: bool,
+    /// Set after a slow search. See [`SLOW_SEARCH`].
     no_search_until: Option<Instant>,
     /// The topics that an unfinished search has already covered.
     searched: HashSet<Arc<str>>,
@@ -64,9 +65,13 @@ impl Claimer {
     ) -> Result<(Claimed, Vec<Arc<str>>), StoreError> {
         let mut shares: Vec<(&Reservation, RetryShare)> = reservations.iter().map(|reservation| (reservation, self.retry_share(reservation))).collect();
         let mut progress = ClaimProgress::default();
-        // Step 1: the oldest messages.
-        let oldest = shares.iter().flat_map(|(reservation, share)| reservation.lanes(&reservation.topics, share.contended, 0));
-        progress.claim_more(store, oldest.collect(), terms).await?;
+
+        // Step 1: the oldest messages. `contended` is the retries' share while first attempts wait.
+        let mut lanes = Vec::new();
+        for (reservation, share) in &shares {
+            lanes.extend(reservation.lanes(&reservation.topics, share.contended, 0));
+        }
+        progress.claim_more(store, lanes, terms).await?;
         if !progress.claimed.claims.is_empty() {
             let retries = progress.claimed.claims.iter().filter(|(_, previous)| previous.past.is_retry).count();
             self.found_mostly_retries = 2 * retries > progress.claimed.claims.len();
@@ -75,28 +80,36 @@ impl Claimer {
 
         // Step 2: first attempts, for the plugins that reserved more slots than step 1 could use.
         shares.retain(|(reservation, share)| share.contended < reservation.slots);
-        let oldest_counts: Vec<usize> = shares.iter().map(|(reservation, _)| progress.count(reservation)).collect();
+        let step_1_counts: Vec<usize> = shares.iter().map(|(reservation, _)| progress.count(reservation)).collect();
         if !shares.is_empty() && self.no_search_until.is_none_or(|until| Instant::now() >= until) {
             let reservations: Vec<&Reservation> = shares.iter().map(|(reservation, _)| *reservation).collect();
             self.search_first_attempts(store, &reservations, &mut progress, ClaimTerms { pick: Pick::FirstAttempts, ..terms }).await?;
         }
-        // Step 3: any other messages.
-        let spare = shares.iter().zip(oldest_counts).flat_map(|((reservation, share), oldest_count)| {
-            progress.lanes(reservation, share.spare.saturating_sub(oldest_count), reservation.topics.iter())
-        });
-        progress.claim_more(store, spare.collect(), terms).await?;
+
+        // Step 3: any other messages. `spare` is the retries' share while no first attempts wait.
+        // The messages of step 1 may all be retries, so they count against it.
+        let mut lanes = Vec::new();
+        for ((reservation, share), step_1_count) in shares.iter().zip(step_1_counts) {
+            let slots_max = share.spare.saturating_sub(step_1_count);
+            lanes.extend(progress.lanes(reservation, slots_max, reservation.topics.iter()));
+        }
+        progress.claim_more(store, lanes, terms).await?;
+
         let drained = reservations.iter().filter(|reservation| progress.count(reservation) < reservation.slots);
         let drained = drained.map(|reservation| reservation.plugin.clone()).collect();
         Ok((progress.claimed, drained))
     }
 
-    /// Returns how many of a plugin's messages may be retries. All of them may if retries are
-    /// unlikely, or if the plugin is fast enough to get through a few soon. Step 1 is then the only
+    /// Returns how many of a plugin's messages may be retries.
+    ///
+    /// All of them may if no retries are expected. The same goes for a few retries if the plugin
+    /// prefetches, because it is then fast, and gets through them soon. Step 1 is then the only
     /// statement.
     fn retry_share(&self, reservation: &Reservation) -> RetryShare {
         let expects_no_retries = self.found_no_retries && reservation.retries.is_optional;
         let prefetches = reservation.slots > reservation.idle;
-        if expects_no_retries || (prefetches && !self.found_mostly_retries) {
+        let absorbs_retries = prefetches && !self.found_mostly_retries;
+        if expects_no_retries || absorbs_retries {
             RetryShare { contended: reservation.slots, spare: reservation.slots }
         } else {
             reservation.retries.share
@@ -115,11 +128,13 @@ impl Claimer {
     ) -> Result<(), StoreError> {
         let started = Instant::now();
         while started.elapsed() < SEARCH_MAX {
-            let is_unsearched = |(topic, _): &&(Arc<str>, Order)| !self.searched.contains(topic);
-            let lanes =
-                reservations.iter().flat_map(|reservation| progress.lanes(reservation, usize::MAX, reservation.topics.iter().rev().filter(is_unsearched)));
-            let lanes: Vec<Lane> = lanes.collect();
+            let mut lanes: Vec<Lane> = Vec::new();
+            for reservation in reservations {
+                let unsearched = reservation.topics.iter().rev().filter(|(topic, _)| !self.searched.contains(topic));
+                lanes.extend(progress.lanes(reservation, usize::MAX, unsearched));
+            }
             if lanes.is_empty() {
+                // The search is complete, so the next one starts over.
                 self.searched.clear();
                 break;
             }
@@ -159,10 +174,11 @@ impl ClaimProgress {
             Err(error) if self.claimed.claims.is_empty() => return Err(error),
             // Earlier statements have leased messages, which must not be dropped because of this
             // error.
-            Err(_) => Default::default(),
+            Err(_) => Claimed::default(),
         };
         for Lane { topic, slots, .. } in lanes {
             let found = claims.iter().filter(|(claim, _)| claim.message.topic == topic).count();
+            // A search for first attempts skips retries, so it can't tell that nothing is due.
             if found < slots as usize && terms.pick != Pick::FirstAttempts {
                 self.drained.insert(topic.clone());
             }

@@ -17,18 +17,23 @@ use tokio::time::Instant;
 
 use super::slots::now;
 
+/// The length to which an error is shortened in the log.
+const LOGGED_ERROR_MAX: usize = 300;
+
 /// Records a call of `plugin` in `outages`, and decides its message's next state. Also returns
 /// whether such failures are so frequent that logging each would flood the log.
 ///
 /// `can_wake` says whether the waker can make retries due early. If not, they are never slowed.
 pub fn conclude(
     ended: &EndedAttempt,
-    (plugin, result): (&Arc<str>, &CallResult),
+    plugin: &Arc<str>,
+    result: &CallResult,
     carryover: &mut Carryover,
     outages: &Mutex<Outages>,
     can_wake: bool,
     draw_jitter: &dyn Fn() -> Jitter,
 ) -> (Conclusion, bool) {
+    // A throttled call is repeated a limited number of times without using an attempt.
     if result.paced == Paced::Throttled
         && let Some(conclusion) = ended.conclude_throttled(carryover.throttled, draw_jitter)
     {
@@ -36,20 +41,24 @@ pub fn conclude(
         return (conclusion, true);
     }
     if *ended.outcome == Outcome::Success {
-        let lasted = outages.lock().succeeded(plugin, &result.contacts, now());
-        if let Some(seconds) = lasted.map(|lasted| lasted.as_secs()) {
+        let outage_lasted = outages.lock().succeeded(plugin, &result.contacts, now());
+        if let Some(seconds) = outage_lasted.map(|lasted| lasted.as_secs()) {
             tracing::info!(%plugin, "plugin {plugin} delivers again after {seconds} s; retrying the messages that failed");
         }
     }
     if !ended.is_failure() || !can_wake {
+        // No outage is passed, so a retry gets its ordinary backoff delay.
         return (ended.conclude(None, draw_jitter), false);
     }
-    let Outage { lasted, is_new, is_noisy } = outages.lock().failed(plugin, ended.cause, !ended.past.is_retry, now());
+
+    let is_first_attempt = !ended.past.is_retry;
+    let Outage { lasted: outage_lasted, is_new, is_noisy } = outages.lock().failed(plugin, ended.cause, is_first_attempt, now());
     if is_new {
-        let error = one_line(ended.outcome.parts().1.unwrap_or_default(), 300);
+        let (_, error, _) = ended.outcome.parts();
+        let error = one_line(error.unwrap_or_default(), LOGGED_ERROR_MAX);
         tracing::warn!(%plugin, "plugin {plugin}: many messages in a row have failed; their retries are slowed until one succeeds: {error}");
     }
-    let mut conclusion = ended.conclude(lasted, draw_jitter);
+    let mut conclusion = ended.conclude(outage_lasted, draw_jitter);
     // A message that keeps failing while others succeed is recorded as its own cause. Such messages
     // pile up for hours. If a recovery or a restart woke them all, they would use up the target's
     // quota.
@@ -60,6 +69,8 @@ pub fn conclude(
     {
         wait.cause = Dependency::MESSAGE;
     }
+    // The other messages of an ordered key wait for its first, so nothing else would notice that the
+    // target is back. That message is therefore retried sooner, as a probe.
     if outages.lock().is_down(plugin, ended.cause, now()) {
         conclusion = ended.probe_sooner(conclusion, result.had_effects);
     }
@@ -76,7 +87,7 @@ fn was_refused(CallResult { handled, paced, .. }: &CallResult) -> bool {
 pub fn log_transition(claim: &Claim, transition: &Transition, requested_at: Instant, is_noisy: bool) {
     let (id, topic, attempt) = (claim.message.id, &*claim.message.topic, claim.attempt.0);
     let tenant = claim.message.header(TENANT_HEADER);
-    let describe = |reason: &Reason, error: &str| match one_line(error, 300) {
+    let describe = |reason: &Reason, error: &str| match one_line(error, LOGGED_ERROR_MAX) {
         error if *reason == Reason::Retry || error.starts_with(reason.as_str()) => error,
         error => format!("{reason}: {error}"),
     };

@@ -16,11 +16,13 @@ use super::settings::Settings;
 use super::shared_limits::Renewer;
 use crate::metrics::MeteredHandlers;
 
-/// The plugins and the capacity of one process. It implements [`Plugins`] by wrapping them, and
-/// adds the status of what limits each plugin.
+/// Holds the plugins and the capacity of one process, and creates the delivery loops that use them.
+///
+/// It is a [`Layer`] around the plugins, and every layer implements [`Plugins`]. This one reports
+/// what limits each plugin, which only the capacity knows.
 pub struct Dispatcher {
     plugins: Arc<dyn Plugins>,
-    shared: SharedState,
+    state: SharedState,
     draw_jitter: DrawJitter,
     settings: Settings,
 }
@@ -28,31 +30,32 @@ pub struct Dispatcher {
 impl Dispatcher {
     pub fn new(plugins: Arc<dyn Plugins>, settings: Settings, draw_jitter: DrawJitter) -> Arc<Dispatcher> {
         let plugins = Arc::new(MeteredHandlers::around(plugins));
-        Arc::new(Dispatcher { plugins, shared: SharedState::new(settings.concurrency), draw_jitter, settings })
+        Arc::new(Dispatcher { plugins, state: SharedState::new(settings.concurrency), draw_jitter, settings })
     }
 
-    /// Returns the delivery loop of an outbox. `outbox` is its name, if the relay has several.
+    /// Returns the delivery loop of one outbox, which is what a [`Relay`] value is. `outbox` is its
+    /// name, if the process has several.
     pub fn relay(&self, store: Arc<dyn DeliveryStore>, outbox: Option<Arc<str>>) -> Relay {
         Relay::assemble(
             store,
             self.plugins.clone(),
-            self.shared.clone(),
+            self.state.clone(),
             outbox,
             self.draw_jitter.clone(),
             self.settings,
         )
     }
 
-    /// Replaces the definitions of the shared limits. A plugin whose limit is not among them starts
-    /// no calls.
+    /// Replaces the definitions of the limits that all relays share. A plugin whose limit is not
+    /// among them starts no calls.
     pub fn set_limits(&self, limits: BTreeMap<String, SharedLimit>) {
-        self.shared.slots.update(|capacity, now| capacity.define_shared(limits, now));
+        self.state.slots.update(|capacity, now| capacity.define_shared(limits, now));
     }
 
     /// Keeps renewing this relay's share of a limit whenever it has messages for it. Cancel `end`
     /// after the calls have drained; the share is then given up.
     pub async fn share_limit(&self, name: &str, store: Arc<dyn OutboxLimits>, end: CancellationToken) {
-        Renewer::new(name, store, self.shared.slots.clone(), self.settings.lease, self.draw_jitter.clone())
+        Renewer::new(name, store, self.state.slots.clone(), self.settings.lease, self.draw_jitter.clone())
             .run(end)
             .await;
     }
@@ -68,6 +71,7 @@ impl Layer for Dispatcher {
     }
 
     fn wrap_statuses(&self) -> Vec<PluginStatus> {
-        self.shared.slots.with(|capacity, now| capacity.statuses(now))
+        // These replace the statuses of the inner plugins.
+        self.state.slots.with(|capacity, now| capacity.statuses(now))
     }
 }

@@ -50,6 +50,7 @@ impl StoredEndpoints {
         rows.await.map_err(|_| "the relay is stopping".to_owned())?
     }
 
+    /// Runs a statement in its own task, and waits for its result.
     async fn write<T: Send + 'static>(
         &self,
         statement: impl Future<Output = Result<T, StoreError>> + Send + 'static,
@@ -140,7 +141,11 @@ impl<T> BatchedLookup<T> {
     /// Takes the waiting reads. If there are none, it marks the lookup as idle.
     fn next_batch(&self) -> Option<Vec<Waiter<T>>> {
         let mut waiting = self.waiting.lock();
-        let batch = waiting.take().filter(|batch| !batch.is_empty())?;
+        let batch = waiting.take()?;
+        if batch.is_empty() {
+            // `waiting` stays `None`, so the next read starts a new task.
+            return None;
+        }
         *waiting = Some(Vec::new());
         Some(batch)
     }

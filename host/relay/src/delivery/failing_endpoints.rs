@@ -15,7 +15,8 @@ const WAIT_MAX: Duration = Duration::from_secs(10);
 /// Returns false if the message's endpoint is deleted or disabled. Its handler then dead-letters it
 /// without sending anything, so it need not be postponed.
 pub async fn would_be_sent(endpoints: &dyn Endpoints, claim: &Claim) -> bool {
-    match endpoints.load(claim.message.key.as_deref().unwrap_or_default()).await {
+    let endpoint_id = claim.message.key.as_deref().unwrap_or_default();
+    match endpoints.load(endpoint_id).await {
         Ok(endpoint) => endpoint.is_some_and(|endpoint| endpoint.is_enabled),
         Err(_) => true,
     }
@@ -25,7 +26,8 @@ pub async fn would_be_sent(endpoints: &dyn Endpoints, claim: &Claim) -> bool {
 /// endpoint is paused meanwhile, so that the endpoint's other messages are not claimed in its
 /// place.
 pub fn postpone(deadline: Option<Duration>, jitter: Jitter) -> Handled {
-    let wait = deadline.unwrap_or(WAIT_MAX).min(WAIT_MAX).mul_f64(0.5 + jitter.share());
+    let average_wait = deadline.unwrap_or(WAIT_MAX).min(WAIT_MAX);
+    let wait = average_wait.mul_f64(0.5 + jitter.share());
     let released = host_fault(Reason::Overload, "failing endpoints already hold their share of the slots".into());
     Handled { pause_key: Some(wait), ..Handled::new(released) }
 }

@@ -23,6 +23,8 @@ use crate::capacity::LineRoom;
 const FIRST_WAKE_COUNT: usize = 8;
 /// A held-back message is expected to be in the table this soon after its call has ended.
 const WRITTEN_WITHIN: Duration = Duration::from_secs(2);
+/// The shortest [`Cursor::window`].
+const WINDOW_MIN: Duration = Duration::from_millis(10);
 
 /// Returns the room of the line with this cause.
 pub type LineRoomFn<'a> = &'a dyn Fn(Dependency) -> LineRoom;
@@ -36,16 +38,22 @@ pub struct HeldBackTopic {
     pub needs_first_page: bool,
     /// Counts the pages that were read, to rotate through the lines.
     pages_read: usize,
-    /// The same moment on the database's clock, in microseconds, and on the relay's clock. It
-    /// converts due times between the two, and is `None` until a message has been read.
-    clock: Option<(i64, Instant)>,
+    /// `None` until a message has been read.
+    clocks: Option<Clocks>,
+}
+
+/// The same moment on the database's clock and on the relay's. It converts due times between them.
+#[derive(Clone, Copy)]
+struct Clocks {
+    database_us: i64,
+    relay: Instant,
 }
 
 /// Tracks where the newest messages of a line are.
 struct Cursor {
     /// When the newest message is due.
-    last_due: Instant,
-    /// How long before `last_due` the next page starts.
+    newest_due: Instant,
+    /// How long before `newest_due` the next page starts.
     window: Duration,
     last_wake: Option<LastWake>,
 }
@@ -83,42 +91,52 @@ impl HeldBackTopic {
     /// Records that the line with this cause has a message that is due at `due`.
     pub fn add(&mut self, cause: Dependency, due: Instant) {
         let cursor =
-            self.cursors.entry(cause).or_insert(Cursor { last_due: due, window: WRITTEN_WITHIN, last_wake: None });
-        cursor.last_due = cursor.last_due.max(due);
+            self.cursors.entry(cause).or_insert(Cursor { newest_due: due, window: WRITTEN_WITHIN, last_wake: None });
+        cursor.newest_due = cursor.newest_due.max(due);
     }
 
     /// Returns the page to read next, if any. It rotates through the lines that have room.
     pub fn next_request(&mut self, room_of: LineRoomFn, now: Instant) -> Option<PageRequest> {
-        self.cursors.retain(|_, cursor| now < cursor.last_due + WRITTEN_WITHIN);
+        // Once its newest message is due by itself, a line has nothing left to wake.
+        self.cursors.retain(|_, cursor| now < cursor.newest_due + WRITTEN_WITHIN);
         if self.needs_first_page {
             return Some(PageRequest { after: None, newest_of: None });
         }
         let with_room =
             Vec::from_iter(self.cursors.iter().filter(|(cause, cursor)| cursor.count_to_wake(room_of(**cause), now) > 0));
-        let (cause, cursor) = with_room.get(self.pages_read % with_room.len().max(1))?;
-        let last_due_in = cursor.last_due.saturating_duration_since(now);
-        let from = now + last_due_in.saturating_sub(cursor.window);
-        let position = |(clock_us, clock): (i64, Instant)| Position {
-            due_us: clock_us + (from - clock).as_micros() as i64,
-            id: MessageId(uuid::Uuid::nil()),
+        if with_room.is_empty() {
+            return None;
+        }
+        let (&cause, cursor) = with_room[self.pages_read % with_room.len()];
+        let Some(clocks) = self.clocks else {
+            // No due time can be converted yet, so the page starts at the first message.
+            return Some(PageRequest { after: None, newest_of: Some((cause, now)) });
         };
-        let after = self.clock.map(position);
-        Some(PageRequest { after, newest_of: Some((**cause, if after.is_some() { from } else { now })) })
+        let newest_due_in = cursor.newest_due.saturating_duration_since(now);
+        let page_start = now + newest_due_in.saturating_sub(cursor.window);
+        let due_us = clocks.database_us + (page_start - clocks.relay).as_micros() as i64;
+        // The nil ID sorts before all messages with that due time.
+        let after = Position { due_us, id: MessageId(uuid::Uuid::nil()) };
+        Some(PageRequest { after: Some(after), newest_of: Some((cause, page_start)) })
     }
 
     /// Takes in the page that was read for `request`, and returns the messages to wake.
     pub fn choose_to_wake(&mut self, request: PageRequest, page: &WaitingPage, room_of: LineRoomFn, now: Instant) -> Vec<Position> {
         self.pages_read = self.pages_read.wrapping_add(1);
+        // Sort the page's messages into lines. Each has its position and due time, oldest first.
         let mut lines: BTreeMap<Dependency, Vec<(Position, Instant)>> = BTreeMap::new();
         for (position, cause, due_in) in page.messages.iter().filter_map(cause_and_delay) {
-            self.clock = Some((position.due_us - due_in.as_micros() as i64, now));
+            self.clocks = Some(Clocks { database_us: position.due_us - due_in.as_micros() as i64, relay: now });
             self.add(cause, now + due_in);
             lines.entry(cause).or_default().push((position, now + due_in));
         }
-        let Some((requested_cause, from)) = request.newest_of else {
+        let Some((requested_cause, page_start)) = request.newest_of else {
+            // This was the first page, which is only read to find lines.
             self.needs_first_page = false;
             return Vec::new();
         };
+
+        // Take the newest messages of each line, as many as it has room for.
         let mut chosen = Vec::new();
         for (cause, messages) in &mut lines {
             let Some(cursor) = self.cursors.get_mut(cause) else { continue };
@@ -129,12 +147,14 @@ impl HeldBackTopic {
                 cursor.last_wake = Some(LastWake { at: now, count, started_messages: room.started_messages });
             }
         }
-        // The due time at which the page ended, unless it was the last one.
-        let page_end = page.next.zip(self.clock).map(|(next, (clock_us, clock))| {
-            clock + Duration::from_micros(u64::try_from(next.due_us - clock_us).unwrap_or(0))
+
+        // Move the requested line's cursor. `page_end` is `None` if this was the last page.
+        let page_end = page.next.zip(self.clocks).map(|(next, clocks)| {
+            clocks.relay + Duration::from_micros(u64::try_from(next.due_us - clocks.database_us).unwrap_or(0))
         });
         if let Some(cursor) = self.cursors.get_mut(&requested_cause) {
-            cursor.adjust(from, page_end, lines.get(&requested_cause).map_or(&[], Vec::as_slice));
+            let remaining = lines.remove(&requested_cause).unwrap_or_default();
+            cursor.adjust(page_start, page_end, &remaining);
         }
         chosen
     }
@@ -149,41 +169,50 @@ impl Cursor {
     /// to another relay, which may have to hold them back again.
     fn count_to_wake(&self, room: LineRoom, now: Instant) -> usize {
         let messages_per_call = room.messages_per_call.unwrap_or(1);
-        let calls_max_after = |last: LastWake| {
+        let first_calls = FIRST_WAKE_COUNT.div_ceil(messages_per_call);
+        let doubled_calls = 2 * self.last_count() / messages_per_call;
+        let mut calls = room.calls.unwrap_or(first_calls.max(doubled_calls));
+        if let Some(last) = self.last_wake {
             let started_since = room.started_messages.saturating_sub(last.started_messages) as usize;
-            2 * started_since / messages_per_call + (now - last.at).as_secs() as usize
-        };
-        let calls_if_unlimited = FIRST_WAKE_COUNT.div_ceil(messages_per_call).max(2 * self.last_count() / messages_per_call);
-        let calls = room.calls.unwrap_or(calls_if_unlimited);
-        messages_per_call * calls.min(self.last_wake.map_or(usize::MAX, calls_max_after))
+            let seconds_since = (now - last.at).as_secs() as usize;
+            calls = calls.min(2 * started_since / messages_per_call + seconds_since);
+        }
+        calls * messages_per_call
     }
 
+    /// Returns how many messages were woken the last time.
     fn last_count(&self) -> usize {
         self.last_wake.map_or(0, |wake| wake.count)
     }
 
-    /// Adjusts the cursor after a page that covered the due times `from` to `until`, or to the end
-    /// if that is `None`. `remaining` are the line's messages in the page that were not woken.
+    /// Adjusts the cursor after a page that covered the due times from `page_start` to `page_end`,
+    /// or all later ones if that is `None`. `remaining` are the line's messages in the page that
+    /// were not woken.
     ///
     /// The window shrinks if the page didn't reach the newest message, or had far more messages
-    /// than needed. It grows if none remain.
-    fn adjust(&mut self, from: Instant, until: Option<Instant>, remaining: &[(Position, Instant)]) {
-        let ended_early = until.is_some_and(|until| until < self.last_due);
-        if ended_early || remaining.len() > FIRST_WAKE_COUNT + 4 * self.last_count() {
-            self.window = (self.window / 2).max(Duration::from_millis(10));
+    /// than the next wake can need. It grows if none remain.
+    fn adjust(&mut self, page_start: Instant, page_end: Option<Instant>, remaining: &[(Position, Instant)]) {
+        let missed_newest = page_end.is_some_and(|end| end < self.newest_due);
+        let has_too_many = remaining.len() > FIRST_WAKE_COUNT + 4 * self.last_count();
+        if missed_newest || has_too_many {
+            self.window = (self.window / 2).max(WINDOW_MIN);
         } else if remaining.is_empty() {
             self.window = (4 * self.window).min(HOLD_MAX);
         }
-        if !ended_early {
-            self.last_due = remaining.last().map_or(from.min(self.last_due), |(_, due)| *due);
+        if !missed_newest {
+            self.newest_due = match remaining.last() {
+                Some((_, due)) => *due,
+                // If the line has any other messages, they are due before this page.
+                None => page_start.min(self.newest_due),
+            };
         }
     }
 }
 
 /// Returns a waiting message's position, its cause, and the time until it is due.
 fn cause_and_delay(message: &DelayedMessage) -> Option<(Position, Dependency, Duration)> {
-    let last = message.last.as_ref()?;
-    let wait = last.wait?;
-    let due_in = Duration::from_millis(wait.delay_ms).saturating_sub(last.age);
+    let last_attempt = message.last.as_ref()?;
+    let wait = last_attempt.wait?;
+    let due_in = Duration::from_millis(wait.delay_ms).saturating_sub(last_attempt.age);
     Some((message.position, wait.cause, due_in))
 }

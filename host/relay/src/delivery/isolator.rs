@@ -27,6 +27,7 @@ const RENEWALS_PER_LEASE: u32 = 6;
 
 pub struct Isolator {
     writer: Writer,
+    /// Counts the results that wait here, so that they don't fill the result buffer.
     backlog: Arc<LockedBacklog>,
     lease: Duration,
     /// Ends the renewals at shutdown.
@@ -59,8 +60,9 @@ impl Isolator {
             if Instant::now() >= self.next_renewal && !self.end.is_cancelled() {
                 self.renew().await;
             }
-            let next = self.splitting.pop_front().map(|part| (part, Instant::now()));
-            if let Some((part, since)) = next.or_else(|| self.locked.pop_front()) {
+            if let Some(part) = self.splitting.pop_front() {
+                self.write(part, Instant::now()).await;
+            } else if let Some((part, since)) = self.locked.pop_front() {
                 self.write(part, since).await;
             }
         }
@@ -71,11 +73,17 @@ impl Isolator {
     fn add(&mut self, mut batch: ResultBatch) {
         for (settlement, resources) in batch.settlements.iter().zip(&mut batch.resources) {
             let bytes = resources.publishing.as_ref().map_or(0, |publishing| publishing.bytes());
+            // If the backlog is full, the remaining results stay in the result buffer.
             let Some(entry) = self.backlog.add(&settlement.topic, bytes) else { break };
             resources.counted_in = CountedIn::LockedBacklog { _entry: entry };
-            resources.publishing.iter_mut().for_each(|publishing| publishing.buffer_space = None);
+            if let Some(publishing) = &mut resources.publishing {
+                // The backlog counts the follow-ups' bytes from now on.
+                publishing.buffer_space = None;
+            }
         }
-        batch.split().into_iter().rev().for_each(|part| self.splitting.push_front(part));
+        for part in batch.split().into_iter().rev() {
+            self.splitting.push_front(part);
+        }
     }
 
     /// Tries to write a part once, and queues whatever has to be tried again. `since` is when the
@@ -83,13 +91,12 @@ impl Isolator {
     async fn write(&mut self, mut part: ResultBatch, since: Instant) {
         match self.writer.try_once(&part).await {
             Ok(()) => {}
-            Err(StoreError::Refused(error)) if part.settlements.len() == 1 => {
-                let replacement = replace_rejected(part, &error);
-                if replacement.is_none() {
+            Err(StoreError::Refused(error)) if part.settlements.len() == 1 => match replace_rejected(part, &error) {
+                Some(replacement) => self.splitting.push_back(replacement),
+                None => {
                     self.writer.outage.note(&error);
                 }
-                self.splitting.extend(replacement);
-            }
+            },
             Err(StoreError::Refused(_)) => self.splitting.extend(part.split()),
             // No backoff is needed: the statement has already waited for the lock.
             Err(error @ StoreError::Locked(_)) => {
@@ -103,8 +110,10 @@ impl Isolator {
                     _ => self.splitting.extend(part.split()),
                 }
             }
+            // The error has nothing to do with one row, so the same part is tried again.
             Err(error) => {
-                sleep(self.writer.outage.note(&error)).await;
+                let backoff = self.writer.outage.note(&error);
+                sleep(backoff).await;
                 part.may_be_written = true;
                 let part = part.without_expired(Instant::now());
                 if !part.settlements.is_empty() {
@@ -132,28 +141,32 @@ impl Isolator {
     }
 
     /// Renews the leases of all waiting results. That fails if some of the messages' own rows are
-    /// locked, and it then tries once more in parts. A locked row needs no renewal, because nobody
-    /// can claim it.
+    /// locked, and it then tries once more in smaller groups. It doesn't split those again: a locked
+    /// row needs no renewal, because nobody can claim it.
     async fn renew(&mut self) {
         let parts = self.splitting.iter().chain(self.locked.iter().map(|(part, _)| part));
         let mut leases: Vec<Held> = parts.flat_map(ResultBatch::leases).collect();
-        // A statement takes each message once.
+        // A statement takes each message only once, so remove duplicates.
         let mut seen = HashSet::new();
         leases.retain(|held| seen.insert(held.id));
+
         let (requested_at, mut renewed) = (Instant::now(), HashSet::new());
         let mut groups = VecDeque::from([&leases[..]]);
         while let Some(group) = groups.pop_front() {
+            let is_first_try = group.len() == leases.len();
             match self.writer.store.renew(group, self.lease).await {
                 Ok(statuses) => {
-                    let held = group.iter().zip(statuses).filter(|(_, status)| *status == LeaseStatus::Held);
-                    renewed.extend(held.map(|(held, _)| *held));
+                    let confirmed = group.iter().zip(statuses).filter(|(_, status)| *status == LeaseStatus::Held);
+                    renewed.extend(confirmed.map(|(held, _)| *held));
                 }
-                Err(StoreError::Locked(_)) if group.len() == leases.len() && group.len() > 1 => {
+                Err(StoreError::Locked(_)) if is_first_try && group.len() > 1 => {
                     groups.extend(group.chunks(group.len().div_ceil(PARTS)));
                 }
                 Err(_) => {}
             }
         }
+
+        // Keep trying to write the results whose leases were renewed.
         for part in self.splitting.iter_mut().chain(self.locked.iter_mut().map(|(part, _)| part)) {
             let leases: Vec<Held> = part.leases().collect();
             for (_, resources) in leases.iter().zip(&mut part.resources).filter(|(held, _)| renewed.contains(held)) {
@@ -180,11 +193,15 @@ fn replace_rejected(mut result: ResultBatch, error: &str) -> Option<ResultBatch>
         result.notes.entry(id).or_default().events = publishing.fail_attempt(settlement, error);
         return Some(result);
     }
-    if result.notes.get_mut(&id).is_some_and(|note| !std::mem::take(&mut note.events).is_empty()) {
+    if let Some(note) = result.notes.get_mut(&id)
+        && !note.events.is_empty()
+    {
+        note.events.clear();
         report_dropped_event(settlement, error);
         return Some(result);
     }
-    if result.notes.remove(&id).is_some_and(|note| !note.transcript.is_empty()) {
+    let removed_note = result.notes.remove(&id);
+    if removed_note.is_some_and(|note| !note.transcript.is_empty()) {
         warn!(message.id = %id, "the database rejected the result of message {id}, so its record is left out: {error}");
         return Some(result);
     }

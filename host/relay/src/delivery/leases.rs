@@ -27,9 +27,10 @@ use super::result_batch::PARTS;
 
 pub struct Leases {
     store: Arc<dyn DeliveryStore>,
-    pub lease: Duration,
+    /// How long a claim or a renewal makes a lease last.
+    pub duration: Duration,
     /// A sorted map, so that calls are stopped in the same order each time a simulation is replayed.
-    held: Mutex<BTreeMap<MessageId, Lease>>,
+    by_message: Mutex<BTreeMap<MessageId, Lease>>,
     /// Notified when the first lease is added. The timers of renewal and expiry sleep while there
     /// is none.
     first_held: Notify,
@@ -49,7 +50,8 @@ struct Lease {
 /// A lease that is renewed until this is dropped.
 pub struct HeldLease {
     leases: Arc<Leases>,
-    held: Held,
+    /// The message, and the lease under which its call started.
+    original: Held,
     /// Cancelled when the lease is lost, and by [`Leases::interrupt`].
     pub stop: CancellationToken,
 }
@@ -64,26 +66,26 @@ pub enum FinalLease {
 }
 
 impl Leases {
-    pub fn new(store: Arc<dyn DeliveryStore>, lease: Duration) -> Arc<Self> {
-        Arc::new(Leases { store, lease, held: Mutex::default(), first_held: Notify::new() })
+    pub fn new(store: Arc<dyn DeliveryStore>, duration: Duration) -> Arc<Self> {
+        Arc::new(Leases { store, duration, by_message: Mutex::default(), first_held: Notify::new() })
     }
 
     /// Starts tracking the lease of a claim that was requested at `requested_at`.
     pub fn hold(self: &Arc<Self>, claim: &Claim, requested_at: Instant) -> HeldLease {
         let stop = CancellationToken::new();
-        let ids = Held { id: claim.message.id, lease_id: claim.lease_id };
+        let original = Held { id: claim.message.id, lease_id: claim.lease_id };
         let trusted_until = self.trusted_until(requested_at);
         let Claim { lease_id, attempt, lapses, .. } = *claim;
         let lease = Lease { original_lease_id: lease_id, lease_id, attempt, lapses, trusted_until, stop: stop.clone() };
-        let mut held = self.held.lock();
+        let mut by_message = self.by_message.lock();
         // If a call for this message is still running, stop it. An operator has revoked its lease
         // and redriven the message, so the call may have stale content.
-        self.lose(&mut held, ids.id, "it was revoked, and this relay claimed the message again");
-        if held.is_empty() {
+        self.lose(&mut by_message, original.id, "it was revoked, and this relay claimed the message again");
+        if by_message.is_empty() {
             self.first_held.notify_waiters();
         }
-        held.insert(ids.id, lease);
-        HeldLease { leases: self.clone(), held: ids, stop }
+        by_message.insert(original.id, lease);
+        HeldLease { leases: self.clone(), original, stop }
     }
 
     /// Moves a running call to a new lease if this relay has claimed its message again, and returns whether it did.
@@ -91,8 +93,13 @@ impl Leases {
     /// stalls.
     pub fn adopt(&self, claim: &Claim, requested_at: Instant) -> bool {
         let id = claim.message.id;
-        let mut held = self.held.lock();
-        let Some(lease) = held.get_mut(&id).filter(|lease| claim.lapses > lease.lapses) else { return false };
+        let mut by_message = self.by_message.lock();
+        let Some(lease) = by_message.get_mut(&id) else { return false };
+        // If the old lease hasn't expired, it was revoked, and `hold` stops its call instead.
+        let has_expired = claim.lapses > lease.lapses;
+        if !has_expired {
+            return false;
+        }
         (lease.lease_id, lease.attempt, lease.lapses) = (claim.lease_id, claim.attempt, claim.lapses);
         lease.trusted_until = self.trusted_until(requested_at);
         warn!(message.id = %id, "the lease of message {id} expired while its call was running here (the database's clock jumped, or this relay stalled); the call continues under a new lease");
@@ -102,24 +109,28 @@ impl Leases {
     /// Returns the current lease of the call that started under `original`, or `None` if it is
     /// lost.
     pub fn current(&self, original: Held) -> Option<Held> {
-        let held = self.held.lock();
-        let lease = held.get(&original.id).filter(|lease| lease.original_lease_id == original.lease_id)?;
+        let by_message = self.by_message.lock();
+        let lease = by_message.get(&original.id).filter(|lease| lease.original_lease_id == original.lease_id)?;
         Some(Held { lease_id: lease.lease_id, ..original })
     }
 
     /// Returns when a lease requested at `requested_at` stops being trusted.
     fn trusted_until(&self, requested_at: Instant) -> Instant {
-        requested_at + self.lease - self.lease / 10
+        requested_at + self.trusted_for()
     }
 
-    /// Waits until at least one lease is held. Returns when the lease that ends first was requested
-    /// or renewed. Safe to cancel.
+    fn trusted_for(&self) -> Duration {
+        self.duration - self.duration / 10
+    }
+
+    /// Waits until at least one lease is held. Returns the time at which the lease that ends first
+    /// was requested or last renewed. Safe to cancel.
     async fn wait_until_any_held(&self) -> Instant {
         loop {
             let first_held = self.first_held.notified();
-            let trusted_until = self.held.lock().values().map(|lease| lease.trusted_until).min();
+            let trusted_until = self.by_message.lock().values().map(|lease| lease.trusted_until).min();
             match trusted_until {
-                Some(until) => return until - (self.lease - self.lease / 10),
+                Some(until) => return until - self.trusted_for(),
                 None => first_held.await,
             }
         }
@@ -127,15 +138,15 @@ impl Leases {
 
     /// Renews all leases every third of the lease duration, until `end` is cancelled.
     pub async fn renew_until(&self, mut outage: Outage, end: CancellationToken) {
-        let mut next_renewal = Instant::now() + self.lease / 3;
+        let mut next_renewal = Instant::now() + self.duration / 3;
         while end.run_until_cancelled(sleep_until(next_renewal)).await.is_some() {
             let requested_at = Instant::now();
-            next_renewal = requested_at + self.lease / 3;
+            next_renewal = requested_at + self.duration / 3;
             let held: Vec<Held> =
-                self.held.lock().iter().map(|(id, lease)| Held { id: *id, lease_id: lease.lease_id }).collect();
+                self.by_message.lock().iter().map(|(id, lease)| Held { id: *id, lease_id: lease.lease_id }).collect();
             if held.is_empty() {
-                let Some(since) = end.run_until_cancelled(self.wait_until_any_held()).await else { return };
-                next_renewal = since + self.lease / 3;
+                let Some(held_since) = end.run_until_cancelled(self.wait_until_any_held()).await else { return };
+                next_renewal = held_since + self.duration / 3;
                 continue;
             }
             match self.renew(held).await {
@@ -143,7 +154,7 @@ impl Leases {
                 Err(error) => {
                     outage.note(&error);
                     // Try again soon, so that there are several chances before the leases expire.
-                    next_renewal = Instant::now() + self.lease / 15;
+                    next_renewal = Instant::now() + self.duration / 15;
                 }
             }
         }
@@ -155,7 +166,7 @@ impl Leases {
         let (mut parts, mut row_error) = (VecDeque::from([held]), None);
         while let Some(part) = parts.pop_front() {
             let requested_at = Instant::now();
-            match self.store.renew(&part, self.lease).await {
+            match self.store.renew(&part, self.duration).await {
                 Ok(statuses) => self.apply_renewal(&part, &statuses, requested_at),
                 Err(error @ (StoreError::Locked(_) | StoreError::Refused(_))) => {
                     if part.len() > 1 {
@@ -166,21 +177,22 @@ impl Leases {
                 Err(error) => return Err(error),
             }
         }
-        row_error.map_or(Ok(()), Err)
+        if let Some(error) = row_error { Err(error) } else { Ok(()) }
     }
 
     /// Extends the leases that a renewal has confirmed, and stops the calls of those that it found
     /// lost.
-    fn apply_renewal(&self, renewed: &[Held], statuses: &[LeaseStatus], requested_at: Instant) {
-        let mut held = self.held.lock();
-        for (renewed, status) in renewed.iter().zip(statuses) {
-            // A missing lease means that the call has ended, and `Lost` may just reflect our own settle.
-            let Some(lease) = held.get_mut(&renewed.id).filter(|lease| lease.lease_id == renewed.lease_id) else {
+    fn apply_renewal(&self, part: &[Held], statuses: &[LeaseStatus], requested_at: Instant) {
+        let mut by_message = self.by_message.lock();
+        for (renewed, status) in part.iter().zip(statuses) {
+            // Skip a lease whose call has ended meanwhile. If it is reported as lost, that may only be
+            // because this relay has settled the message.
+            let Some(lease) = by_message.get_mut(&renewed.id).filter(|lease| lease.lease_id == renewed.lease_id) else {
                 continue;
             };
             match status {
                 LeaseStatus::Held => lease.trusted_until = self.trusted_until(requested_at),
-                LeaseStatus::Lost => self.lose(&mut held, renewed.id, "another relay may hold it"),
+                LeaseStatus::Lost => self.lose(&mut by_message, renewed.id, "another relay may hold it"),
             }
         }
     }
@@ -188,30 +200,30 @@ impl Leases {
     /// Stops calls whose lease was not renewed in time, until `end` is cancelled. This runs in a separate task so that
     /// a hung renewal cannot keep a call alive.
     pub async fn expire_until(&self, end: CancellationToken) {
-        let check_interval = self.lease / 30;
+        let check_interval = self.duration / 30;
         let tick = || async {
             self.wait_until_any_held().await;
             tokio::time::sleep(check_interval).await;
         };
         while end.run_until_cancelled(tick()).await.is_some() {
             let now = Instant::now();
-            let mut held = self.held.lock();
+            let mut by_message = self.by_message.lock();
             let expired: Vec<MessageId> =
-                held.iter().filter(|(_, lease)| lease.trusted_until <= now).map(|(id, _)| *id).collect();
+                by_message.iter().filter(|(_, lease)| lease.trusted_until <= now).map(|(id, _)| *id).collect();
             for id in expired {
-                self.lose(&mut held, id, "it could not be renewed in time");
+                self.lose(&mut by_message, id, "it could not be renewed in time");
             }
         }
     }
 
     /// Stops every call in flight. Their leases are kept, so that the messages can be released.
     pub fn interrupt(&self) {
-        self.held.lock().values().for_each(|lease| lease.stop.cancel());
+        self.by_message.lock().values().for_each(|lease| lease.stop.cancel());
     }
 
     /// Forgets a lease and stops its call, if this relay holds one for the message.
-    fn lose(&self, held: &mut BTreeMap<MessageId, Lease>, id: MessageId, why: &str) {
-        if let Some(lease) = held.remove(&id) {
+    fn lose(&self, by_message: &mut BTreeMap<MessageId, Lease>, id: MessageId, why: &str) {
+        if let Some(lease) = by_message.remove(&id) {
             lease.stop.cancel();
             metrics::counter!("outboxd_settles_fenced_total").increment(1);
             warn!(message.id = %id, lease.id = %lease.lease_id, "the lease of message {id} is lost: {why}; its call is stopped and no result is saved");
@@ -222,8 +234,8 @@ impl Leases {
 impl HeldLease {
     /// Returns whether a call may start under this lease.
     pub fn is_trusted(&self) -> bool {
-        let held = self.leases.held.lock();
-        let lease = held.get(&self.held.id).filter(|lease| lease.original_lease_id == self.held.lease_id);
+        let by_message = self.leases.by_message.lock();
+        let lease = by_message.get(&self.original.id).filter(|lease| lease.original_lease_id == self.original.lease_id);
         lease.is_some_and(|lease| Instant::now() < lease.trusted_until)
     }
 
@@ -238,8 +250,8 @@ impl HeldLease {
     }
 
     fn remove(&self) -> Option<Lease> {
-        match self.leases.held.lock().entry(self.held.id) {
-            Entry::Occupied(lease) if lease.get().original_lease_id == self.held.lease_id => Some(lease.remove()),
+        match self.leases.by_message.lock().entry(self.original.id) {
+            Entry::Occupied(lease) if lease.get().original_lease_id == self.original.lease_id => Some(lease.remove()),
             _ => None,
         }
     }
@@ -274,7 +286,7 @@ mod tests {
 
         for _ in 0..2 {
             metrics::with_local_recorder(&recorder, || {
-                leases.apply_renewal(&[lease.held], &[LeaseStatus::Lost], Instant::now())
+                leases.apply_renewal(&[lease.original], &[LeaseStatus::Lost], Instant::now())
             });
         }
 

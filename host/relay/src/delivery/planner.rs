@@ -103,7 +103,7 @@ pub struct ClaimRequest {
     pub lease_expiries_max: u32,
     has_shared_limit: bool,
     mode: ClaimMode,
-    /// Whether the claim skips messages that have had a lease expire.
+    /// Whether the claim skips messages that have had a lease expire, because it prefetches.
     skips_expired_leases: bool,
 }
 
@@ -131,12 +131,13 @@ pub struct Planner {
     /// When to claim again even if nothing else happens, for example because a rate limit has its
     /// next token.
     claim_again_at: Option<Instant>,
+    /// Whether due messages wait for room in a limit that all relays share.
     waits_for_shared_limit: bool,
-    /// Until this time, claims may prefetch, and then skip messages that have had a lease expire.
-    /// It is set when a careful claim finds no such message.
+    /// Until this time, claims may prefetch. Otherwise they are *careful*: limited to each plugin's
+    /// concurrency. See [`Planner::claim_request`].
     prefetch_until: Option<Instant>,
     /// Nothing was in flight when the due topics were read, and nothing has been claimed since.
-    was_idle: bool,
+    idle_since_read: bool,
     /// Whether any message was claimed, or held for its key.
     pub has_claimed: bool,
     /// The plugins that have due messages here, but are busy with other outboxes. This outbox is on
@@ -182,41 +183,51 @@ impl Planner {
 
     /// Records the due topics, whose query started at `requested_at`.
     pub fn record_due(&mut self, due: Due, requested_at: Instant, now: Instant) {
-        let cache_time = ((now - requested_at) * CACHE_TIME_FACTOR).min(self.poll_interval).max(READ_INTERVAL_MIN);
+        let took = now - requested_at;
+        let cache_time_max = self.poll_interval.max(READ_INTERVAL_MIN);
+        let cache_time = (took * CACHE_TIME_FACTOR).clamp(READ_INTERVAL_MIN, cache_time_max);
         (self.due, self.due_cached_until, self.earliest_read) = (due.topics, Some(now + cache_time), Some(now + READ_INTERVAL_MIN));
         self.next_read = due.next.map(|due_in| now + (due_in + ROUNDING_MARGIN).max(READ_INTERVAL_MIN));
     }
 
     /// Records the result of a claim.
-    pub fn record_claim(&mut self, claim_request: &ClaimRequest, Claimed { claims, more }: &Claimed, now: Instant) {
+    pub fn record_claim(&mut self, claim_request: &ClaimRequest, claimed: &Claimed, now: Instant) {
+        let Claimed { claims, more: may_find_more } = claimed;
         // If the claim found fewer messages than it asked for, a topic is empty, so the cached due
         // topics are stale. With a shared limit they are always read again, because a stale list
         // would make this relay ask for start times that other relays need.
-        if claims.len() < total_slots(&claim_request.lanes, |_| true) || claim_request.has_shared_limit {
+        if claims.len() < total_slots(claim_request.lanes.iter()) || claim_request.has_shared_limit {
             self.due_cached_until = None;
         }
+
         // A claim that skips messages with an expired lease and finds too few may have left such
         // messages behind, so the next one is careful. Only topics without ordering or per-key
         // limits count for that, because the others usually return fewer than requested.
-        let unkeyed = claims.iter().filter(|(claim, _)| claim.order == Order::None).count();
-        let found_too_few = claims.is_empty() || unkeyed < total_slots(&claim_request.lanes, |lane| lane.order == Order::None);
+        let unkeyed_found = claims.iter().filter(|(claim, _)| claim.order == Order::None).count();
+        let unkeyed_requested = total_slots(claim_request.lanes.iter().filter(|lane| lane.order == Order::None));
+        let found_too_few = claims.is_empty() || unkeyed_found < unkeyed_requested;
         if claim_request.skips_expired_leases && found_too_few {
             self.prefetch_until = None;
         }
+        // If a careful claim finds no such message, claims may prefetch for one poll interval.
         if claim_request.mode == ClaimMode::Careful {
             let has_expired_lease = claims.iter().any(|(claim, _)| claim.lapses > 0);
-            self.prefetch_until = (!has_expired_lease).then(|| now + self.poll_interval);
+            self.prefetch_until = if has_expired_lease { None } else { Some(now + self.poll_interval) };
         }
-        let is_empty = claims.is_empty() && !more;
+
+        let is_empty = claims.is_empty() && !may_find_more;
+        // An empty claim that has skipped messages doesn't show that nothing can start.
         self.found_nothing = is_empty && !claim_request.skips_expired_leases;
-        self.has_claimed |= !is_empty;
-        self.was_idle &= is_empty;
+        if !is_empty {
+            self.has_claimed = true;
+            self.idle_since_read = false;
+        }
     }
 
     /// Returns whether the loop exits if the next read finds nothing. That read must then be a full
     /// scan, which misses nothing.
     pub fn may_end(&self) -> bool {
-        self.until == Until::NothingIsDue && self.was_idle
+        self.until == Until::NothingIsDue && self.idle_since_read
     }
 
     /// Records a failed statement.
@@ -228,21 +239,23 @@ impl Planner {
     /// Records what has ended a wait.
     pub fn record_wakeup(&mut self, by: Woken) {
         self.may_be_next_to_claim = !self.awaited_plugins.is_empty();
-        self.was_idle &= by != Woken::Retry;
         match by {
-            // Keep the cached topics until they expire. Busy producers would otherwise keep the
-            // outbox reading, and it is passed on the wait list while it reads.
+            // On a wait list, keep the cached topics until they expire. Busy producers would
+            // otherwise keep this outbox reading, and other outboxes overtake it while it reads.
             Woken::Work if self.may_be_next_to_claim => (self.found_nothing, self.next_read) = (false, self.due_cached_until),
             Woken::Room => self.found_nothing = false,
             Woken::Work => (self.found_nothing, self.due_cached_until) = (false, None),
             // Don't read immediately, since hundreds of results can arrive per second.
-            Woken::Retry => self.next_read = self.earliest_read,
+            Woken::Retry => {
+                self.next_read = self.earliest_read;
+                self.idle_since_read = false;
+            }
         }
     }
 
     fn start_read(&mut self, state: &RelayState) -> Step {
         self.found_nothing = false;
-        self.was_idle = state.is_idle();
+        self.idle_since_read = state.is_idle();
         Step::ReadDue
     }
 
@@ -264,36 +277,45 @@ impl Planner {
         let lease_expiries_max = if skips_expired_leases { 0 } else { state.lease_expiries_max };
         let ClaimPlan { reservations, has_shared_limit, .. } = plan;
         let lanes = Vec::from_iter(reservations.iter().flat_map(|reservation| reservation.lanes(&reservation.topics, reservation.slots, 0)));
-        (!lanes.is_empty()).then_some(ClaimRequest { lanes, reservations, lease_expiries_max, has_shared_limit, mode, skips_expired_leases })
+        if lanes.is_empty() {
+            return None;
+        }
+        Some(ClaimRequest { lanes, reservations, lease_expiries_max, has_shared_limit, mode, skips_expired_leases })
     }
 
     /// Returns the longest time to wait for a notification before the next step.
     fn wait_max(&self, state: &RelayState) -> Duration {
         // A due topic without a plugin keeps the outbox polling, because the store can't tell when one is loaded.
-        let is_idle = self.store_reports_work && self.due.is_empty();
-        let poll = if is_idle { IDLE_POLL_INTERVAL.max(self.poll_interval) } else { self.poll_interval };
+        let needs_polling = !self.store_reports_work || !self.due.is_empty();
+        let interval = if needs_polling { self.poll_interval } else { IDLE_POLL_INTERVAL.max(self.poll_interval) };
         // Jitter of ±25% keeps relays that started together from polling in lockstep.
-        let poll = poll.mul_f64(0.75 + 0.5 * state.jitter.share());
-        // An outbox that joined a wait list during an empty claim may have missed its wakeup.
-        let may_be_late = self.found_nothing && !self.awaited_plugins.is_empty();
-        let poll = if state.has_queued || may_be_late { poll.min(READ_INTERVAL_MIN) } else { poll };
-        let deadlines = [self.next_read, self.claim_again_at].into_iter().flatten();
-        deadlines.map(|time| time.saturating_duration_since(state.now)).fold(poll, Duration::min)
+        let mut wait = interval.mul_f64(0.75 + 0.5 * state.jitter.share());
+        // An outbox that joined a wait list during an empty claim was not ready to be woken then.
+        let may_have_missed_wakeup = self.found_nothing && !self.awaited_plugins.is_empty();
+        if state.has_queued || may_have_missed_wakeup {
+            wait = wait.min(READ_INTERVAL_MIN);
+        }
+        for deadline in [self.next_read, self.claim_again_at].into_iter().flatten() {
+            wait = wait.min(deadline.saturating_duration_since(state.now));
+        }
+        wait
     }
 
     /// The step of `run --once` when nothing can be claimed. It exits if nothing is in flight and
     /// nothing waits for a limit. It reads once more first, because a result written since the last
     /// read may have unblocked another message.
     fn end_or_wait(&mut self, state: &RelayState) -> Step {
-        match (state.is_idle(), self.was_idle, self.claim_again_at) {
-            (true, ..) if !self.awaited_plugins.is_empty() || self.waits_for_shared_limit => {
-                Step::Wait(WaitFor::Work(self.wait_max(state)))
-            }
-            (true, true, None) => Step::End,
-            (true, false, _) => self.start_read(state),
-            (false, ..) if !state.has_messages => Step::Wait(WaitFor::Results),
-            _ => Step::Wait(WaitFor::Work(self.wait_max(state))),
+        let wait_for_work = || Step::Wait(WaitFor::Work(self.wait_max(state)));
+        if !state.is_idle() {
+            return if state.has_messages { wait_for_work() } else { Step::Wait(WaitFor::Results) };
         }
+        if !self.awaited_plugins.is_empty() || self.waits_for_shared_limit {
+            return wait_for_work();
+        }
+        if !self.idle_since_read {
+            return self.start_read(state);
+        }
+        if self.claim_again_at.is_some() { wait_for_work() } else { Step::End }
     }
 }
 
@@ -303,8 +325,8 @@ impl RelayState {
     }
 }
 
-fn total_slots(lanes: &[Lane], is_counted: impl Fn(&Lane) -> bool) -> usize {
-    lanes.iter().filter(|lane| is_counted(lane)).map(|lane| lane.slots as usize).sum()
+fn total_slots<'a>(lanes: impl Iterator<Item = &'a Lane>) -> usize {
+    lanes.map(|lane| lane.slots as usize).sum()
 }
 
 #[cfg(test)]

@@ -21,7 +21,8 @@ const ROW_BYTES: usize = 2 << 10;
 
 /// A byte budget for follow-ups that are not written yet.
 pub struct FollowUpBuffer {
-    bytes: Arc<Semaphore>,
+    /// Has one permit for each free byte.
+    free_bytes: Arc<Semaphore>,
     /// The least that a result is charged. This way, results with follow-ups fill at most half of
     /// the result buffer, and a backlog of fan-out leaves the other half to deliveries.
     result_bytes_min: usize,
@@ -32,17 +33,17 @@ pub struct FollowUpBuffer {
 impl FollowUpBuffer {
     pub fn new(result_buffer: usize) -> Self {
         FollowUpBuffer {
-            bytes: Arc::new(Semaphore::new(WAITING_BYTES_MAX)),
+            free_bytes: Arc::new(Semaphore::new(WAITING_BYTES_MAX)),
             result_bytes_min: WAITING_BYTES_MAX / result_buffer.div_ceil(2).max(1),
             blocked_plugins: Mutex::default(),
         }
     }
 
-    /// Returns the space that the follow-ups of the message `cause` take. It is capped at the whole
+    /// Returns the space that the follow-ups of `message` take. It is capped at the whole
     /// budget, so larger follow-ups are written once the buffer is empty.
-    pub fn bytes(&self, follow_ups: &[FollowUp], cause: &Message) -> u32 {
+    pub fn bytes(&self, follow_ups: &[FollowUp], message: &Message) -> u32 {
         let bytes = follow_ups.iter().map(|follow_up| match follow_up {
-            FollowUp::Copy { .. } | FollowUp::EndpointCopy(_) => ROW_BYTES + cause.payload.as_bytes().len(),
+            FollowUp::Copy { .. } | FollowUp::EndpointCopy(_) => ROW_BYTES + message.payload.as_bytes().len(),
             FollowUp::New(draft) => ROW_BYTES + draft.bytes(),
         });
         bytes.sum::<usize>().clamp(self.result_bytes_min, WAITING_BYTES_MAX) as u32
@@ -50,13 +51,13 @@ impl FollowUpBuffer {
 
     /// Waits until `bytes` are free, and takes them.
     pub async fn take(&self, bytes: u32) -> OwnedSemaphorePermit {
-        self.bytes.clone().acquire_many_owned(bytes).await.expect("the semaphore is never closed")
+        self.free_bytes.clone().acquire_many_owned(bytes).await.expect("the semaphore is never closed")
     }
 
     /// Takes `bytes` if they are free. Otherwise it remembers that the plugin publishes, for
     /// [`FollowUpBuffer::is_full_for`].
     pub fn try_take(&self, plugin: &Arc<str>, bytes: u32) -> Option<OwnedSemaphorePermit> {
-        let space = self.bytes.clone().try_acquire_many_owned(bytes).ok();
+        let space = self.free_bytes.clone().try_acquire_many_owned(bytes).ok();
         if space.is_none() {
             self.blocked_plugins.lock().insert(plugin.clone());
         }
@@ -64,9 +65,10 @@ impl FollowUpBuffer {
     }
 
     /// Returns whether the plugin must start no call, because it is known to publish and no space
-    /// is free. No space is free while a result waits for some, either.
+    /// is free. While a result waits for space, the semaphore gives it all that is free, so the
+    /// buffer then counts as full too.
     pub fn is_full_for(&self, plugin: &str) -> bool {
-        self.bytes.available_permits() == 0 && self.blocked_plugins.lock().contains(plugin)
+        self.free_bytes.available_permits() == 0 && self.blocked_plugins.lock().contains(plugin)
     }
 }
 
@@ -99,11 +101,11 @@ impl Publishing {
             None => Outcome::Fault { reason: Reason::Denied, error, blame: Blame::Message },
         };
         let transition = decide(fault, None, settlement.record.attempt, &self.policy, self.jitter);
+        // If the result pauses the message's key, the retry may have to wait for the end of that pause.
         settlement.transition = settlement.order.after_rest(transition, settlement.rest.time);
         settlement.follow_ups.clear();
-        self.if_dead.map_or_else(Vec::new, |(claim, topics)| {
-            dead_letter_events(&topics, &claim.message, &settlement.transition)
-        })
+        let Some((claim, topics)) = self.if_dead else { return Vec::new() };
+        dead_letter_events(&topics, &claim.message, &settlement.transition)
     }
 }
 

@@ -117,8 +117,7 @@ pub struct Relay {
 /// The state and the background tasks of a running loop, from startup until shutdown.
 struct Tasks {
     attempts: Arc<Attempts>,
-    /// Stops lease renewal.
-    end: CancellationToken,
+    end_renewals: CancellationToken,
     background: TaskTracker,
 }
 
@@ -198,17 +197,19 @@ impl Relay {
     /// Runs the check of [`Relay::guarded_by`], unless its last success is still valid for this
     /// claim.
     async fn check_guard(&self, guard_state: &mut GuardState, request: &ClaimRequest) -> Result<(), StoreError> {
+        /// The most topics that are remembered as checked.
         const TOPICS_MAX: usize = 100_000;
         let Some(guard) = &self.guard else { return Ok(()) };
         let is_recent = guard_state.at.is_some_and(|at| at.elapsed() < GUARD_VALID_FOR);
-        if !is_recent || !request.topics().all(|topic| guard_state.topics.contains(topic)) {
-            guard().await?;
-            guard_state.at = Some(Instant::now());
-            if guard_state.topics.len() > TOPICS_MAX {
-                guard_state.topics.clear();
-            }
-            guard_state.topics.extend(request.topics().cloned());
+        if is_recent && request.topics().all(|topic| guard_state.topics.contains(topic)) {
+            return Ok(());
         }
+        guard().await?;
+        guard_state.at = Some(Instant::now());
+        if guard_state.topics.len() > TOPICS_MAX {
+            guard_state.topics.clear();
+        }
+        guard_state.topics.extend(request.topics().cloned());
         Ok(())
     }
 
@@ -228,26 +229,27 @@ impl Relay {
     /// Delivers all due messages and returns. It waits for rate limits and pacing, but not for retries or paused keys. It returns
     /// on the first database error.
     pub async fn run_once(&self, shutdown: CancellationToken) -> Result<Once, StoreError> {
-        let (stopped, delivered) = self.run_until(Until::NothingIsDue, shutdown, None).await;
-        Ok(Once { stopped, has_claimed: delivered? })
+        let (stopped, has_claimed) = self.run_until(Until::NothingIsDue, shutdown, None).await;
+        Ok(Once { stopped, has_claimed: has_claimed? })
     }
 
     /// Starts the loop, delivers, and stops it again. This is not an `async fn`, which would be
     /// compiled in each crate that awaits it, and optimized only as much as that crate.
-    fn run_until(&self, until: Until, stop: CancellationToken, shutdown: Option<CancellationToken>) -> RunFuture<'_> {
+    fn run_until(&self, until: Until, stop: CancellationToken, grace_starts: Option<CancellationToken>) -> RunFuture<'_> {
         Box::pin(async move {
             let tasks = self.start(until);
-            let delivered = self.deliver(until, &tasks.attempts, &stop).await;
-            (self.stop(tasks, shutdown).await, delivered)
+            let has_claimed = self.deliver(until, &tasks.attempts, &stop).await;
+            (self.shut_down(tasks, grace_starts).await, has_claimed)
         })
     }
 
-    /// Runs the planner's steps, and returns whether any message was claimed.
+    /// Runs the planner's steps until it ends the loop or `stop` is cancelled. Returns whether any
+    /// message was claimed.
     async fn deliver(
         &self,
         until: Until,
         attempts: &Arc<Attempts>,
-        shutdown: &CancellationToken,
+        stop: &CancellationToken,
     ) -> Result<bool, StoreError> {
         let mut planner = Planner::new(until, self.settings.poll_interval);
         planner.store_reports_work = until == Until::Stopped && self.store.watches();
@@ -255,32 +257,36 @@ impl Relay {
         let mut claim_state = ClaimState::default();
         let mut guard_state = GuardState::default();
         if until == Until::NothingIsDue {
+            // Find the messages that an earlier run has held back, since this run waits for them.
             attempts.waker.discover_once().await?;
         }
-        while !shutdown.is_cancelled() {
+        while !stop.is_cancelled() {
             let state = self.relay_state(attempts);
             let step = planner.step(&state, |due, mode| self.reserve(attempts, due, state.buffer_free, mode));
+            // The outbox can react to a wakeup from a wait list only while it waits for work.
             let is_ready = matches!(step, Step::Wait(WaitFor::Work(_)));
             update_wait_list(attempts, &planner.awaited_plugins, is_ready);
             let result = match &step {
                 Step::ReadDue => self.read_due(&mut planner, attempts).await,
                 Step::Claim(claim_request) => {
-                    let claimed = async {
-                        self.check_guard(&mut guard_state, claim_request).await?;
-                        self.claim(claim_request, &mut claim_state, &mut planner, attempts).await
-                    };
-                    claimed.await.map(|()| outage.over())
+                    let mut result = self.check_guard(&mut guard_state, claim_request).await;
+                    if result.is_ok() {
+                        result = self.claim(claim_request, &mut claim_state, &mut planner, attempts).await;
+                    }
+                    result.inspect(|()| outage.over())
                 }
                 Step::Wait(wait) => {
-                    // Only this kind of wait implies that the last statement succeeded.
+                    // The planner waits for work only after a successful statement, so any outage is
+                    // over. It may wait for the result buffer during one.
                     if let WaitFor::Work(_) = wait {
                         outage.over();
                     }
-                    if let Some(by) = shutdown.run_until_cancelled(self.wait(wait, attempts)).await {
+                    if let Some(by) = stop.run_until_cancelled(self.wait(wait, attempts)).await {
                         planner.record_wakeup(by);
                     }
                     Ok(())
                 }
+                // Fail if due messages are left behind because of their shared limit.
                 Step::End => {
                     match self.shared.slots.with(|capacity, _| capacity.unavailable_limit(attempts.slots.outbox_id)) {
                         Some(problem) => Err(StoreError::Broken(format!("a shared limit is unavailable: {problem}"))),
@@ -294,10 +300,14 @@ impl Relay {
                     planner.record_failure();
                     attempts.end_reservation();
                     guard_state.at = None;
-                    shutdown.run_until_cancelled(sleep(outage.note(&error))).await;
-                    if let Some(recheck) = self.recheck.as_ref().filter(|_| error.is_missing_object()) {
+                    let backoff = outage.note(&error);
+                    stop.run_until_cancelled(sleep(backoff)).await;
+                    if error.is_missing_object()
+                        && let Some(recheck) = &self.recheck
+                    {
+                        // This may take long, so leave all wait lists first.
                         update_wait_list(attempts, &[], false);
-                        shutdown.run_until_cancelled(wait_until_schema_is_complete(recheck)).await;
+                        stop.run_until_cancelled(wait_until_schema_is_complete(recheck)).await;
                     }
                 }
                 Ok(()) => {}
@@ -312,8 +322,11 @@ impl Relay {
     fn reserve(&self, attempts: &Attempts, due: &[DueTopic], calls_max: usize, mode: ClaimMode) -> ClaimPlan {
         let mut demands: Vec<Demand> = Vec::new();
         for DueTopic { topic, .. } in due {
-            let route = self.plugins.route(topic).filter(|route| !matches!(route.admission, Admission::Parked { .. }));
-            let Some(route) = route.filter(|route| !attempts.follow_ups.is_full_for(&route.plugin)) else { continue };
+            let Some(route) = self.plugins.route(topic) else { continue };
+            let is_paused = matches!(route.admission, Admission::Parked { .. });
+            if is_paused || attempts.follow_ups.is_full_for(&route.plugin) {
+                continue;
+            }
             let topic = (topic.as_str().into(), route.order);
             match demands.iter_mut().find(|demand| demand.plugin == route.plugin) {
                 Some(demand) => demand.topics.push(topic),
@@ -362,20 +375,24 @@ impl Relay {
         } else {
             self.store.due_topics().await?
         };
-        if due != Due::default() {
+        let has_unfinished_messages = !due.topics.is_empty() || due.next.is_some();
+        if has_unfinished_messages {
             attempts.waker.saw_messages();
         }
+        // Leave out the topics that have too many results waiting for a row lock.
         let topic_count = due.topics.len();
-        due.topics.retain(|due| !attempts.results.locked.blocks_topic(&due.topic));
+        due.topics.retain(|DueTopic { topic, .. }| !attempts.results.locked.blocks_topic(topic));
         if due.topics.len() < topic_count {
             // Nothing notifies the relay when a row lock ends, so it has to poll for the blocked
             // topics.
-            due.next = due.next.into_iter().chain([self.settings.poll_interval]).min();
+            let poll_interval = self.settings.poll_interval;
+            due.next = Some(due.next.map_or(poll_interval, |next| next.min(poll_interval)));
         }
         planner.record_due(due, requested_at, Instant::now());
         Ok(())
     }
 
+    /// Runs a claim, reports its result to the planner, and starts its messages.
     async fn claim(
         &self,
         claim_request: &ClaimRequest,
@@ -392,8 +409,11 @@ impl Relay {
             .reservations
             .iter()
             .filter(|reservation| reservation.topics.iter().any(|(_, order)| matches!(order, Order::Limited { .. })));
-        let pick = Pick::Any { favors_retries: retries_win_toss && limited_by_key.all(|reservation| reservation.retries.gets_odd_slot) };
+        // After a slow retry, a plugin keeps such a slot for first attempts, whoever wins the toss.
+        let favors_retries = retries_win_toss && limited_by_key.all(|reservation| reservation.retries.gets_odd_slot);
+        let pick = Pick::Any { favors_retries };
         let terms = ClaimTerms { lease: self.settings.lease, lapses_max: claim_request.lease_expiries_max, pick };
+
         let mut claim = pin!(claimer.claim(&*self.store, &claim_request.reservations, terms));
         // Only the reservation times out. The claim runs to its end.
         let reserved_for = (*last_duration * 3).clamp(RESERVED_FOR_MIN, RESERVED_FOR_MAX);
@@ -412,27 +432,32 @@ impl Relay {
 
     async fn wait(&self, wait: &WaitFor, attempts: &Attempts) -> Woken {
         match *wait {
-            WaitFor::Buffer => drop(attempts.results.buffer_permit().await),
+            WaitFor::Buffer => {
+                // Getting a permit shows that there is space.
+                drop(attempts.results.buffer_permit().await);
+                Woken::Room
+            }
             WaitFor::Results => {
                 attempts.results.wait_until_written().await;
-                return Woken::Work;
+                Woken::Work
             }
             WaitFor::Work(at_most) => tokio::select! {
                 biased;
-                _ = self.store.wait_for_work(at_most) => return Woken::Work,
-                () = self.new_routes.notified() => return Woken::Work,
-                () = attempts.results.due_time_changed.notified() => return Woken::Retry,
-                () = attempts.slots.may_claim.notified() => {}
+                _ = self.store.wait_for_work(at_most) => Woken::Work,
+                () = self.new_routes.notified() => Woken::Work,
+                () = attempts.results.due_time_changed.notified() => Woken::Retry,
+                () = attempts.slots.may_claim.notified() => Woken::Room,
             },
         }
-        Woken::Room
     }
 
     /// Starts the background tasks.
     fn start(&self, until: Until) -> Tasks {
         let (results, batcher) = Results::new(self.store.clone(), self.settings.result_buffer);
-        let (end, background) = (CancellationToken::new(), TaskTracker::new());
+        let (end_renewals, background) = (CancellationToken::new(), TaskTracker::new());
         let stopping = CancellationToken::new();
+
+        // The waker asks the capacity how many held-back messages a destination has room for.
         let slots = self.shared.slots.clone();
         let line_room = move |plugin: &str, cause| slots.with(|capacity, now| capacity.line_room(plugin, cause, now));
         let outages = self.shared.outages.clone();
@@ -441,11 +466,14 @@ impl Relay {
         // Shutdown does not wait for the waker, since it holds no lease.
         let waking = waker.clone().run(results.due_time_changed.clone(), outage("retries", "waking messages"), stopping.clone());
         tokio::spawn(waking.in_current_span());
-        let (leases, lease_end) = (self.leases.clone(), end.clone());
-        let renewing = outage("leases", "renewing leases");
-        background.spawn(async move { leases.renew_until(renewing, lease_end).await }.in_current_span());
-        let (leases, lease_end) = (self.leases.clone(), end.clone());
-        background.spawn(async move { leases.expire_until(lease_end).await }.in_current_span());
+
+        // One task renews the leases, and another stops the calls whose lease was not renewed.
+        let (leases, end) = (self.leases.clone(), end_renewals.clone());
+        let renewal_outage = outage("leases", "renewing leases");
+        background.spawn(async move { leases.renew_until(renewal_outage, end).await }.in_current_span());
+        let (leases, end) = (self.leases.clone(), end_renewals.clone());
+        background.spawn(async move { leases.expire_until(end).await }.in_current_span());
+
         let attempts = Arc::new(Attempts {
             outbox: self.outbox.clone(),
             span: Span::current(),
@@ -467,26 +495,29 @@ impl Relay {
             runtime: tokio::runtime::Handle::current(),
             suspect_gate: self.shared.suspect_gate.clone(),
         });
-        // The batcher runs until the attempts are dropped, so it must not keep them.
+
+        // The batcher writes results until `attempts` is dropped, so it gets only a weak reference.
         let weak_attempts = Arc::downgrade(&attempts);
         let lease = self.settings.lease;
-        let claim_for = move |batch: &ResultBatch| weak_attempts.upgrade()?.successor_claim(&batch.settlements, lease);
-        background.spawn(batcher.run(lease, self.reports.clone(), end.clone(), claim_for).in_current_span());
-        Tasks { attempts, end, background }
+        let successor_claim_for = move |batch: &ResultBatch| weak_attempts.upgrade()?.successor_claim(&batch.settlements, lease);
+        background.spawn(batcher.run(lease, self.reports.clone(), end_renewals.clone(), successor_claim_for).in_current_span());
+        Tasks { attempts, end_renewals, background }
     }
 
     /// Waits for calls during the grace period, interrupts those that remain, and writes all
     /// results. The period starts when `grace_starts` is cancelled, or now if that is `None`.
-    async fn stop(&self, tasks: Tasks, grace_starts: Option<CancellationToken>) -> Stopped {
-        let Tasks { attempts, end, background } = tasks;
+    async fn shut_down(&self, tasks: Tasks, grace_starts: Option<CancellationToken>) -> Stopped {
+        let Tasks { attempts, end_renewals, background } = tasks;
         // The process may outlive this outbox, so lease renewal must also end if the wait below times out.
-        let _end = end.clone().drop_guard();
+        let _end_on_return = end_renewals.clone().drop_guard();
         attempts.stopping.cancel();
         attempts.release_queued();
         let in_flight: usize = self
             .shared
             .slots
             .with(|capacity, _| capacity.accounts(attempts.slots.outbox_id).map(|account| account.running).sum());
+
+        // Let the calls finish.
         let calls = attempts.running.clone();
         calls.close();
         if let Some(grace_starts) = grace_starts {
@@ -502,25 +533,24 @@ impl Relay {
             warn!("the grace period is over: interrupting {interrupted} calls and releasing their messages");
             self.leases.interrupt();
         }
+
+        // Write their results.
         let written = async {
             calls.wait().await;
-            end.cancel();
+            end_renewals.cancel();
             // This drops the last sender, so the batcher exits once it has written everything.
             drop(attempts);
             background.close();
             background.wait().await;
         };
         // Only the wait times out. A statement in flight is not dropped midway, and ends with the process.
-        match (timeout_at(grace_started_at + self.settings.grace + AFTER_GRACE, written).await, interrupted) {
-            (Err(_), _) => {
-                warn!(
-                    "some results could not be written in time; their messages will be redelivered when their leases expire"
-                );
-                Stopped::Unsettled
-            }
-            (Ok(()), 0) => Stopped::Drained,
-            (Ok(()), calls) => Stopped::Interrupted { calls },
+        if timeout_at(grace_started_at + self.settings.grace + AFTER_GRACE, written).await.is_err() {
+            warn!(
+                "some results could not be written in time; their messages will be redelivered when their leases expire"
+            );
+            return Stopped::Unsettled;
         }
+        if interrupted == 0 { Stopped::Drained } else { Stopped::Interrupted { calls: interrupted } }
     }
 }
 

@@ -106,19 +106,24 @@ impl ResultBatch {
     /// concerns one topic. A batch with a single topic is split into at most [`PARTS`] parts.
     pub fn split(self) -> Vec<ResultBatch> {
         let has_one_topic = self.settlements.windows(2).all(|pair| pair[0].topic == pair[1].topic);
-        let size = if has_one_topic { self.settlements.len().div_ceil(PARTS) } else { usize::MAX };
-        self.group_by(|index, settlement, _| (settlement.topic.clone(), index / size)).into_values().collect()
+        if has_one_topic {
+            let part_size = self.settlements.len().div_ceil(PARTS);
+            self.group_by(|index, _, _| index / part_size).into_values().collect()
+        } else {
+            self.group_by(|_, settlement, _| settlement.topic.clone()).into_values().collect()
+        }
     }
 
     /// Drops and logs the results whose `give_up_at` has passed.
     pub fn without_expired(self, now: Instant) -> ResultBatch {
         let empty = ResultBatch::new(self.statement, self.may_be_written);
-        let mut by_expiry = self.group_by(|_, _, resources| now >= resources.give_up_at);
-        for Settlement { id, .. } in by_expiry.remove(&true).into_iter().flat_map(|expired| expired.settlements) {
+        let mut by_is_expired = self.group_by(|_, _, resources| now >= resources.give_up_at);
+        let expired = by_is_expired.remove(&true).map(|batch| batch.settlements).unwrap_or_default();
+        for Settlement { id, .. } in expired {
             metrics::counter!("outboxd_settles_unknown_total").increment(1);
             warn!(message.id = %id, "the result of message {id} could not be saved before its lease expired; it will be claimed again");
         }
-        by_expiry.remove(&false).unwrap_or(empty)
+        by_is_expired.remove(&false).unwrap_or(empty)
     }
 
     /// Makes one batch for each key that `key_of` returns.

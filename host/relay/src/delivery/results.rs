@@ -57,6 +57,7 @@ pub struct Results {
     /// The result buffer.
     permits: Arc<Semaphore>,
     buffer_size: usize,
+    /// Counts the results that have left the result buffer to wait for a row lock.
     pub locked: Arc<LockedBacklog>,
 }
 
@@ -97,17 +98,16 @@ fn queue() -> (Sender, Queue) {
 }
 
 impl Results {
-    /// `permits` is the size of the result buffer.
-    pub fn new(store: Arc<dyn DeliveryStore>, permits: usize) -> (Results, Batcher) {
+    pub fn new(store: Arc<dyn DeliveryStore>, buffer_size: usize) -> (Results, Batcher) {
         let (plain, plain_queue) = queue();
         let (publishing, publishing_queue) = queue();
         let results = Results {
             plain,
             publishing,
             due_time_changed: Arc::default(),
-            permits: Arc::new(Semaphore::new(permits)),
-            buffer_size: permits,
-            locked: LockedBacklog::new(permits),
+            permits: Arc::new(Semaphore::new(buffer_size)),
+            buffer_size,
+            locked: LockedBacklog::new(buffer_size),
         };
         let batcher = Batcher {
             plain: plain_queue,
@@ -141,6 +141,7 @@ impl Results {
 
     /// Waits until [`Results::all_is_written`].
     pub async fn wait_until_written(&self) {
+        // All permits can be taken only once no call or result has one.
         let all = u32::try_from(self.buffer_size).unwrap_or(u32::MAX);
         let _ = self.permits.acquire_many(all).await.expect("the semaphore is never closed");
         self.locked.wait_until_empty().await;
@@ -153,8 +154,8 @@ impl Results {
         let queued = state.count.fetch_add(1, Relaxed) + 1;
         // The batcher outlives this side. If it panicked, the leases expire and the messages are redelivered.
         let _ = results.send(result);
-        // Notify once at the threshold to avoid needless wakeups. A full buffer also flushes, since it blocks all
-        // calls.
+        // Only the result that reaches `flush_at` ends the lingering, since later ones would cause
+        // needless wakeups. A full buffer ends it too, since that blocks all calls.
         if queued == flush_at || flush_at == FLUSH_IMMEDIATELY || self.buffer_free() == 0 {
             state.flush.notify_one();
         }
@@ -165,23 +166,23 @@ impl Batcher {
     /// Writes results until every [`Results`] is dropped.
     ///
     /// The leases of results that wait for a lock are extended by `lease` at a time, until `end` is
-    /// cancelled. `claim_for` decides whether a batch's settle also claims the next messages of its
+    /// cancelled. `successor_claim_for` decides whether a batch's settle also claims the next messages of its
     /// ordered keys.
     pub async fn run(
         self,
         lease: Duration,
         reports: Reports,
         end: CancellationToken,
-        claim_for: impl Fn(&ResultBatch) -> Option<SuccessorClaim>,
+        successor_claim_for: impl Fn(&ResultBatch) -> Option<SuccessorClaim>,
     ) {
         let outage = |doing: &str| Outage::reported(reports.add_on_demand("results"), doing);
         let writer = |doing| Writer::new(outage(doing), self.store.clone(), self.due_time_changed.clone());
         let isolator = Isolator::new(writer("settling locked rows"), self.locked.clone(), lease, end);
-        let (to_isolator, locked) = mpsc::unbounded_channel();
+        let (to_isolator, failed_batches) = mpsc::unbounded_channel();
         tokio::join!(
-            self.plain.write_all(writer("settling"), to_isolator.clone(), &claim_for),
-            self.publishing.write_all(writer("settling"), to_isolator, &claim_for),
-            isolator.run(locked)
+            self.plain.write_all(writer("settling"), to_isolator.clone(), &successor_claim_for),
+            self.publishing.write_all(writer("settling"), to_isolator, &successor_claim_for),
+            isolator.run(failed_batches)
         );
     }
 }
@@ -193,46 +194,53 @@ impl Queue {
         mut self,
         mut writer: Writer,
         to_isolator: mpsc::UnboundedSender<ResultBatch>,
-        claim_for: impl Fn(&ResultBatch) -> Option<SuccessorClaim>,
+        successor_claim_for: impl Fn(&ResultBatch) -> Option<SuccessorClaim>,
     ) {
         let mut ready = Vec::new();
         while let Some(first) = self.results.recv().await {
             ready.push(first);
-            // Clear a stale flush signal: the result that raised it is already in the queue.
-            tokio::select! {
-                biased;
-                () = self.state.flush.notified() => {}
-                () = std::future::ready(()) => {}
-            }
-            self.receive_queued(&mut ready);
-            // Wait for the other results of the same batch call. If they were written separately,
-            // their keys' next messages would end up in separate calls too.
-            if let Some(siblings) =
-                ready.last().and_then(|last| last.siblings.as_ref()).filter(|_| ready.len() < BATCH_MAX)
-            {
-                timeout(LINGER, siblings.wait()).await.ok();
-                self.receive_queued(&mut ready);
-            }
-            if should_linger(&ready) {
-                tokio::select! {
-                    () = sleep(LINGER) => {}
-                    () = self.state.flush.notified() => {}
-                }
-                self.receive_queued(&mut ready);
-            }
+            self.gather_more(&mut ready).await;
             self.state.count.fetch_sub(ready.len(), Relaxed);
+            // This repeats only if a message has several results, which need separate statements.
             while !ready.is_empty() {
                 for batch in take_batches(&mut ready) {
-                    let locked = match claim_for(&batch) {
+                    let failed = match successor_claim_for(&batch) {
                         Some(claim) => writer.write_and_claim(batch, claim).await,
                         None => writer.write(batch).await,
                     };
-                    if let Some(locked) = locked {
+                    if let Some(failed) = failed {
                         // The receiver outlives this loop.
-                        let _ = to_isolator.send(locked);
+                        let _ = to_isolator.send(failed);
                     }
                 }
             }
+        }
+    }
+
+    /// Adds the queued results to `ready`, and lingers for more if that is worthwhile.
+    async fn gather_more(&mut self, ready: &mut Vec<PendingResult>) {
+        // Clear a stale flush signal, without waiting for one. The result that raised it is already
+        // in the queue.
+        tokio::select! {
+            biased;
+            () = self.state.flush.notified() => {}
+            () = std::future::ready(()) => {}
+        }
+        self.receive_queued(ready);
+        // Wait for the other results of the same batch call. If they were written separately,
+        // their keys' next messages would end up in separate calls too.
+        if ready.len() < BATCH_MAX
+            && let Some(siblings) = ready.last().and_then(|last| last.siblings.as_ref())
+        {
+            timeout(LINGER, siblings.wait()).await.ok();
+            self.receive_queued(ready);
+        }
+        if should_linger(ready) {
+            tokio::select! {
+                () = sleep(LINGER) => {}
+                () = self.state.flush.notified() => {}
+            }
+            self.receive_queued(ready);
         }
     }
 
@@ -255,16 +263,21 @@ fn should_linger(ready: &[PendingResult]) -> bool {
 /// stalled past its lease may have claimed a message twice, and a statement can settle each message only once.
 fn take_batches(ready: &mut Vec<PendingResult>) -> [ResultBatch; 3] {
     let mut seen = HashSet::with_capacity(ready.len());
-    let [mut settled, mut released, mut held_back] =
-        [Statement::Settle, Statement::Release, Statement::Release].map(|statement| ResultBatch::new(statement, false));
+    let may_be_written = false;
+    let mut settled = ResultBatch::new(Statement::Settle, may_be_written);
+    let mut released = ResultBatch::new(Statement::Release, may_be_written);
+    let mut held_back = ResultBatch::new(Statement::Release, may_be_written);
     settled.settlements.reserve(ready.len());
     for result in ready.extract_if(.., |result| seen.insert(result.settlement.id)) {
-        let batch = match result.settlement.transition {
-            // Held-back messages get their own batch. A release that changes no key uses a simpler
-            // statement, and only that one keeps a single history entry for repeated holds.
-            _ if result.note.as_ref().is_some_and(|note| note.carryover.held_back) => &mut held_back,
-            Transition::Released { .. } => &mut released,
-            _ => &mut settled,
+        // The store has a simpler statement for a batch of releases that change no key. Only that one
+        // keeps a single history entry for repeated holds, so held-back messages get their own batch.
+        let is_held_back = result.note.as_ref().is_some_and(|note| note.carryover.held_back);
+        let batch = if is_held_back {
+            &mut held_back
+        } else if matches!(result.settlement.transition, Transition::Released { .. }) {
+            &mut released
+        } else {
+            &mut settled
         };
         batch.push(result.settlement, result.note, result.resources);
     }

@@ -20,12 +20,14 @@ use super::slots::SlotPool;
 
 /// The most tries of one renewal, if other relays keep writing the row first.
 const TRIES_MAX: u32 = 4;
+/// The longest delay after a renewal has failed.
+const BACKOFF_MAX: Duration = Duration::from_secs(1);
 
 /// The task that renews the share of one limit.
 pub struct Renewer {
     name: Arc<str>,
     store: Arc<dyn OutboxLimits>,
-    slots: Arc<SlotPool<LeasedMessage>>,
+    pool: Arc<SlotPool<LeasedMessage>>,
     lease: Duration,
     draw_jitter: DrawJitter,
     /// Identifies this relay in the row.
@@ -40,89 +42,108 @@ impl Renewer {
     pub fn new(
         name: &str,
         store: Arc<dyn OutboxLimits>,
-        slots: Arc<SlotPool<LeasedMessage>>,
+        pool: Arc<SlotPool<LeasedMessage>>,
         lease: Duration,
         draw_jitter: DrawJitter,
     ) -> Renewer {
         let id = uuid::Uuid::new_v4().as_u64_pair().1;
-        Renewer { name: name.into(), store, slots, lease, draw_jitter, id, round_trip: None, has_share: false }
+        Renewer { name: name.into(), store, pool, lease, draw_jitter, id, round_trip: None, has_share: false }
     }
 
     /// Renews the share until `end` is cancelled, and then gives it up.
     pub async fn run(mut self, end: CancellationToken) {
         let mut outage = Outage::new("renewing a shared limit");
-        let slots = self.slots.clone();
+        let pool = self.pool.clone();
         while !end.is_cancelled() {
-            let needed = slots.shared_limit_needed.notified();
+            let needed = pool.shared_limit_needed.notified();
             let started = Instant::now();
-            let wanted = slots.with(|capacity, now| {
+            let request = pool.with(|capacity, now| {
                 let usage = capacity.shared_usage(&self.name);
                 capacity.shared_account(&self.name).end_period(usage, now)
             });
-            if wanted.slots == 0 && !self.has_share {
+            if request.slots == 0 && !self.has_share {
+                // There is nothing to ask for or to give up, so sleep until messages are due.
                 end.run_until_cancelled(needed).await;
                 continue;
             }
-            // The jitter keeps relays from writing the row at the same moment.
+            // Jitter of ±10% keeps relays from writing the row at the same moment.
             let mut next_renewal = started + RENEW_EVERY.mul_f64(0.9 + 0.2 * (self.draw_jitter)().share());
-            match self.renew(wanted).await {
+            match self.renew(request).await {
                 Ok(()) => outage.over(),
                 Err(error) => {
-                    next_renewal = next_renewal.max(Instant::now() + outage.note(&error).min(Duration::from_secs(1)));
+                    let retry_at = Instant::now() + outage.note(&error).min(BACKOFF_MAX);
+                    next_renewal = next_renewal.max(retry_at);
                     let error = redact::text(&error.to_string()).into();
-                    slots.with(|capacity, _| capacity.shared_account(&self.name).error = Some(error));
+                    pool.with(|capacity, _| capacity.shared_account(&self.name).error = Some(error));
                 }
             }
-            slots.update(|capacity, now| capacity.wake_waiting(None, now));
-            slots.shared_limit_may_have_room.notify_waiters();
+            // The share may have grown, so wake the messages, outboxes and batches that wait for it.
+            pool.update(|capacity, now| capacity.wake_waiting(None, now));
+            pool.shared_limit_may_have_room.notify_waiters();
             end.run_until_cancelled(sleep_until(next_renewal)).await;
         }
         if self.has_share {
-            // If this fails, the share expires.
+            // Asking for nothing gives the share up. If this fails, the share expires.
             self.renew(ShareRequest::default()).await.ok();
         }
     }
 
     /// Renews the share once. If other relays write the row first in every try, the old share
     /// stays, and that is no error.
-    async fn renew(&mut self, mut wanted: ShareRequest) -> Result<(), StoreError> {
+    async fn renew(&mut self, mut request: ShareRequest) -> Result<(), StoreError> {
         for _ in 0..TRIES_MAX {
             let requested_at = Instant::now().into_std();
             let row = self.store.read_limit(&self.name).await?;
             let responded_at = Instant::now().into_std();
-            // The estimate drops to a faster read at once, but rises only slowly.
-            let round_trip_max = self.round_trip.map_or(RENEW_EVERY / 5, |usual| usual + RENEW_EVERY / 50);
-            let round_trip = round_trip_max.min(responded_at - requested_at);
-            self.round_trip = Some(round_trip);
-            // The row is empty at first, and an operator may have edited it.
+            let round_trip = self.update_round_trip(responded_at - requested_at);
+
+            // Start with an empty ledger if the row has none yet, or if an operator has broken it.
             let mut ledger: Ledger = serde_json::from_str(&row.state).unwrap_or_default();
-            let share = self.slots.with(|capacity, _| {
-                wanted.running = capacity.shared_usage(&self.name).running;
-                wanted.slots = wanted.slots.max(wanted.running);
+            let share = self.pool.with(|capacity, _| {
+                // More calls may have started during the read, and they need slots too.
+                request.running = capacity.shared_usage(&self.name).running;
+                request.slots = request.slots.max(request.running);
                 let account = capacity.shared_account(&self.name);
-                let share = ledger.renew(account.limit?, self.id, &wanted, self.lease, row.now_us);
+                let limit = account.limit?;
+                let share = ledger.renew(limit, self.id, &request, self.lease, row.now_us);
                 account.shrink_to(share.slots);
                 Some(share)
             });
-            // The limit is not defined in the configuration.
             let Some(share) = share else {
+                // The limit is not defined in the configuration.
                 self.has_share = false;
                 return Ok(());
             };
+
             let state = serde_json::to_string(&ledger).expect("numbers and strings are valid JSON");
-            if self.store.write_limit(&self.name, row.revision, &state).await? {
-                self.has_share = wanted.slots > 0;
+            let is_written = self.store.write_limit(&self.name, row.revision, &state).await?;
+            if is_written {
+                self.has_share = request.slots > 0;
                 // Like a lease, the share is trusted for nine tenths of its duration.
                 let expires = requested_at + self.lease - self.lease / 10;
+                // The share's start times count from when the database read its clock. That is taken
+                // to be between the usual end of the read and its actual end.
+                let usual_end = requested_at + round_trip;
                 // A start time can be used only after this write and a claim, so all are shifted by
-                // two round trips. That takes every relay about equally long.
-                let lead = 2 * round_trip;
-                let clock_read = (requested_at + round_trip + lead)..(responded_at + lead);
-                self.slots.with(|capacity, _| capacity.shared_account(&self.name).apply_renewal(share, clock_read, expires));
+                // two round trips. All relays shift by about as much, so their starts stay apart.
+                let shift = 2 * round_trip;
+                let clock_read = (usual_end + shift)..(responded_at + shift);
+                self.pool.with(|capacity, _| capacity.shared_account(&self.name).apply_renewal(share, clock_read, expires));
                 break;
             }
+            // Another relay has written first. Wait a random time, so as not to collide with it again.
             sleep(round_trip.mul_f64(2.0 * (self.draw_jitter)().share())).await;
         }
         Ok(())
+    }
+
+    /// Updates the usual duration of a read after one that `took` this long, and returns it. It
+    /// drops to a faster read at once, but rises only slowly.
+    fn update_round_trip(&mut self, took: Duration) -> Duration {
+        let first_max = RENEW_EVERY / 5;
+        let rise_max = RENEW_EVERY / 50;
+        let round_trip = took.min(self.round_trip.map_or(first_max, |usual| usual + rise_max));
+        self.round_trip = Some(round_trip);
+        round_trip
     }
 }

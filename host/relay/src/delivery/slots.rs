@@ -54,7 +54,7 @@ pub struct OutboxSlots<M: Runnable> {
 /// A worker's hold on the slot of its current message. The slot is freed when this is dropped, also
 /// after a panic.
 pub struct Worker<M: Runnable> {
-    slots: Arc<SlotPool<M>>,
+    pool: Arc<SlotPool<M>>,
     pub slot: Slot,
     /// Whether the message has spent any time in the queue.
     pub has_waited: bool,
@@ -112,18 +112,23 @@ impl<M: Runnable> SlotPool<M> {
             }
         }
         // A new timer is needed only if it fires before the current one.
-        let timer = state.capacity.next_event(now).filter(|at| state.timer.is_none_or(|timer| *at < timer));
-        state.timer = timer.or(state.timer);
+        let mut new_timer = None;
+        if let Some(at) = state.capacity.next_event(now)
+            && state.timer.is_none_or(|current| at < current)
+        {
+            state.timer = Some(at);
+            new_timer = Some(at);
+        }
         let released = state.capacity.take_released();
         state.wake_outboxes();
         // Unlock first: dropping a message can drop its `OutboxSlots`, which takes the lock.
         drop(state);
 
         for Start { message, slot, has_waited } in others {
-            message.spawn_worker(Worker { slots: self.clone(), slot, has_waited, has_finished: false });
+            message.spawn_worker(Worker { pool: self.clone(), slot, has_waited, has_finished: false });
         }
         released.into_iter().for_each(M::release);
-        if let Some(at) = timer {
+        if let Some(at) = new_timer {
             tokio::spawn(self.clone().run_timer(at));
         }
         for_caller
@@ -132,7 +137,8 @@ impl<M: Runnable> SlotPool<M> {
     async fn run_timer(self: Arc<Self>, at: Instant) {
         sleep_until(at.into()).await;
         // An earlier timer may have replaced this one.
-        if self.state.lock().timer.take_if(|timer| *timer == at).is_some() {
+        let is_current = self.state.lock().timer.take_if(|timer| *timer == at).is_some();
+        if is_current {
             self.update(Capacity::release_stale);
         }
     }
@@ -141,7 +147,9 @@ impl<M: Runnable> SlotPool<M> {
 impl<M> State<M> {
     fn wake_outboxes(&mut self) {
         while let Some(outbox) = self.capacity.next_to_wake() {
-            self.outboxes.get(&outbox).inspect(|may_claim| may_claim.notify_one());
+            if let Some(may_claim) = self.outboxes.get(&outbox) {
+                may_claim.notify_one();
+            }
         }
     }
 }
@@ -160,7 +168,7 @@ impl<M: Runnable> Worker<M> {
     /// another outbox's.
     pub fn next(&mut self, finished: Finished) -> Option<M> {
         self.has_finished = true;
-        let Start { message, slot, has_waited } = self.slots.update_for_worker(Some(&self.slot.plugin), |capacity, now| {
+        let Start { message, slot, has_waited } = self.pool.update_for_worker(Some(&self.slot.plugin), |capacity, now| {
             capacity.finish(&self.slot, finished, now);
         })?;
         self.slot = slot;
@@ -174,19 +182,20 @@ impl<M: Runnable> Drop for Worker<M> {
     /// Starts no other message, since the runtime may be shutting down. The next claim or timer does.
     fn drop(&mut self) {
         if !self.has_finished {
-            self.slots.with(|capacity, now| capacity.finish(&self.slot, Finished::NotCalled, now));
+            self.pool.with(|capacity, now| capacity.finish(&self.slot, Finished::NotCalled, now));
         }
     }
 }
 
 impl<M: Runnable> Pacer for SlotPool<M> {
     fn pace_request(self: Arc<Self>, caller: &Caller, request: PacingRequest) -> PacingDecision {
-        let (turn, has_freed_slot) = self.with(|capacity, now| capacity.take_turn(caller, request, now));
+        let (decision, has_freed_slot) = self.with(|capacity, now| capacity.take_turn(caller, request, now));
         if has_freed_slot {
-            // Start a queued message in the freed slot.
+            // The call now counts against its server's limit instead of its plugin's. An update
+            // without a change starts a queued message in the slot that it has left.
             self.update(|_, _| {});
         }
-        turn
+        decision
     }
 
     fn with_paces(&self, plugin: &str, change: &mut dyn FnMut(&mut Paces, Instant)) {

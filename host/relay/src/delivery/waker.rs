@@ -143,10 +143,11 @@ impl Waker {
     /// Reads the first page of each topic, so that `run --once` knows which messages an earlier run
     /// has held back.
     pub async fn discover_once(&self) -> Result<(), StoreError> {
-        let woken = Notify::new();
-        let live = self.read_and_wake(Vec::new(), Scan::Full, &woken).await?;
-        for _ in 0..live.div_ceil(TOPICS_AT_ONCE) {
-            self.read_and_wake(self.next_pages(), Scan::Quick, &woken).await?;
+        let became_due = Notify::new();
+        // A full scan without pages only discovers the topics. The rounds after it read their pages.
+        let topic_count = self.read_and_wake(Vec::new(), Scan::Full, &became_due).await?;
+        for _ in 0..topic_count.div_ceil(TOPICS_AT_ONCE) {
+            self.read_and_wake(self.next_pages(), Scan::Quick, &became_due).await?;
         }
         self.has_work.notify_one();
         Ok(())
@@ -154,15 +155,14 @@ impl Waker {
 
     /// Returns whether `run --once` has to keep running for held-back messages.
     pub fn must_wait_for_held_back(&self) -> bool {
-        let is_awaited = |topic: &str, cause| {
+        if self.until != Until::NothingIsDue {
+            return false;
+        }
+        let is_worth_waiting_for = |topic: &str, cause| {
             self.plugins.route(topic).is_some_and(|route| !self.line_room(&route.plugin, cause).is_refused)
         };
-        self.until == Until::NothingIsDue
-            && self
-                .topics
-                .lock()
-                .iter()
-                .any(|(name, topic)| topic.held_back.causes().any(|cause| is_awaited(name, cause)))
+        let topics = self.topics.lock();
+        topics.iter().any(|(name, topic)| topic.held_back.causes().any(|cause| is_worth_waiting_for(name, cause)))
     }
 
     /// Returns the room for a plugin's held-back messages that wait for `cause`. `run --once` wakes
@@ -174,8 +174,8 @@ impl Waker {
         }
     }
 
-    /// Runs until `end` is cancelled. `woken` is notified when messages have become due.
-    pub async fn run(self: Arc<Self>, woken: Arc<Notify>, mut outage: Outage, end: CancellationToken) {
+    /// Runs until `end` is cancelled. `became_due` is notified when messages have become due.
+    pub async fn run(self: Arc<Self>, became_due: Arc<Notify>, mut outage: Outage, end: CancellationToken) {
         let running_since = now();
         let mut next_discovery = running_since;
         loop {
@@ -188,16 +188,19 @@ impl Waker {
                 // A discovery needs a full scan. A quick one also lists empty topics, and each of
                 // those would then be searched for waiting messages.
                 let scan = if is_discovery_due { Scan::Full } else { Scan::Quick };
-                let result = self.read_and_wake(pages, scan, &woken).await;
+                let result = self.read_and_wake(pages, scan, &became_due).await;
                 let took = now() - started;
+                // Pause for four times as long, so that reading takes a fifth of the time.
                 delay = (4 * took).clamp(PAGE_EVERY, DRAIN_WAIT_MAX);
                 match &result {
                     Ok(_) => outage.over(),
                     Err(error) => delay = delay.max(outage.note(error)),
                 }
                 if is_discovery_due {
-                    // A discovery that keeps timing out must leave time for reading the pages.
-                    let interval = if result.is_ok() { started - running_since } else { 2 * took };
+                    // The interval grows with the uptime. A failed discovery is repeated sooner, but
+                    // one that keeps timing out must leave time for reading the pages.
+                    let uptime = started - running_since;
+                    let interval = if result.is_ok() { uptime } else { 2 * took };
                     next_discovery = now() + interval.clamp(DISCOVER_EVERY_MIN, SWEEP_EVERY_MAX);
                 }
             }
@@ -209,21 +212,23 @@ impl Waker {
         }
     }
 
-    /// Returns the pages to read in this round.
+    /// Returns the pages to read in this round, for the topics that were chosen least recently.
     fn next_pages(&self) -> Vec<TopicPages> {
         let mut topics = self.topics.lock();
         let mut pages = Vec::new();
         for (name, topic) in topics.iter_mut() {
             let Some(route) = self.plugins.route(name) else {
+                // Without a plugin, nothing can be sent, so there is no point in waking anything.
                 topic.held_back = HeldBackTopic::default();
                 continue;
             };
+            // Report the plugin's current version, since a new one may fix the retries.
             topic.retries.serve(&route.plugin, self.plugins.digest(name).as_ref(), now());
             let wants_retries = self.wakes_retries() && topic.retries.wants_page(&mut self.outages.lock(), now());
             // The plugin version that chose a retry's delay may have allowed a longer one than this
             // version does.
-            let retries =
-                wants_retries.then(|| (topic.retries.position(), route.policy.backoff.max.max(Backoff::default().max)));
+            let delay_max = route.policy.backoff.max.max(Backoff::default().max);
+            let retries = wants_retries.then(|| (topic.retries.position(), delay_max));
             let held_back = topic.held_back.next_request(&|cause| self.line_room(&route.plugin, cause), now());
             if retries.is_some() || held_back.is_some() {
                 let Topic { chosen_at, draining_until, .. } = *topic;
@@ -248,39 +253,45 @@ impl Waker {
     /// Reads the pages, and wakes the messages that are chosen from them. With a full scan, it also
     /// discovers topics. Returns how many topics are *live*: not paused, and with unfinished
     /// messages.
-    async fn read_and_wake(&self, all_pages: Vec<TopicPages>, scan: Scan, woken: &Notify) -> Result<usize, StoreError> {
+    async fn read_and_wake(&self, pages_by_topic: Vec<TopicPages>, scan: Scan, became_due: &Notify) -> Result<usize, StoreError> {
         let live = self.store.live_topics(scan).await?;
-        let due_ms = BTreeMap::from_iter(live.iter().map(|(due_ms, topic)| (topic.as_str(), *due_ms)));
-        for pages in all_pages {
-            let due_ms = due_ms.get(&*pages.topic);
+        // For each live topic, how long it has had a due message.
+        let due_for_ms = BTreeMap::from_iter(live.iter().map(|(ms, topic)| (topic.as_str(), *ms)));
+        for pages in pages_by_topic {
             // If the topic has had a due message for a while, the messages that were last woken may
-            // not have been claimed yet.
-            let is_behind = due_ms.is_some_and(|due_ms| *due_ms >= PAGE_EVERY.as_millis() as i64 / 2);
+            // not have been claimed yet. Its pages then wait for a later round.
+            let behind_after_ms = PAGE_EVERY.as_millis() as i64 / 2;
+            let is_behind = due_for_ms.get(&*pages.topic).is_some_and(|ms| *ms >= behind_after_ms);
             if is_behind && now() < pages.draining_until {
                 continue;
             }
-            let chosen = self.read_pages(&pages, due_ms.is_some()).await?;
-            if !chosen.is_empty() {
-                // If waking fails, the pass through the retries starts again, since it has gone
-                // past messages that were not woken.
-                let restart_retries = |_: &_| {
-                    self.topics
-                        .lock()
-                        .entry(pages.topic.clone())
-                        .and_modify(|topic| topic.retries = EarlyRetries::new(now()));
-                };
-                self.store.wake(&pages.topic, &chosen).await.inspect_err(restart_retries)?;
-                woken.notify_one();
+            let is_live = due_for_ms.contains_key(&*pages.topic);
+            let to_wake = self.read_pages(&pages, is_live).await?;
+            if to_wake.is_empty() {
+                continue;
             }
+            if let Err(error) = self.store.wake(&pages.topic, &to_wake).await {
+                // The pass through the retries has gone past messages that were not woken, so it
+                // starts again.
+                if let Some(topic) = self.topics.lock().get_mut(&pages.topic) {
+                    topic.retries = EarlyRetries::new(now());
+                }
+                return Err(error);
+            }
+            became_due.notify_one();
         }
+
+        // Forget the topics in which nothing waits. One without a plugin stays while it is live,
+        // since its plugin may be loaded later.
         let mut topics = self.topics.lock();
         topics.retain(|name, topic| match self.plugins.route(name) {
-            Some(_) => !(topic.retries.is_empty() && topic.held_back.is_idle()),
-            None => due_ms.contains_key(&**name),
+            Some(_) => !topic.retries.is_empty() || !topic.held_back.is_idle(),
+            None => due_for_ms.contains_key(&**name),
         });
         if scan == Scan::Full {
+            // This is a discovery: every live topic will be searched for waiting messages.
             self.has_messages.store(false, Relaxed);
-            for name in due_ms.keys() {
+            for name in due_for_ms.keys() {
                 topics.entry((*name).into()).or_insert_with(Topic::new).held_back.needs_first_page = true;
             }
         }
@@ -305,18 +316,22 @@ impl Waker {
 
         let mut topics = self.topics.lock();
         let topic = topics.entry(pages.topic.clone()).or_insert_with(Topic::new);
-        let mut chosen = Vec::new();
+        let mut to_wake = Vec::new();
         if let Some(WaitingPage { mut messages, next }) = retries {
             // The next page of retries starts after the last message in this list, so add a
             // placeholder for the end of this page.
-            messages.extend(next.map(|position| DelayedMessage { position, last: None }));
-            chosen = topic.retries.choose(&messages, next.is_none(), &mut self.outages.lock(), now());
+            if let Some(position) = next {
+                messages.push(DelayedMessage { position, last: None });
+            }
+            let is_last_page = next.is_none();
+            to_wake = topic.retries.choose(&messages, is_last_page, &mut self.outages.lock(), now());
         }
         if let Some((request, page)) = held_back {
-            chosen.extend(topic.held_back.choose_to_wake(request, &page, &|cause| self.line_room(&pages.plugin, cause), now()));
+            to_wake.extend(topic.held_back.choose_to_wake(request, &page, &|cause| self.line_room(&pages.plugin, cause), now()));
         }
+        // If several messages are woken, the next page waits until they have been claimed.
         let drain_wait = if pages.held_back.is_some() { HELD_BACK_DRAIN_WAIT_MAX } else { DRAIN_WAIT_MAX };
-        topic.draining_until = if chosen.len() > 1 { now() + drain_wait } else { now() };
-        Ok(chosen)
+        topic.draining_until = if to_wake.len() > 1 { now() + drain_wait } else { now() };
+        Ok(to_wake)
     }
 }

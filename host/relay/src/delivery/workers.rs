@@ -42,9 +42,11 @@ impl Attempts {
         if suspects.is_empty() {
             return;
         }
-        // Another outbox may have taken the permit during the claim.
+
+        // The first suspect gets the permit to run, unless another outbox has taken it during the
+        // claim. All other suspects are released.
         let suspect_permit = self.suspect_gate.clone().try_acquire_owned().ok();
-        let first = suspect_permit.is_some().then(|| suspects.remove(0));
+        let first = if suspect_permit.is_some() { Some(suspects.remove(0)) } else { None };
         if !suspects.is_empty() {
             let releases: Vec<Settlement> = suspects.iter().map(suspect_release).collect();
             if self.store.release(&releases, &Notes::new()).await.is_err() {
@@ -102,11 +104,13 @@ impl Attempts {
 
     /// Queues messages for their plugins, and starts those that can start.
     fn enqueue(self: &Arc<Self>, mut messages: Vec<LeasedMessage>) {
-        // This lets a batch wait until the other messages that are queued here have joined it.
+        // A message holds a token of this tracker until it joins a batch. By waiting for the
+        // tracker, a batch can wait for all of these messages.
         let same_claim = TaskTracker::new();
         same_claim.close();
         for message in &mut messages {
-            message.joining = message.route.as_ref().and_then(|route| route.limits.batch).map(|_| same_claim.token());
+            let takes_batches = message.route.as_ref().is_some_and(|route| route.limits.batch.is_some());
+            message.joining = takes_batches.then(|| same_claim.token());
         }
         let mut unrouted = Vec::new();
         self.slots.pool.update(|capacity, now| {
@@ -146,9 +150,9 @@ impl Attempts {
     /// it again once they do. That applies backpressure: no call starts while too many results are
     /// unwritten.
     async fn attempt_or_requeue(self: &Arc<Self>, mut leased: LeasedMessage, worker: &Worker<LeasedMessage>) -> Finished {
-        let route = match leased.route.clone().filter(|_| !worker.has_waited) {
-            Some(route) => Ok(route),
-            None => self.current_route(&leased, &worker.slot.plugin),
+        let route = match &leased.route {
+            Some(route) if !worker.has_waited => Ok(route.clone()),
+            _ => self.current_route(&leased, &worker.slot.plugin),
         };
         let route = match route {
             Ok(route) => route,
@@ -160,9 +164,11 @@ impl Attempts {
         if leased.route.as_ref().is_some_and(|old_route| old_route.limits.concurrency != route.limits.concurrency) {
             self.slots.pool.with(|capacity, now| capacity.set_limits(&route.plugin, &route.limits, now));
         }
+        // A message of a batch takes its permit only after the call. See `Attempts::attempt`.
         if leased.buffer_permit.is_none() && route.limits.batch.is_none() {
-            leased.buffer_permit = self.results.try_buffer_permit().filter(|_| !self.follow_ups.is_full_for(&route.plugin));
-            if leased.buffer_permit.is_none() {
+            leased.buffer_permit = self.results.try_buffer_permit();
+            if leased.buffer_permit.is_none() || self.follow_ups.is_full_for(&route.plugin) {
+                leased.buffer_permit = None;
                 self.requeue_when_buffers_have_space(leased, route.plugin.clone());
                 return Finished::NotCalled;
             }
@@ -190,24 +196,27 @@ impl Attempts {
     /// error is the outcome with which to release the message instead.
     fn current_route(&self, leased: &LeasedMessage, plugin: &str) -> Result<Arc<Route>, Outcome> {
         let topic = &leased.claim.message.topic;
-        let (reason, error) = match self.plugins.route(topic) {
-            _ if self.stopping.is_cancelled() => (Reason::Interrupted, STOPPED_ERROR),
-            _ if self.results.locked.blocks_topic(topic) => {
-                (Reason::Interrupted, "too many results of its topic wait for a row lock")
-            }
+        let route = self.plugins.route(topic);
+        if self.stopping.is_cancelled() {
+            return Err(host_fault(Reason::Interrupted, STOPPED_ERROR.into()));
+        }
+        if self.results.locked.blocks_topic(topic) {
+            return Err(host_fault(Reason::Interrupted, "too many results of its topic wait for a row lock".into()));
+        }
+        match route {
             Some(route) if *route.plugin == *plugin && !matches!(route.admission, Admission::Parked { .. }) => {
-                return Ok(Arc::new(route));
+                Ok(Arc::new(route))
             }
-            _ => (Reason::Overload, "its plugin was parked or replaced before the attempt started"),
-        };
-        Err(host_fault(reason, error.into()))
+            _ => Err(host_fault(Reason::Overload, "its plugin was parked or replaced before the attempt started".into())),
+        }
     }
 }
 
 impl Runnable for LeasedMessage {
     fn spawn_worker(self, worker: Worker<LeasedMessage>) {
         let plugin_runtime = self.route.as_ref().and_then(|route| route.handler.threads());
-        plugin_runtime.unwrap_or_else(|| self.attempts.runtime.clone()).spawn(run_worker(self, worker));
+        let runtime = plugin_runtime.unwrap_or_else(|| self.attempts.runtime.clone());
+        runtime.spawn(run_worker(self, worker));
     }
 
     fn release(released: Released<LeasedMessage>) {

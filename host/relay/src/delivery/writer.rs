@@ -65,10 +65,12 @@ impl Writer {
             }
             Err(error) => error,
         };
+        // Report that nothing was claimed, which a shutdown may be waiting for.
         start(Vec::new());
         if matches!(error, StoreError::Locked(_) | StoreError::Refused(_)) {
             return Some(batch);
         }
+        // The try may have succeeded without a response. So settle again, and then undo its claim.
         let lease_ends_at = Instant::now() + successors.lease;
         sleep(self.outage.note(&error)).await;
         batch.may_be_written = true;
@@ -99,7 +101,8 @@ impl Writer {
         let Settled { statuses, successors } = batch.write(&*self.store, successors).await?;
         self.outage.over();
         count_lost(&batch.settlements, &statuses, batch.may_be_written);
-        if batch.notes.values().any(|note| !note.events.is_empty()) || batch.settlements.iter().any(schedules_work) {
+        let has_dead_letter_events = batch.notes.values().any(|note| !note.events.is_empty());
+        if has_dead_letter_events || batch.settlements.iter().any(schedules_work) {
             self.due_time_changed.notify_one();
         }
         Ok(successors)
@@ -111,7 +114,8 @@ impl Writer {
 /// the database's clock.
 fn schedules_work(settlement: &Settlement) -> bool {
     let is_retried = matches!(settlement.transition, Transition::Pending { .. } | Transition::Released { .. });
-    is_retried || !settlement.rest.time.is_zero() || !settlement.published().is_empty()
+    let pauses_key = !settlement.rest.time.is_zero();
+    is_retried || pauses_key || !settlement.published().is_empty()
 }
 
 /// Counts results whose lease was lost. On a first try, another relay has the message. On a retry, our own earlier

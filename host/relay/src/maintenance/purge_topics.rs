@@ -75,7 +75,11 @@ impl Purger {
         let mut last_sweep: Option<(Arc<TopicRetention>, Instant)> = None;
         loop {
             let rules = self.rules.load_full();
-            if last_sweep.as_ref().is_none_or(|(swept_rules, at)| !Arc::ptr_eq(swept_rules, &rules) || at.elapsed() >= SWEEP_EVERY) {
+            let is_due = last_sweep.as_ref().is_none_or(|(swept_rules, at)| {
+                let were_rules_reloaded = !Arc::ptr_eq(swept_rules, &rules);
+                were_rules_reloaded || at.elapsed() >= SWEEP_EVERY
+            });
+            if is_due {
                 match self.sweep().await {
                     Ok(()) => {
                         outage.over();
@@ -104,18 +108,19 @@ impl Purger {
     /// topic's period.
     async fn purge(&self, state: Finished, mut ages: RangeInclusive<Duration>) -> Result<(), StoreError> {
         let store = self.store.contents()?;
-        let mut last = None;
+        let mut cursor = None;
         let mut purged = 0;
         loop {
-            let mut page = store.finished(state, ages.clone(), last.as_ref(), BATCH).await?;
+            let mut page = store.finished(state, ages.clone(), cursor.as_ref(), BATCH).await?;
             for (period, ids) in expired(&page, &self.periods(state)) {
                 purged += store.purge_ids(&ids, state, period).await?;
             }
             if page.len() < BATCH as usize || !self.wait(BATCH_DELAY).await {
                 break;
             }
-            last = page.pop();
-            // The unread messages keep aging, so only the cursor bounds the later pages.
+            cursor = page.pop();
+            // The unread messages keep aging, and could pass the upper bound before they are read. So
+            // the later pages have none: they start after the cursor.
             ages = *ages.start()..=Duration::MAX;
         }
         if purged > 0 {

@@ -31,11 +31,13 @@ pub async fn resume_until(store: Arc<dyn OutboxAdmin>, handlers: Arc<dyn Handler
     let mut cadence: Cadence = end.into();
     let mut outage = cadence.outage("endpoints", "resuming repaired endpoints");
     let mut resume_counts = ResumeCounts::new();
+    // While this is set, the next pass waits for activity in the outbox.
     let mut is_done = false;
     while cadence.next(EVERY, is_done).await {
         // Only a plugin with a `tenant` delivers to endpoints.
-        is_done = !handlers.routing().iter().any(|plugin| plugin.tenant.is_some());
-        if is_done {
+        let has_endpoint_plugin = handlers.routing().iter().any(|plugin| plugin.tenant.is_some());
+        is_done = !has_endpoint_plugin;
+        if !has_endpoint_plugin {
             outage.over();
             continue;
         }
@@ -51,6 +53,7 @@ pub async fn resume_until(store: Arc<dyn OutboxAdmin>, handlers: Arc<dyn Handler
 
 /// Runs one pass, and returns whether any endpoint has undelivered copies.
 async fn resume(store: &dyn OutboxAdmin, resume_counts: &mut ResumeCounts) -> Result<bool, StoreError> {
+    // Endpoints' copies are limited by key, which is the endpoint's ID, so their topics are in this list.
     let mut topics = store.ordered_topics().await?;
     topics.retain(|topic| CopyTopic::is_for_endpoints(topic));
     if resume_counts.len() > REMEMBERED_CHANGES_MAX {

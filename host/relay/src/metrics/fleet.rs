@@ -47,7 +47,8 @@ struct Sum {
     down: u32,
     /// Whether every listener is connected, if there is any.
     is_listening: Option<bool>,
-    snapshot_age_s: f64,
+    /// The age of the oldest transaction that blocks vacuum.
+    oldest_transaction_s: f64,
     endpoints: Option<EndpointCounts>,
     topics: BTreeMap<Arc<str>, (TopicStats, Ages)>,
     /// The topics whose messages have ever been counted. For the others, only the age of the oldest
@@ -78,16 +79,7 @@ impl FleetMetrics {
 
     /// Resets `sums`, and adds the current figures of every outbox.
     fn add_up(&self, sums: &mut Sums) {
-        for sum in sums.0.values_mut() {
-            let topics = std::mem::take(&mut sum.topics).into_keys().map(|topic| (topic, Default::default()));
-            *sum = Sum {
-                topics: topics.collect(),
-                counted: std::mem::take(&mut sum.counted),
-                is_listening: sum.is_listening.map(|_| true),
-                endpoints: sum.endpoints.map(|_| EndpointCounts::default()),
-                ..Sum::default()
-            };
-        }
+        sums.0.values_mut().for_each(Sum::reset);
         for (name, figures) in &*self.outboxes.lock() {
             let sum = sums.0.entry(self.labels.outbox(name)).or_default();
             let Some(Figures { snapshot, recent, store }) = figures else {
@@ -98,29 +90,48 @@ impl FleetMetrics {
             sum.add(&snapshot, recent, store.listening());
             for stats in &snapshot.topics {
                 let topic = self.labels.topics.label(&stats.topic);
-                // Topics beyond the limit on labels have no gauges, unless one is really named
-                // `other`.
-                if *topic != *OTHER_TOPICS || stats.topic == OTHER_TOPICS {
-                    let sum = sums.0.entry(self.labels.outbox_in_topic(name, &topic)).or_default();
-                    sum.counted.extend(snapshot.counted_at.map(|_| topic.clone()));
-                    let (counts, ages) = sum.topics.entry(topic).or_default();
-                    add_topic(counts, stats);
-                    *ages = ages.longest(recent.waits.lock().ages(&stats.topic));
+                // Topics beyond the limit on labels get the label `other`, and have no gauges.
+                let is_beyond_limit = *topic == *OTHER_TOPICS && stats.topic != OTHER_TOPICS;
+                if is_beyond_limit {
+                    continue;
                 }
+                // A topic's series may have another `outbox` label than the outbox's own series.
+                let topic_sum = sums.0.entry(self.labels.outbox_in_topic(name, &topic)).or_default();
+                if snapshot.counted_at.is_some() {
+                    topic_sum.counted.insert(topic.clone());
+                }
+                let (counts, ages) = topic_sum.topics.entry(topic).or_default();
+                add_topic(counts, stats);
+                *ages = ages.longest(recent.waits.lock().ages(&stats.topic));
             }
         }
     }
 }
 
 impl Sum {
+    /// Sets the totals to those of no outbox, but keeps every series that has been exported.
+    fn reset(&mut self) {
+        let topics = std::mem::take(&mut self.topics).into_keys().map(|topic| (topic, Default::default()));
+        *self = Sum {
+            topics: topics.collect(),
+            counted: std::mem::take(&mut self.counted),
+            is_listening: self.is_listening.map(|_| true),
+            endpoints: self.endpoints.map(|_| EndpointCounts::default()),
+            ..Sum::default()
+        };
+    }
+
+    /// Adds an outbox's figures, except for those of its topics.
     fn add(&mut self, snapshot: &Snapshot, recent: &Recent, listening: Listening) {
-        if snapshot.answers() && recent.why_stopped().is_none() {
+        let is_database_up = snapshot.answers();
+        if is_database_up && recent.why_stopped().is_none() {
             self.up += 1;
         } else {
             self.down += 1;
         }
         if listening != Listening::Never {
-            self.is_listening = Some(self.is_listening != Some(false) && listening == Listening::Yes);
+            let are_others_listening = self.is_listening.unwrap_or(true);
+            self.is_listening = Some(are_others_listening && listening == Listening::Yes);
         }
         if let Some(counts) = recent.waits.lock().endpoints {
             let sum = self.endpoints.get_or_insert_default();
@@ -129,7 +140,7 @@ impl Sum {
             sum.failing += counts.failing;
         }
         let age_s = snapshot.current_holder().and_then(|holder| holder.age_s);
-        self.snapshot_age_s = self.snapshot_age_s.max(age_s.unwrap_or(0.0));
+        self.oldest_transaction_s = self.oldest_transaction_s.max(age_s.unwrap_or(0.0));
     }
 }
 
@@ -150,7 +161,7 @@ impl Sums {
         for (outbox, sum) in &self.0 {
             gauge!("outboxd_outboxes", "outbox" => outbox.clone(), "state" => "up").set(sum.up);
             gauge!("outboxd_outboxes", "outbox" => outbox.clone(), "state" => "down").set(sum.down);
-            gauge!("outboxd_oldest_snapshot_seconds", "outbox" => outbox.clone()).set(sum.snapshot_age_s);
+            gauge!("outboxd_oldest_snapshot_seconds", "outbox" => outbox.clone()).set(sum.oldest_transaction_s);
             if let Some(is_listening) = sum.is_listening {
                 gauge!("outboxd_listener_up", "outbox" => outbox.clone()).set(u8::from(is_listening));
             }
@@ -160,7 +171,8 @@ impl Sums {
             for (topic, (stats, ages)) in &sum.topics {
                 let labels = [Label::new("outbox", outbox.clone()), Label::new("topic", topic.clone())];
                 if sum.counted.contains(topic) {
-                    export_topic(&labels, stats, handlers.route(topic).is_some());
+                    let has_plugin = handlers.route(topic).is_some();
+                    export_topic(&labels, stats, has_plugin);
                     ages.export(&labels);
                 } else {
                     export_topic_lag(&labels, stats);

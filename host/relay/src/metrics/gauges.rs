@@ -39,7 +39,7 @@ pub struct Snapshot {
     /// When an operator last changed a topic through this relay.
     pub changed_at: Option<Instant>,
     pub topics: Vec<TopicStats>,
-    /// The oldest open transaction, or whatever else holds the oldest database snapshot.
+    /// The oldest open transaction, or whatever else blocks vacuum, such as a replication slot.
     pub holder: Option<SnapshotHolder>,
     /// Whether the database notifies this relay of new messages.
     pub listening: Listening,
@@ -60,27 +60,29 @@ pub enum Gauges {
 impl Snapshot {
     /// Returns whether the database is available.
     pub fn answers(&self) -> bool {
-        self.is_recent() || (self.is_watched && self.answered_at.is_some())
+        self.has_responded_recently() || (self.is_watched && self.answered_at.is_some())
     }
 
     /// Returns whether the counts are unknown, or too old to trust. Their age is measured at the
     /// database's last response, so those of an idle outbox that is not polled stay valid.
     pub fn is_stale(&self) -> bool {
-        let is_old = |counted_at| self.answered_at.unwrap_or_else(Instant::now) > counted_at + STALE_AFTER;
-        // An idle outbox that has just become active is pinged first, and counted right after that.
+        let Some(counted_at) = self.counted_at else { return true };
+        let is_old = self.answered_at.unwrap_or_else(Instant::now) > counted_at + STALE_AFTER;
+        // An idle outbox that becomes active is pinged first, and counted right after that. Its
+        // counts look old in between, so they get a second to catch up.
         let may_be_counting =
             self.is_watched && self.answered_at.is_some_and(|at| at.elapsed() < Duration::from_secs(1));
-        self.counted_at.is_none_or(|counted_at| is_old(counted_at) && !may_be_counting)
+        is_old && !may_be_counting
     }
 
     /// Returns the oldest open transaction, if it was read recently. An idle outbox is not polled,
-    /// so the cached transaction may have ended long ago.
+    /// so an older reading may show a transaction that has ended long ago.
     #[doc(hidden)]
     pub fn current_holder(&self) -> Option<&SnapshotHolder> {
-        self.holder.as_ref().filter(|_| self.is_recent())
+        if self.has_responded_recently() { self.holder.as_ref() } else { None }
     }
 
-    fn is_recent(&self) -> bool {
+    fn has_responded_recently(&self) -> bool {
         self.answered_at.is_some_and(|at| at.elapsed() < UNAVAILABLE_AFTER)
     }
 }
@@ -97,10 +99,8 @@ pub async fn watch_until(
     count_until(store, outbox, handlers, latest, Arc::default(), gauges, cadence).await;
 }
 
-/// Keeps `latest` and `waits` up to date until `cadence` ends.
-///
-/// If counting the messages is slow, it runs less often, so that it takes 1% of the time. It may
-/// take up to 5% if that is needed to count once a minute.
+/// Keeps `latest` and `waits` up to date until `cadence` ends. Each round pings the database, and
+/// then counts the messages. If it is too early for another count, it reads only the lag.
 pub async fn count_until(
     store: Arc<dyn OutboxAdmin>,
     outbox: Arc<dyn OutboxStore>,
@@ -117,12 +117,12 @@ pub async fn count_until(
         latest,
         waits,
         gauges,
+        // Only the cadence of a watched outbox skips rounds while the outbox is idle.
         is_watched: cadence.skips_passes(),
-        holder: None,
-        has_failed: false,
+        holder_first_seen: None,
         exported: HashSet::new(),
         unrouted: HashSet::new(),
-        outage: cadence.outage("counts", "counting the messages"),
+        count_outage: cadence.outage("counts", "counting the messages"),
         waits_outage: cadence.outage("counts", "reading the waiting messages and the endpoints"),
         holder_outage: cadence.outage("counts", "looking for old transactions"),
     };
@@ -131,20 +131,34 @@ pub async fn count_until(
         // Outages are not logged here, because the delivery loop already reports them.
         let is_available = poller.poll().await;
         let started = Instant::now();
-        let is_done = is_available && next_count_at <= started && poller.count(started).await == Count::Current;
-        if is_done {
-            let took = started.elapsed();
-            next_count_at = Instant::now() + (100 * took).min(Duration::from_secs(60)).max(20 * took);
-        } else if is_available && next_count_at > started {
+        let mut is_up_to_date = false;
+        if is_available && next_count_at <= started {
+            let count = poller.count(started).await;
+            // An outdated count is repeated in the next round.
+            if count != Count::Outdated {
+                let delay = delay_after_count(started.elapsed());
+                next_count_at = Instant::now() + delay;
+            }
+            is_up_to_date = count == Count::Current;
+        } else if is_available {
             poller.read_lag().await;
         }
         if gauges == Gauges::Own {
             gauge!("outboxd_counts_stale").set(u8::from(poller.latest.load().is_stale()));
         }
-        if !cadence.next(POLL_EVERY, is_done && !poller.has_failed).await {
+        // Until its counts are up to date, even an idle outbox gets another round.
+        if !cadence.next(POLL_EVERY, is_up_to_date).await {
             return;
         }
     }
+}
+
+/// Returns how long to wait before the next count, so that counting takes 1% of the time. It may
+/// take up to 5% if that is needed to count once a minute.
+fn delay_after_count(took: Duration) -> Duration {
+    let (for_one_percent, for_five_percent) = (100 * took, 20 * took);
+    let preferred = for_one_percent.min(Duration::from_secs(60));
+    preferred.max(for_five_percent)
 }
 
 /// The state of [`count_until`].
@@ -156,16 +170,14 @@ struct Poller {
     waits: Arc<LatestWaits>,
     gauges: Gauges,
     is_watched: bool,
-    /// If the database can't tell the age of its oldest snapshot: who holds it, and when this relay
-    /// first saw that. The age is then counted from that time.
-    holder: Option<(String, Instant)>,
-    /// Whether the last count failed. If so, even an idle outbox is counted again.
-    has_failed: bool,
+    /// The name of the [`Snapshot::holder`], and when this relay first saw it. Set only if the
+    /// database can't tell its age.
+    holder_first_seen: Option<(String, Instant)>,
     /// Topics that have gauges.
     exported: HashSet<String>,
     /// Unrouted topics that have been logged.
     unrouted: HashSet<String>,
-    outage: Outage,
+    count_outage: Outage,
     waits_outage: Outage,
     holder_outage: Outage,
 }
@@ -176,6 +188,7 @@ enum Count {
     Current,
     /// An operator changed a topic after the count started. The count may not reflect that, so it is discarded.
     Outdated,
+    Failed,
 }
 
 impl Poller {
@@ -193,11 +206,7 @@ impl Poller {
             }
             None => None,
         };
-        self.holder = holder.as_mut().filter(|holder| holder.age_s.is_none()).map(|holder| {
-            let since = self.holder.as_ref().filter(|(before, _)| *before == holder.holder).map(|(_, since)| *since);
-            holder.age_s = since.map(|since| since.elapsed().as_secs_f64());
-            (holder.holder.clone(), since.unwrap_or_else(Instant::now))
-        });
+        self.estimate_age(holder.as_mut());
         if self.gauges == Gauges::Own {
             export_database_up(answered_at.is_some());
             export_database(listening, holder.as_ref());
@@ -213,14 +222,28 @@ impl Poller {
         answered_at.is_some()
     }
 
+    /// If the database didn't report the holder's age, sets it to the time since this relay first
+    /// saw that holder.
+    fn estimate_age(&mut self, holder: Option<&mut SnapshotHolder>) {
+        let previous = self.holder_first_seen.take();
+        let Some(holder) = holder.filter(|holder| holder.age_s.is_none()) else { return };
+        let first_seen_at = match previous {
+            Some((name, first_seen_at)) if name == holder.holder => {
+                holder.age_s = Some(first_seen_at.elapsed().as_secs_f64());
+                first_seen_at
+            }
+            _ => Instant::now(),
+        };
+        self.holder_first_seen = Some((holder.holder.clone(), first_seen_at));
+    }
+
     /// Counts the messages by topic. If that fails, it reads only the lag, and the last counts stay
     /// in use.
     async fn count(&mut self, started: Instant) -> Count {
         let counted = self.store.bounded_stats().await;
-        self.has_failed = counted.is_err();
         match counted {
             Ok(topics) => {
-                self.outage.over();
+                self.count_outage.over();
                 if self.gauges == Gauges::Own {
                     export_topics(&topics, &*self.handlers, &mut self.exported);
                 }
@@ -230,9 +253,9 @@ impl Poller {
                 count
             }
             Err(error) => {
-                self.outage.note(&error);
+                self.count_outage.note(&error);
                 self.read_lag().await;
-                Count::Current
+                Count::Failed
             }
         }
     }
@@ -249,9 +272,11 @@ impl Poller {
         }
     }
 
+    /// Reads how long failed and held messages have waited, and how many endpoints are failing.
     async fn read_waits(&mut self, topics: &[TopicStats]) {
         let mut waits = self.waits.lock().clone();
-        self.waits_outage.track(&waits.read(&*self.store, topics).await);
+        let result = waits.read(&*self.store, topics).await;
+        self.waits_outage.track(&result);
         if self.gauges == Gauges::Own {
             for topic in &self.exported {
                 waits.ages(topic).export(&[Label::new("topic", topic.clone())]);
@@ -316,6 +341,7 @@ fn add_exported<'a>(topics: impl Iterator<Item = &'a str>, exported: &mut HashSe
 /// Keeps the counts of `last`, and replaces each topic's lag.
 fn with_lag(last: &Snapshot, due: &[DueTopic]) -> Snapshot {
     let mut topics = last.topics.clone();
+    // A topic may have become due since the last count.
     let uncounted = due.iter().filter(|due| last.topics.iter().all(|stats| stats.topic != due.topic));
     topics.extend(uncounted.map(|due| TopicStats { topic: due.topic.clone(), ..TopicStats::default() }));
     for stats in topics.iter_mut().filter(|stats| !stats.paused) {
@@ -333,6 +359,7 @@ fn export_lag(topics: &[TopicStats], exported: &mut HashSet<String>) {
     }
 }
 
+/// Sets the gauges of every topic that has any. Those of a topic without messages go to 0.
 fn export_topics(topics: &[TopicStats], handlers: &dyn Handlers, exported: &mut HashSet<String>) {
     add_exported(topics.iter().map(|topic| &*topic.topic), exported);
     for name in exported.iter() {

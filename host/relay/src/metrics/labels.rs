@@ -29,7 +29,8 @@ pub(super) struct OutboxLabels {
 #[derive(Default)]
 struct Discovered {
     /// The outboxes with their own label, and the topics in which they use it.
-    topics: HashMap<Arc<str>, HashSet<Arc<str>>>,
+    outboxes: HashMap<Arc<str>, HashSet<Arc<str>>>,
+    /// The number of topics in `outboxes`, added up over all of them.
     pairs: usize,
 }
 
@@ -44,10 +45,10 @@ impl OutboxLabels {
     }
 
     fn label(&self, name: &Arc<str>, topic: Option<&Arc<str>>) -> Arc<str> {
-        match name.split_once('/') {
-            Some((entry, _)) if !self.discovered.lock().admits(name, topic) => format!("{entry}/*").into(),
-            _ => name.clone(),
-        }
+        // A name without a slash is that of a configured outbox.
+        let Some((entry, _)) = name.split_once('/') else { return name.clone() };
+        let has_own_label = self.discovered.lock().admits(name, topic);
+        if has_own_label { name.clone() } else { format!("{entry}/*").into() }
     }
 }
 
@@ -55,10 +56,10 @@ impl Discovered {
     /// Returns whether the outbox has its own label, in this topic if one is given. It gets one if
     /// the limits still allow that.
     fn admits(&mut self, name: &Arc<str>, topic: Option<&Arc<str>>) -> bool {
-        if self.topics.len() >= OUTBOX_LABELS_MAX && !self.topics.contains_key(name) {
+        if self.outboxes.len() >= OUTBOX_LABELS_MAX && !self.outboxes.contains_key(name) {
             return false;
         }
-        let topics = self.topics.entry(name.clone()).or_default();
+        let topics = self.outboxes.entry(name.clone()).or_default();
         let Some(topic) = topic else { return true };
         if self.pairs < PAIRS_MAX && topics.insert(topic.clone()) {
             self.pairs += 1;

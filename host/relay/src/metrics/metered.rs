@@ -22,11 +22,14 @@ pub struct Metered {
     topics: Arc<TopicLabels>,
     /// If the relay has several outboxes: this one's name, and what chooses its label.
     outbox: Option<(Arc<str>, Arc<OutboxLabels>)>,
+    /// The figures for the admin UI. Its `writes` tracks whether the database accepts statements.
     recent: Arc<Recent>,
 }
 
 /// Longest error in the list of latest failures, in characters. The message's history keeps more.
 const ERROR_CHARS_MAX: usize = 500;
+/// Longest error that the store keeps in a message's history, in bytes.
+const STORED_ERROR_BYTES_MAX: usize = 1024;
 
 impl Metered {
     /// Wraps a store. Its results are also counted in `recent`, for the admin UI.
@@ -61,6 +64,9 @@ impl Metered {
     }
 
     /// Counts the results that a statement has written. Those whose lease was lost are left out.
+    ///
+    /// A message that was only *routed*, which means copied for its subscribers or endpoints, has
+    /// the result `delivered` too.
     fn record_results(&self, settlements: &[Settlement], notes: &Notes, statuses: &[LeaseStatus]) {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         let mut topics: HashMap<&Arc<str>, TopicResults> = HashMap::new();
@@ -68,35 +74,41 @@ impl Metered {
             if *status == LeaseStatus::Lost {
                 continue;
             }
-            let settled = topics
+            let totals = topics
                 .entry(&settlement.topic)
                 .or_insert_with(|| TopicResults::of(self.topics.label(&settlement.topic)));
-            *settled.results.entry(settlement.transition.result()).or_default() += 1;
+            *totals.results.entry(settlement.transition.result()).or_default() += 1;
             if settlement.transition == Transition::Delivered {
-                let new = || histogram!("outboxd_delivery_seconds", self.labels(&settled.label, None));
+                let look_up = || histogram!("outboxd_delivery_seconds", self.labels(&totals.label, None));
                 let since_publish = now.saturating_sub(Duration::from_millis(settlement.created_at_ms));
-                settled.delivery_times.get_or_insert_with(new).record(since_publish.as_secs_f64());
+                totals.delivery_times.get_or_insert_with(look_up).record(since_publish.as_secs_f64());
             }
-            settled.routed += u64::from(settlement.routed_copies().is_some());
-            self.count_pause(settlement, &settled.label);
-            if !notes.get(&settlement.id).is_some_and(|note| note.carryover.held_back) {
-                self.record_failure(settlement, &settled.label, now);
+            if settlement.routed_copies().is_some() {
+                totals.routed += 1;
+            }
+            self.count_pause(settlement, &totals.label);
+            // A call that was held back has sent nothing, so it has not failed.
+            let is_held_back = notes.get(&settlement.id).is_some_and(|note| note.carryover.held_back);
+            if !is_held_back {
+                self.record_if_failed(settlement, &totals.label, now);
             }
         }
-        for (topic, settled) in topics {
-            if settled.routed > 0 {
-                self.recent.routed(topic, settled.routed);
-                counter!("outboxd_routed_total", self.labels(&settled.label, None)).increment(settled.routed);
+        for (topic, totals) in topics {
+            if totals.routed > 0 {
+                self.recent.routed(topic, totals.routed);
+                counter!("outboxd_routed_total", self.labels(&totals.label, None)).increment(totals.routed);
             }
-            for (result, count) in settled.results {
+            for (result, count) in totals.results {
                 self.recent.settled(result, count);
-                if result == Transition::Delivered.result() && count > settled.routed {
-                    self.recent.delivered(topic, count - settled.routed);
+                // The charts count routed messages separately, so they are subtracted here.
+                if result == Transition::Delivered.result() && count > totals.routed {
+                    self.recent.delivered(topic, count - totals.routed);
                 }
-                counter!("outboxd_settled_total", self.labels(&settled.label, Some(("result", result))))
+                counter!("outboxd_settled_total", self.labels(&totals.label, Some(("result", result))))
                     .increment(count);
             }
         }
+        // This wakes the maintenance tasks, which sleep while the outbox is idle.
         self.recent.activity.note();
     }
 
@@ -105,12 +117,16 @@ impl Metered {
         // Two kinds are not counted. The pause of a released message is not written, and
         // `per_key_rate` pauses a key after every call.
         let is_written = !matches!(settlement.transition, Transition::Released { .. });
-        if let Some(cause) = settlement.rest.cause.filter(|cause| is_written && *cause != KeyPauseCause::Rate) {
+        let pause = &settlement.rest;
+        if is_written
+            && let Some(cause) = pause.cause
+            && cause != KeyPauseCause::Rate
+        {
             counter!("outboxd_key_rests_total", self.labels(topic, Some(("cause", cause.as_str())))).increment(1);
         }
     }
 
-    fn record_failure(&self, settlement: &Settlement, topic: &Arc<str>, now: Duration) {
+    fn record_if_failed(&self, settlement: &Settlement, topic: &Arc<str>, now: Duration) {
         let Some((reason, error)) = settlement.transition.cause() else { return };
         let failure = Failure {
             at_ms: i64::try_from(now.as_millis()).unwrap_or(i64::MAX),
@@ -120,9 +136,10 @@ impl Metered {
             error: one_line(error, ERROR_CHARS_MAX),
         };
         let (status, clues) = (settlement.record.http_status, settlement.record.clues.clone().unwrap_or_default());
-        // The message's row stores the error in this sanitized and shortened form. The cause must
-        // be the same as one that is derived from that row.
-        let cause = outboxd_core::cause(reason.as_str(), &outboxd_core::safe_text(error, 1024), status, &clues);
+        // Failures are grouped by cause, which is also derived from stored rows. Both must agree,
+        // so the error is first sanitized and shortened as it is for the message's row.
+        let stored_error = outboxd_core::safe_text(error, STORED_ERROR_BYTES_MAX);
+        let cause = outboxd_core::cause(reason.as_str(), &stored_error, status, &clues);
         self.recent.failed(cause, failure);
         counter!("outboxd_failures_total", self.labels(topic, Some(("reason", reason.as_str())))).increment(1);
         if reason == Reason::Interrupted {

@@ -63,8 +63,10 @@ impl Recent {
     pub fn why_stopped(&self) -> Option<String> {
         let StopReasons { environment, schema } = &self.stop_reasons;
         let reason = environment.borrow().clone().or_else(|| schema.borrow().clone());
+        if reason.is_none() && self.writes.are_failing() {
+            return Some("the relay cannot write to the database; see its log".into());
+        }
         reason
-            .or_else(|| self.writes.are_failing().then(|| "the relay cannot write to the database; see its log".into()))
     }
 
     /// Counts attempts that delivered.
@@ -112,6 +114,7 @@ impl Recent {
     pub fn summary(&self) -> String {
         let mut results = self.state.lock().results.clone();
         let routed = results.get(ROUTED).copied().unwrap_or(0);
+        // Routed messages were also counted as delivered.
         results.entry("delivered").and_modify(|count| *count = count.saturating_sub(routed));
         results.retain(|_, count| *count > 0);
         let descriptions = [
@@ -120,12 +123,18 @@ impl Recent {
             ("dead", "dead"),
             ("released", "released without an attempt"),
         ];
-        let counts = descriptions.iter().filter_map(|(result, description)| Some(format!("{} {description}", results.get(result)?)));
-        let counts: Vec<String> = counts.collect();
-        match routed {
-            _ if !counts.is_empty() => counts.join(", "),
-            0 => "no message was due that a plugin handles".into(),
-            _ => "nothing was delivered: the due messages were only routed".into(),
+        let mut counts = Vec::new();
+        for (result, description) in descriptions {
+            if let Some(count) = results.get(result) {
+                counts.push(format!("{count} {description}"));
+            }
+        }
+        if !counts.is_empty() {
+            counts.join(", ")
+        } else if routed == 0 {
+            "no message was due that a plugin handles".into()
+        } else {
+            "nothing was delivered: the due messages were only routed".into()
         }
     }
 

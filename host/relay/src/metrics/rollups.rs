@@ -22,7 +22,8 @@ use crate::maintenance::Cadence;
 /// How often the counts are written to the database.
 pub const SHARE_EVERY: Duration = Duration::from_secs(10);
 
-/// Shorter lags are not recorded, since they would only add noise to the chart.
+/// Shorter waits of a topic's oldest due message are not recorded, since they would only add noise
+/// to the chart.
 const WAIT_MS_MIN: i64 = 1000;
 
 /// How long to stop querying after the database reports a missing table or privilege.
@@ -62,16 +63,17 @@ impl Tallying {
     /// Adds to the unwritten counts.
     pub fn note(&self, mut tally: Tally) {
         let Unwritten { topics, causes } = &mut *self.unwritten.lock();
-        if tally.topic.len() > TOPIC_BYTES_MAX
-            || (topics.len() >= TOPIC_LABELS_MAX && !topics.contains_key(&tally.topic))
-        {
+        let has_room_for_topic = topics.len() < TOPIC_LABELS_MAX || topics.contains_key(&tally.topic);
+        if tally.topic.len() > TOPIC_BYTES_MAX || !has_room_for_topic {
+            // A tally without a topic counts only in the totals.
             tally.topic.clear();
         }
         let sums = topics.entry(tally.topic.clone()).or_default();
         if tally.failed > 0 && !sums.contains_key(&tally.cause) {
             *causes += 1;
             // Each topic keeps at least one cause, so that an outage of all topics is attributed in each.
-            if *causes > CAUSES_MAX && sums.values().any(|sum| sum.failed > 0) {
+            let topic_has_cause = || sums.values().any(|sum| sum.failed > 0);
+            if *causes > CAUSES_MAX && topic_has_cause() {
                 tally.cause = OTHER_CAUSES.into();
             }
         }
@@ -96,7 +98,8 @@ impl Tallying {
         }
         self.own.lock().add(now_ms(), &tallies);
         let written = self.query(store.add_tallies(&tallies)).await;
-        (!written.as_ref().is_err_and(StoreError::is_missing_object)).then_some(written)
+        let is_schema_too_old = written.as_ref().is_err_and(StoreError::is_missing_object);
+        if is_schema_too_old { None } else { Some(written) }
     }
 
     /// Periodically writes the counts, and how long each topic's oldest due message has waited. It
@@ -104,13 +107,19 @@ impl Tallying {
     pub async fn share_until(&self, store: &dyn OutboxAdmin, snapshot: Arc<ArcSwap<Snapshot>>, mut cadence: Cadence) {
         let mut outage =
             Outage::reported(cadence.reports.add_on_demand("rollups"), "writing the counts for the charts");
-        while cadence.next(SHARE_EVERY, true).await {
+        // A round leaves no work behind, so the task may sleep while the outbox is idle.
+        let is_done = true;
+        while cadence.next(SHARE_EVERY, is_done).await {
             for stats in &snapshot.load_full().topics {
-                if let Some(waited_ms @ WAIT_MS_MIN..) = stats.oldest_due_ms.and_then(|ms| i64::try_from(ms).ok()) {
+                if let Some(waited_ms) = stats.oldest_due_ms.and_then(|ms| i64::try_from(ms).ok())
+                    && waited_ms >= WAIT_MS_MIN
+                {
                     self.note(Tally { topic: stats.topic.clone(), waited_ms, ..Tally::default() });
                 }
             }
-            self.try_share(store).await.inspect(|written| outage.track(written));
+            if let Some(written) = self.try_share(store).await {
+                outage.track(&written);
+            }
         }
         self.share(store).await;
     }
@@ -139,6 +148,7 @@ impl Tallying {
             return Err(error);
         }
         let result = statement.await;
+        // The store reports a missing table or privilege as `Broken`.
         if let Err(error @ StoreError::Broken(_)) = &result {
             *self.missing.lock() = Some((Instant::now(), error.clone()));
         }

@@ -14,9 +14,13 @@ pub(super) fn check_environment() {
     for variable in VARIABLES {
         let Ok(list) = std::env::var(variable) else { continue };
         for (index, entry) in list.split(',').enumerate().filter(|(_, entry)| !entry.trim().is_empty()) {
-            match value(entry) {
-                // A credential may be echoed without its scheme, such as `Bearer`.
-                Some(value) => redact::configure(value.rsplit(' ').take(1).chain([value.as_str()])),
+            match header_value(entry) {
+                Some(value) => {
+                    // A credential may be echoed without its scheme, such as `Bearer`, so both
+                    // forms are redacted.
+                    let last_word = value.rsplit(' ').next().unwrap_or_default();
+                    redact::configure([last_word, value.as_str()]);
+                }
                 None => warn!("entry {} of {variable} is ignored; write it as name=value", index + 1),
             }
         }
@@ -24,7 +28,7 @@ pub(super) fn check_environment() {
 }
 
 /// Returns the decoded value of `name=value`, if that makes a valid header.
-fn value(entry: &str) -> Option<String> {
+fn header_value(entry: &str) -> Option<String> {
     let (name, value) = entry.split_once('=')?;
     let value = percent_decode_str(value.trim()).decode_utf8_lossy();
     let is_valid = name.trim().parse::<HeaderName>().is_ok() && HeaderValue::from_str(&value).is_ok();

@@ -45,7 +45,7 @@ impl Traces {
     pub fn start_with_tls(collector: &str, tls: CollectorTls) -> Result<Traces, String> {
         headers::check_environment();
         let endpoint = match std::env::var("OTEL_EXPORTER_OTLP_TRACES_ENDPOINT") {
-            // This variable is a complete URL.
+            // If `collector` comes from this variable, it is a complete URL and needs no path.
             Ok(url) if url == collector => url,
             // Vendors document their endpoint both with and without the path.
             _ => format!("{}{PATH}", collector.trim_end_matches('/').trim_end_matches(PATH)),
@@ -134,6 +134,7 @@ impl Handler for TracedHandler {
             span.set_attribute(KeyValue::new("outboxd.outbox", outbox.clone()));
         }
 
+        // The plugin's requests carry the message's `traceparent`, so replace that with this span's.
         let mut headers = HashMap::new();
         let attempt_context = Context::new().with_remote_span_context(span.span_context().clone());
         propagator.inject_context(&attempt_context, &mut headers);
@@ -152,6 +153,7 @@ impl Handler for TracedHandler {
         }
         if let Some(error) = error {
             span.set_status(Status::error(error.to_owned()));
+            // The clues go into the message's history, so an operator can find the failure's trace.
             handled.clues.get_or_insert_default().trace_id = Some(span.span_context().trace_id().to_string());
         }
         span.end();

@@ -41,6 +41,7 @@ pub(super) struct Report {
 impl Report {
     pub(super) fn new(orders: &Orders, deliveries: &Deliveries, counts: &MessageCounts, started: Instant) -> Self {
         let accepted = &deliveries.accepted;
+        // If nothing arrived, the endless duration makes the rate 0.
         let took = deliveries.arrivals.last().map_or(Duration::MAX, |last| last.duration_since(started));
         let duplicates = accepted.iter().filter(|(_, times)| **times > 1).map(|(id, _)| *id);
         Report {
@@ -102,11 +103,12 @@ impl fmt::Display for Report {
 
 /// Returns the largest number of arrivals in any window of one second. They must be sorted.
 fn best_second(arrivals: &[Instant]) -> usize {
-    let within = |first: &Instant| {
-        let end = arrivals.partition_point(|at| *at < *first + Duration::from_secs(1));
-        end - arrivals.partition_point(|at| at < first)
+    let count_in_second_from = |start: &Instant| {
+        let before_end = arrivals.partition_point(|at| *at < *start + Duration::from_secs(1));
+        let before_start = arrivals.partition_point(|at| at < start);
+        before_end - before_start
     };
-    arrivals.iter().map(within).max().unwrap_or(0)
+    arrivals.iter().map(count_in_second_from).max().unwrap_or(0)
 }
 
 /// Lists the first few IDs, one per line, and counts the rest.

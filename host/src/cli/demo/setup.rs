@@ -44,6 +44,7 @@ impl Setup {
         let folder =
             tempfile::Builder::new().prefix("outboxd-demo-").tempdir().context("cannot create a temporary folder")?;
         let database = Database::prepare(database, folder.path()).await?;
+        // Two random UUIDs make a key of 32 bytes.
         let key = [Uuid::new_v4().into_bytes(), Uuid::new_v4().into_bytes()].concat();
         let (receiver_port, admin_port) = free_ports().context("no free port on 127.0.0.1")?;
         let setup = Setup { key, receiver_port, admin_port, folder, database };
@@ -51,6 +52,8 @@ impl Setup {
         Ok(setup)
     }
 
+    /// Writes the relay's files. Without the user's own `component`, the manifest names the
+    /// built-in webhook plugin.
     fn write_files(&self, component: Option<&Path>) -> anyhow::Result<()> {
         std::fs::create_dir(self.path("plugins"))?;
         let component_line = match component {
@@ -195,8 +198,9 @@ impl Setup {
 fn free_ports() -> Option<(u16, u16)> {
     const FIRST: u32 = 10_000;
     const COUNT: u32 = 2_000;
-    // Demos that run at the same time start their search at different ports.
-    let ports = (0..COUNT).map(|step| (FIRST + (2 * std::process::id() + step) % COUNT) as u16);
+    // Demos that run at the same time start their search at different ports. Each needs two.
+    let offset = 2 * std::process::id();
+    let ports = (0..COUNT).map(|step| (FIRST + (offset + step) % COUNT) as u16);
     let mut free = ports.filter(|port| TcpListener::bind(("127.0.0.1", *port)).is_ok());
     free.next().zip(free.next())
 }

@@ -25,12 +25,15 @@ pub async fn examine(
     // Opening an SQLite file as an outbox changes its journal mode, so that is done only if no
     // check has failed.
     let is_sqlite = DatabaseKind::of(&options.url) == Ok(DatabaseKind::Sqlite);
-    if has_failed_check("database") || (is_sqlite && findings.iter().any(|finding| has_failed_check(finding.check))) {
+    let has_any_failure = findings.iter().any(|finding| finding.verdict == Verdict::Fail);
+    let can_open = if is_sqlite { !has_any_failure } else { !has_failed_check("database") };
+    if !can_open {
         findings.push(Finding::warn("messages", "the outbox's content was not checked", "fix the failure above first"));
         return Ok(findings);
     }
     let lacks_tables = has_failed_check("schema");
-    // Without the full schema and all manifests, a passed check of privileges proves nothing.
+    // Without the full schema and all manifests, a passed check of privileges proves nothing, so
+    // it is reported as unknown.
     let why_unknown = if lacks_tables { Some("the schema is incomplete".into()) } else { folder.why_incomplete(config) };
     if let Some(why) = why_unknown
         && let Some(passed) = findings.iter_mut().find(|finding| finding.check == "privileges" && finding.verdict == Verdict::Ok)
@@ -47,12 +50,13 @@ pub async fn examine(
     let store = Store::connect(&StoreOptions { notify: Notify::PollOnly, ..options.clone() }).await?;
     let admin = &*store.admin;
     add("follow-ups", check_insert_privilege(&store, folder.inserting_key).await.map(Vec::from_iter));
+    // Schedules are not supported on Citus, which `outboxes.rs` reports.
     if options.shard.is_none() {
         add("schedules", schedules::examine(admin, &options.table, folder).await.map(Vec::from_iter));
     }
     add("messages", check_messages(admin, folder).await);
-    let foreign = environment::foreign_stamp(admin, config.environment.as_deref()).await;
-    add("environment", foreign.map(|stamp| Vec::from_iter(stamp.as_deref().map(other_environment))));
+    let other_stamp = environment::foreign_stamp(admin, config.environment.as_deref()).await;
+    add("environment", other_stamp.map(|stamp| Vec::from_iter(stamp.as_deref().map(other_environment))));
     add("retention", retention::examine(admin, config.retention.delivered).await.map(|finding| vec![finding]));
     Ok(findings)
 }
@@ -76,6 +80,7 @@ async fn check_messages(store: &dyn OutboxAdmin, folder: &PluginFolder) -> Resul
     let topics = store.bounded_stats().await?;
     let waits = store.waits().await?;
     let facts = |topic: &str| TopicFacts {
+        // Only a running relay knows these two.
         is_parked: false,
         has_copies: false,
         is_unrouted: !folder.handles_topic(topic),

@@ -37,14 +37,15 @@ fn check_permissions(dir: &Path) -> Finding {
         }
     };
     let files: Vec<PathBuf> = entries.filter_map(|entry| Some(entry.ok()?.path())).collect();
-    let plugins = files.iter().filter(|file| outboxd_plugin::is_plugin(file)).count();
+    let plugin_count = files.iter().filter(|file| outboxd_plugin::is_plugin(file)).count();
     // Anyone who can write a parent folder can replace this one, unless the parent has the sticky
     // bit, as /tmp does.
     let parents =
         resolved.ancestors().skip(1).filter(|path| fs::metadata(path).is_ok_and(|meta| meta.mode() & STICKY_BIT == 0));
     let paths = parents.map(Path::to_path_buf).chain([resolved.clone()]).chain(files);
-    let Some((who, path)) = paths.filter_map(|path| Some((other_writer(&path)?, path))).max() else {
-        return Finding::ok(CHECK, format!("{plugins} plugins in {dir:?}, only their owner may write"));
+    let most_dangerous = paths.filter_map(|path| other_writer(&path).map(|who| (who, path))).max();
+    let Some((who, path)) = most_dangerous else {
+        return Finding::ok(CHECK, format!("{plugin_count} plugins in {dir:?}, only their owner may write"));
     };
     let path = shell_quote(&path.to_string_lossy());
     let found = format!("{path} may be written by {}", who.name());

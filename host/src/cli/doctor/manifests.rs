@@ -47,17 +47,30 @@ impl PluginFolder {
         let entries = fs::read_dir(&config.plugins).into_iter().flatten();
         let mut paths: Vec<PathBuf> = entries.filter_map(|entry| Some(entry.ok()?.path())).collect();
         paths.sort();
-        let plugins = paths.iter().filter(|path| outboxd_plugin::is_plugin(path)).filter_map(|component| {
-            let name = component.file_stem()?.to_str().filter(|name| !name.starts_with(['.', '_']))?;
+        let mut plugins = Vec::new();
+        let mut routing = Vec::new();
+        // For each plugin's name, the keys of its manifest that `Manifest` has no field for.
+        let mut extras = BTreeMap::new();
+        let mut first_inserting_key: Option<&'static str> = None;
+        for component in paths.iter().filter(|path| outboxd_plugin::is_plugin(path)) {
+            let Some(name) = component.file_stem().and_then(|stem| stem.to_str()) else { continue };
+            let is_ignored_by_relays = name.starts_with(['.', '_']);
+            if is_ignored_by_relays {
+                continue;
+            }
+            // A manifest is optional. One that is invalid is skipped here, and appears in `files`.
             let file = component.with_extension("toml");
-            let text = if file.is_file() { input::text_file(file, SETTINGS_BYTES_MAX).ok()? } else { String::new() };
-            let manifest = rules.parse_for(name, &text, &config.secrets).ok()?;
-            Some((manifest.routing(name), inserting_key(&manifest, &text), (name, ManifestExtras::of(&text)), manifest))
-        });
-        let (routing, inserting_keys, extras, plugins): (Vec<_>, Vec<_>, BTreeMap<_, _>, _) = plugins.collect();
+            let text = if file.is_file() { input::text_file(file, SETTINGS_BYTES_MAX) } else { Ok(String::new()) };
+            let Ok(text) = text else { continue };
+            let Ok(manifest) = rules.parse_for(name, &text, &config.secrets) else { continue };
+            routing.push(manifest.routing(name));
+            first_inserting_key = first_inserting_key.or(inserting_key(&manifest, &text));
+            extras.insert(name, ManifestExtras::of(&text));
+            plugins.push(manifest);
+        }
         let types = PluginTypes::new(routing.clone(), |name| extras.get(name)?.event_types.clone());
         let shared_limits = extras.into_values().filter_map(|extras| extras.shared_limit).collect();
-        let inserting_key = inserting_keys.into_iter().flatten().next();
+        // A foreign file is a TOML file of some other program.
         let files = paths
             .iter()
             .filter_map(|path| rules.read_for(path, &config.secrets))
@@ -66,7 +79,7 @@ impl PluginFolder {
             plugins,
             routing,
             types,
-            inserting_key,
+            inserting_key: first_inserting_key,
             shared_limits,
             files: files.collect(),
             exists: config.plugins.is_dir(),
@@ -81,6 +94,7 @@ impl PluginFolder {
     /// own database privileges.
     pub fn features(&self, outbox: &OutboxConfig, limits: &BTreeMap<String, LimitConfig>) -> Vec<Feature> {
         let is_scheduled_here = |schedule: &Schedule| schedule.outbox.is_none() || schedule.names(&outbox.name);
+        // A shared limit has a row in the outbox that it names, or else in the relay's only outbox.
         let is_stored_here = |limit: &LimitConfig| limit.outbox.as_ref().is_none_or(|other| other.name == outbox.name);
         let uses = [
             (Feature::FollowUps, self.inserting_key.is_some()),
@@ -97,12 +111,11 @@ impl PluginFolder {
     /// Returns why [`PluginFolder::features`] may be incomplete: the folder is missing, or a
     /// manifest is invalid.
     pub fn why_incomplete(&self, config: &Config) -> Option<String> {
-        let validity = self.check_manifests();
-        if self.exists {
-            (validity.verdict == Verdict::Fail).then_some(validity.found)
-        } else {
-            Some(format!("the plugin directory {:?} does not exist; name it with --plugins", config.plugins))
+        if !self.exists {
+            return Some(format!("the plugin directory {:?} does not exist; name it with --plugins", config.plugins));
         }
+        let validity = self.check_manifests();
+        (validity.verdict == Verdict::Fail).then_some(validity.found)
     }
 
     /// Returns whether a plugin owns the topic or subscribes to it. Without a folder that is
@@ -128,6 +141,7 @@ impl PluginFolder {
         for file in &self.files {
             match &file.flaw {
                 Some(Flaw::Invalid(error)) => invalid.push(error.clone()),
+                // The other flaws mean that the file has no keys, which matters only with fan-out.
                 Some(_) if has_fan_out => empty.push(format!("{:?} has no keys", file.path)),
                 _ => {}
             }
@@ -150,9 +164,10 @@ impl PluginFolder {
             |file: &ManifestFile| !outboxd_plugin::is_plugin(&file.path) && !outboxd_files::has_code(&file.path);
         let broken = self.files.iter().filter(|file| file.flaw.is_some() || lacks_component(file));
         let broken: Vec<String> = broken.map(|file| file.name().to_owned()).collect();
-        let found = orphans::find(topics, |topic| self.handles_topic(topic), &broken);
-        let found = copies::confirmed(store, found, Orphans::topic).await?;
-        let findings = found.iter().take(ORPHANS_MAX).map(|orphans| {
+        // This guesses from the topics' names, so the store then confirms that they hold copies.
+        let suspected = orphans::find(topics, |topic| self.handles_topic(topic), &broken);
+        let confirmed = copies::confirmed(store, suspected, Orphans::topic).await?;
+        let findings = confirmed.iter().take(ORPHANS_MAX).map(|orphans| {
             let advice =
                 format!("to deliver them, {}; to drop them, run: {}", orphans.to_deliver(), orphans.to_discard());
             Finding::warn("copies", orphans.problem(), advice)

@@ -36,33 +36,39 @@ pub async fn doctor(global: &Global, args: DoctorArgs) -> anyhow::Result<ExitCod
     let folder = PluginFolder::read(&config);
     // Most findings are not about a particular one of several outboxes.
     let unnamed = |item| Named { outbox: String::new(), item };
-    let mut all = vec![unnamed(check_configuration(settings::load(global, overrides(), Purpose::Plugins).err()))];
-    let mut findings = Vec::new();
-    if config.outboxes.is_empty() {
+    // Loading the settings again, as `outboxd run` does, also checks what only plugins need.
+    let run_error = settings::load(global, overrides(), Purpose::Plugins).err();
+    let mut findings = vec![unnamed(check_configuration(run_error))];
+    let has_single_database = config.outboxes.is_empty();
+    if has_single_database {
         let options = crate::daemon::store_options(&config)?;
         let features = folder.features(&config.single_outbox(), &limits);
-        findings = database::examine(options, &config, &folder, &features, args.snapshot_max).await?;
+        let database_findings = database::examine(options, &config, &folder, &features, args.snapshot_max).await?;
+        findings.extend(database_findings.into_iter().map(unnamed));
     } else {
-        all.extend(outboxes::examine(global, &config, &limits, &folder, args.snapshot_max).await?);
+        findings.extend(outboxes::examine(global, &config, &limits, &folder, args.snapshot_max).await?);
     }
-    findings.extend(host::examine(&config, &folder));
-    findings.extend(proxy::examine(&config, &folder).await);
-    findings.extend(credentials::examine(&config.credentials, &folder).await);
-    findings.extend(brokers::examine(&config, &folder).await);
-    all.extend(findings.into_iter().map(unnamed));
-    let relay_findings =
-        relay::examine(&config, args.admin.is_some(), &Vec::from_iter(all.iter().map(|finding| &finding.item))).await;
-    all.extend(relay_findings.into_iter().map(unnamed));
-    all.iter_mut().for_each(|Named { item, .. }| item.found = outboxd_base::redact::text(&item.found).into_owned());
-    let worst = all.iter().map(|finding| finding.item.verdict).max();
+    findings.extend(host::examine(&config, &folder).into_iter().map(unnamed));
+    findings.extend(proxy::examine(&config, &folder).await.map(unnamed));
+    findings.extend(credentials::examine(&config.credentials, &folder).await.into_iter().map(unnamed));
+    findings.extend(brokers::examine(&config, &folder).await.into_iter().map(unnamed));
+    // The running relay is asked last, so that it doesn't repeat what is already known.
+    let known = Vec::from_iter(findings.iter().map(|finding| &finding.item));
+    let relay_findings = relay::examine(&config, args.admin.is_some(), &known).await;
+    findings.extend(relay_findings.into_iter().map(unnamed));
+
+    for Named { item: finding, .. } in &mut findings {
+        finding.found = outboxd_base::redact::text(&finding.found).into_owned();
+    }
+    let worst = findings.iter().map(|finding| finding.item.verdict).max();
     if args.json {
-        output::json(&all)?;
+        output::json(&findings)?;
     } else {
-        let mut names: Vec<&String> =
-            all.iter().map(|finding| &finding.outbox).filter(|name| !name.is_empty()).collect();
-        names.dedup();
-        let lines = if names.len() > 1 { outboxes::condensed(&all) } else { all };
-        output::line(lines.iter().map(format_finding).collect::<Vec<_>>().join("\n"));
+        let mut outbox_names: Vec<&String> =
+            findings.iter().map(|finding| &finding.outbox).filter(|name| !name.is_empty()).collect();
+        outbox_names.dedup();
+        let shown = if outbox_names.len() > 1 { outboxes::condensed(&findings) } else { findings };
+        output::line(shown.iter().map(format_finding).collect::<Vec<_>>().join("\n"));
     }
     Ok(if worst == Some(Verdict::Fail) { ExitCode::FAILURE } else { ExitCode::SUCCESS })
 }

@@ -16,6 +16,7 @@ use crate::daemon::outbox_options;
 
 const CHECK: &str = "outbox";
 
+/// Returns the findings, sorted by outbox. Those about a query or a cluster have no outbox name.
 pub async fn examine(
     global: &Global,
     config: &Config,
@@ -24,21 +25,26 @@ pub async fn examine(
     snapshot_max: Duration,
 ) -> anyhow::Result<Vec<Named<Finding>>> {
     let (listed, warnings) = outbox::list_with_warnings(config).await?;
+
+    // Check each outbox. One that can't be checked moves to `across.unavailable`.
     let mut across = outbox::keep_writable(config, listed).await;
     let examine = |outbox: OutboxConfig| async move {
         let options = outbox_options(config, &outbox).map_err(|error| StoreError::Broken(error.to_string()))?;
         database::examine(options, config, folder, &folder.features(&outbox, limits), snapshot_max).await
     };
+    // This is sorted by outbox, and each element's `handle` has that outbox's findings.
     let examined = across.all(examine).await.unwrap_or_default();
-    let findings_of = |name: &str| {
-        let index = examined.binary_search_by(|outbox| outbox.name.as_str().cmp(name));
-        index.map_or(&[][..], |index| &examined[index].handle[..])
+    let findings_of = |name: &str| match examined.binary_search_by(|outbox| outbox.name.as_str().cmp(name)) {
+        Ok(index) => &examined[index].handle[..],
+        Err(_) => &[][..],
     };
+
     let mut findings = inherited_stamps(global, &across).await?;
-    // An outbox that is itself stamped with another environment already has this finding.
+    // An outbox that is itself stamped with another environment already has this finding, so drop the
+    // duplicate.
     findings.retain(|inherited| findings_of(&inherited.outbox).iter().all(|finding| finding.check != inherited.item.check));
-    // The outboxes without a failure are opened below, which detects two names for the same table.
-    across.targets.retain(|outbox| findings_of(&outbox.name).iter().all(|finding| finding.verdict != Verdict::Fail));
+
+    // Check the queries and clusters.
     for (entry, found) in warnings {
         let item = match config.outboxes.iter().find(|source| source.name() == entry) {
             Some(OutboxSource::Citus(_)) => Finding::fail("shards", found, "relays deliver from the other shards only"),
@@ -52,6 +58,10 @@ pub async fn examine(
             findings.extend(found.into_iter().map(|item| Named { outbox: String::new(), item }));
         }
     }
+
+    // Open the outboxes that have no failure, which detects two names for the same table. Report
+    // those together with the ones that were unavailable before.
+    across.targets.retain(|outbox| findings_of(&outbox.name).iter().all(|finding| finding.verdict != Verdict::Fail));
     for Unavailable { outbox, error } in outbox::open(config, across).await.unavailable {
         findings.push(Named {
             outbox,
@@ -67,12 +77,15 @@ pub async fn examine(
 
 /// Reports the discovered outboxes that a relay would refuse because other outboxes from the same
 /// query are stamped with another environment.
-async fn inherited_stamps(global: &Global, tenants: &Across<OutboxConfig>) -> anyhow::Result<Vec<Named<Finding>>> {
+async fn inherited_stamps(global: &Global, outboxes: &Across<OutboxConfig>) -> anyhow::Result<Vec<Named<Finding>>> {
     let guard = ChangeGuard::new(global)?;
+    if guard.config.environment.is_none() {
+        return Ok(Vec::new());
+    }
     let mut findings = Vec::new();
-    for tenant in tenants.targets.iter().filter(|_| guard.config.environment.is_some()) {
-        if let Some(stamp) = guard.inherited_owner(&tenant.handle).await?.other() {
-            findings.push(Named { outbox: tenant.name.clone(), item: database::other_environment(&stamp) });
+    for outbox in &outboxes.targets {
+        if let Some(other_stamp) = guard.inherited_owner(&outbox.handle).await?.other() {
+            findings.push(Named { outbox: outbox.name.clone(), item: database::other_environment(&other_stamp) });
         }
     }
     Ok(findings)
@@ -84,9 +97,9 @@ async fn examine_cluster(config: &Config, cluster: &Cluster, folder: &PluginFold
     let colocation = citus::examine_cluster(&options, &cluster.colocate_with).await;
     let mut findings = vec![colocation.unwrap_or_else(|error| Finding::unknown("co-location", &error))];
     for schedule in folder.plugins.iter().flat_map(|manifest| &manifest.schedules) {
-        if schedule.outbox.as_deref().and_then(|outbox| outbox.split('/').next())
-            == Some(cluster.coordinator.name.as_str())
-        {
+        // A schedule names an entry of `[outboxes]`, or one of its outboxes as `ENTRY/NAME`.
+        let entry = schedule.outbox.as_deref().and_then(|outbox| outbox.split('/').next());
+        if entry == Some(cluster.coordinator.name.as_str()) {
             let found = format!("{:?} is not published: outboxd does not support schedules on Citus", schedule.name);
             findings.push(Finding::fail("schedules", found, "name another outbox in it"));
         }
@@ -98,9 +111,14 @@ async fn examine_cluster(config: &Config, cluster: &Cluster, folder: &PluginFold
 pub fn condensed(findings: &[Named<Finding>]) -> Vec<Named<Finding>> {
     let mut shown = Vec::new();
     for group in findings.chunk_by(|a, b| a.outbox == b.outbox) {
-        let (outbox, before) = (&group[0].outbox, shown.len());
-        shown.extend(group.iter().filter(|finding| outbox.is_empty() || finding.item.verdict != Verdict::Ok).cloned());
-        if shown.len() == before {
+        let outbox = &group[0].outbox;
+        let is_problem = |finding: &Named<Finding>| finding.item.verdict != Verdict::Ok;
+        if outbox.is_empty() {
+            // These are not about one outbox, and are all shown.
+            shown.extend_from_slice(group);
+        } else if group.iter().any(is_problem) {
+            shown.extend(group.iter().filter(|finding| is_problem(finding)).cloned());
+        } else {
             shown.push(Named {
                 outbox: outbox.clone(),
                 item: Finding::ok(CHECK, format!("passes all {} checks", group.len())),

@@ -13,7 +13,7 @@ const CHECK: &str = "relay";
 const PROBLEMS_MAX: usize = 20;
 
 /// Asks the relay for its problems, and leaves out those that the `known` findings already mention.
-/// It is a warning that no relay runs only if the user passed its address.
+/// If no relay runs there, that is a warning only if the user passed the address with `--admin`.
 pub async fn examine(config: &Config, has_admin_flag: bool, known: &[&Finding]) -> Vec<Finding> {
     let Some(address) = config.admin else { return Vec::new() };
     let problems = match relay_api::get_if_same_outbox(config, "/api/problems").await {

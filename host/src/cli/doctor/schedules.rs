@@ -29,7 +29,8 @@ pub async fn examine(
     }
     // A schedule whose last tick is in the future waits until that time has passed.
     let future_tick = schedules.find_map(|schedule| {
-        Some((&schedule.name, stored.get(&schedule.name)?.last_tick_ms.filter(|tick| *tick > stored.now_ms)?))
+        let last_tick_ms = stored.get(&schedule.name)?.last_tick_ms?;
+        (last_tick_ms > stored.now_ms).then_some((&schedule.name, last_tick_ms))
     });
     Ok(Some(match future_tick {
         None => Finding::ok(CHECK, "the outbox records their ticks"),

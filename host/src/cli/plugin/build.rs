@@ -38,31 +38,36 @@ const WORLD: &str = "plugin-wasi-http";
 /// Writes the component to `--output`, or by default to `NAME.wasm` if the file is `NAME.core.wasm` or `NAME.js`.
 pub async fn build(global: &Global, args: BuildArgs) -> anyhow::Result<()> {
     let file = &*args.file;
-    let output = match args.output {
-        Some(output) => output,
+    let output_file = match args.output {
+        Some(output_file) => output_file,
         None => default_output(file)?,
     };
-    let module = std::fs::File::open(file).and_then(|file| input::file(file, COMPONENT_BYTES_MAX));
-    let module = module.with_context(|| format!("cannot read {file:?}"))?;
+    let content = std::fs::File::open(file).and_then(|file| input::file(file, COMPONENT_BYTES_MAX));
+    let content = content.with_context(|| format!("cannot read {file:?}"))?;
     let form = if args.no_snapshot { Form::Bytecode } else { Form::Snapshot };
     let component = if is_source(file) {
-        bundle::component_of(&settings::load_for_command(global)?, file, module, form).await
+        bundle::component_of(&settings::load_for_command(global)?, file, content, form).await
     } else {
-        component_of(module)
+        component_of(content)
     };
     let component = component.map_err(|why| anyhow!("{file:?} cannot become a plugin: {why}"))?;
-    // Write and rename, so that a relay that watches the folder never reads a partial file.
-    let folder = output.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
-    let readable = std::fs::Permissions::from_mode(0o666);
-    let written = tempfile::Builder::new().permissions(readable).tempfile_in(folder).and_then(|new| {
-        std::fs::write(new.path(), &component)?;
-        new.persist(&output).map_err(|error| error.error)
-    });
-    written.with_context(|| format!("cannot write {output:?}"))?;
-    output::line(format!("wrote {}, a component of {} bytes", output.display(), component.len()));
+    write_atomically(&output_file, &component).with_context(|| format!("cannot write {output_file:?}"))?;
+    output::line(format!("wrote {}, a component of {} bytes", output_file.display(), component.len()));
     if is_source(file) && form == Form::Bytecode {
         output::line("it is not a snapshot, so each new instance loads the bundle again; rebuild it before you deploy");
     }
+    Ok(())
+}
+
+/// Writes a temporary file and renames it, so that a relay that watches the folder never reads a
+/// partial file.
+fn write_atomically(path: &Path, content: &[u8]) -> std::io::Result<()> {
+    let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
+    // Use the mode of an ordinary new file. By default, only its owner can read a temporary file.
+    let permissions = std::fs::Permissions::from_mode(0o666);
+    let temporary = tempfile::Builder::new().permissions(permissions).tempfile_in(folder)?;
+    std::fs::write(temporary.path(), content)?;
+    temporary.persist(path).map_err(|error| error.error)?;
     Ok(())
 }
 
@@ -115,8 +120,9 @@ fn parse_contract(version: &str) -> anyhow::Result<(Resolve, wit_parser::WorldId
     let mut resolve = Resolve::default();
     let package = resolve.push_groups(parse(main)?, deps)?;
     let world = resolve.select_world(&[package], Some(WORLD))?;
-    // Exports are matched by their exact name. Earlier versions are subsets of the newest, and a component keeps only
-    // the functions that it uses, so only the version number has to change.
+    // The encoder matches exports by their exact name, which contains the version. So the contract
+    // gets the module's version number. Nothing else has to change: earlier versions are subsets of
+    // the newest, and a component keeps only the functions that it uses.
     resolve.packages[package].name.version = Some(version.parse()?);
     Ok((resolve, world))
 }
@@ -130,6 +136,7 @@ fn handler_export_name(version: &str) -> String {
 #[derive(Default)]
 struct ModuleInterface {
     exports: Vec<String>,
+    /// The module and the name of each import.
     imports: Vec<(String, String)>,
     /// Whether a binding generator has already embedded a WIT world in the module, which is then
     /// kept.
@@ -177,7 +184,8 @@ impl ModuleInterface {
                 `-mexec-model=reactor` for clang, `-buildmode=c-shared` for Go"
                 .into());
         }
-        // The names of interfaces have a colon.
+        // A module can import only from the WASI adapter and from WIT interfaces, whose names have
+        // a colon.
         let is_known = |module: &str| module.contains(':') || module == ADAPTER_NAME;
         let unknown = self.imports.iter().find(|(module, _)| !is_known(module));
         match unknown {

@@ -36,7 +36,8 @@ pub async fn component_of(config: &Config, file: &Path, source: Vec<u8>, form: F
     let options = SandboxOptions { slots: 1, pooling: Pooling::Off, memory_total_max: None, ..sandbox };
     let component = match form {
         Form::Bytecode => {
-            with_code(&ENGINE.bytes, &bundle.load(ENGINE.clone(), options, cache_dir.as_deref()).await?.0)
+            let (bytecode, _) = bundle.load(ENGINE.clone(), options, cache_dir.as_deref()).await?;
+            with_code(&ENGINE.bytes, &bytecode)
         }
         Form::Snapshot => snapshot(bundle, options, cache_dir.as_deref()).await?,
     };
@@ -66,6 +67,7 @@ async fn snapshot(bundle: Bundle, options: SandboxOptions, cache_dir: Option<&Pa
 struct AccessorResults(EngineState);
 
 impl AccessorResults {
+    /// The little-endian bytes of the number that `accessor` returned.
     fn number<const BYTES: usize>(&self, accessor: &str) -> [u8; BYTES] {
         self.0[accessor][..].try_into().expect("Wizer asks for the type that it gave the accessor")
     }

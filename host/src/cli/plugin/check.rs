@@ -9,6 +9,7 @@ use std::time::Duration;
 use outboxd_base::schedule::Schedule;
 use outboxd_base::times;
 use outboxd_egress::AddressGuard;
+use outboxd_plugin::OnePlugin;
 use serde::Serialize;
 use tokio::net::lookup_host;
 
@@ -88,8 +89,8 @@ pub async fn check(global: &Global, file: &Path, json: bool) -> anyhow::Result<(
         super::load_content(&config, file, &name, content, vec![], super::AbsentSecrets::Replaced, compile).await?;
     let measured = plugin.measure().await.map_err(|why| super::load_error(file, &why))?;
     for (name, test_case) in &test_cases {
-        let result = plugin.rehearse(test_case).await;
-        result.map_err(|why| super::load_error(file, &format!("test case {name}: {why}")))?;
+        let test_result = plugin.rehearse(test_case).await;
+        test_result.map_err(|why| super::load_error(file, &format!("test case {name}: {why}")))?;
     }
     let manifest = &plugin.manifest;
     manifest.schedules.iter().filter_map(|schedule| schedule.timetable.warning()).for_each(|text| output::note(&text));
@@ -121,6 +122,11 @@ pub async fn check(global: &Global, file: &Path, json: bool) -> anyhow::Result<(
     if json {
         return output::json(&report);
     }
+    print(&report, &plugin);
+    Ok(())
+}
+
+fn print(report: &Report, plugin: &OnePlugin) {
     let or_nothing = |list: &[String]| if list.is_empty() { "nothing".to_owned() } else { list.join(" ") };
     match &report.untrusted {
         None => output::line(format!("a relay would load {}", report.file)),
@@ -165,18 +171,18 @@ pub async fn check(global: &Global, file: &Path, json: bool) -> anyhow::Result<(
     output::line(format!("compiles  in {:.0} ms, once for each version", report.compile_ms));
     output::line(format!("starts    in {:.2} ms, before each message", report.start_ms));
     output::line(format!("digest    {}", report.digest));
-    Ok(())
 }
 
 /// Returns the peers (`host:port`) that resolve to one of the relay's own addresses.
 async fn denied_peers(peers: &[String], relay_addresses: Vec<SocketAddr>) -> Vec<String> {
+    // This guard allows every network, so it denies nothing but the relay's addresses.
     let private_networks = ["0.0.0.0/0", "::/0"].iter().filter_map(|network| network.parse().ok()).collect();
     let guard = AddressGuard { refused: relay_addresses, private_networks, ..AddressGuard::default() };
     let mut denied = Vec::new();
     // Only a peer with the same port as one of those addresses needs a DNS lookup.
-    for peer in peers.iter().filter(|peer| guard.refused.iter().any(|address| peer.ends_with(&format!(":{}", address.port()))))
-    {
-        if lookup_host(peer).await.into_iter().flatten().any(|address| guard.check(address).is_err()) {
+    for peer in peers {
+        let has_same_port = guard.refused.iter().any(|address| peer.ends_with(&format!(":{}", address.port())));
+        if has_same_port && lookup_host(peer).await.into_iter().flatten().any(|address| guard.check(address).is_err()) {
             denied.push(peer.clone());
         }
     }

@@ -1,6 +1,6 @@
 //! `outboxd plugin dev`: rebuilds a plugin and reruns its test cases whenever a file is saved.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::{Duration, Instant};
 
@@ -33,9 +33,12 @@ pub async fn dev(global: &Global, path: &Path) -> anyhow::Result<()> {
             Ok(()) => output::line(output::green(&format!("passed in {:.1} s", started.elapsed().as_secs_f64()))),
             Err(error) => format!("{error:#}").lines().for_each(|line| output::line(format!("FAILED  {line}"))),
         }
+        // If a file changed during this run, run again without waiting for another change.
         let mut changed = watched.changed();
         reruns = if changed.is_some() { reruns + 1 } else { 0 };
-        if let Some(file) = changed.take_if(|_| reruns >= RERUNS_MAX) {
+        if reruns >= RERUNS_MAX
+            && let Some(file) = changed.take()
+        {
             output::line(format!(
                 "{file:?} keeps changing during the build; if the build writes it, add it to .gitignore"
             ));
@@ -43,15 +46,21 @@ pub async fn dev(global: &Global, path: &Path) -> anyhow::Result<()> {
         if changed.is_none() {
             output::line("waiting for changes; press Ctrl-C to stop");
         }
-        let file = loop {
-            sleep(POLL_INTERVAL).await;
-            // An editor may save in several steps, so wait until nothing else changes.
-            match (watched.changed(), changed) {
-                (None, Some(file)) => break file,
-                (newer, _) => changed = newer,
-            }
-        };
+        let file = wait_for_save(&mut watched, changed).await;
         output::line(format!("\n{file:?} changed"));
+    }
+}
+
+/// Waits until a file has changed, unless `changed` already names one, and returns it. An editor may
+/// save in several steps, so this also waits for a poll that finds no further change.
+async fn wait_for_save(watched: &mut WatchedFiles, mut changed: Option<PathBuf>) -> PathBuf {
+    loop {
+        sleep(POLL_INTERVAL).await;
+        if let Some(file) = watched.changed() {
+            changed = Some(file);
+        } else if let Some(file) = changed {
+            return file;
+        }
     }
 }
 

@@ -19,23 +19,29 @@ pub async fn run(global: &Global, args: TryArgs) -> anyhow::Result<()> {
     // Dead letters are the default, except in a comparison.
     let terms = args.filters.terms();
     let has_no_state_filter = terms.values("state").is_empty() && terms.values("failed").is_empty();
-    let terms =
-        if args.dead || (has_no_state_filter && args.against.is_none()) { terms.with("state", &["dead"]) } else { terms };
+    let defaults_to_dead = has_no_state_filter && args.against.is_none();
+    let terms = if args.dead || defaults_to_dead { terms.with("state", &["dead"]) } else { terms };
     let filter = crate::cli::filters::parse(global, &terms)?;
     let store = match args.ids.first() {
-        Some(id) => outbox::locate_message(&mut outbox::open_all(global).await?, id).await?.0.handle.admin,
+        Some(id) => {
+            let (its_outbox, _) = outbox::locate_message(&mut outbox::open_all(global).await?, id).await?;
+            its_outbox.handle.admin
+        }
         None => outbox::connect(global).await?.admin,
     };
     if let Some(old) = &args.against {
         return super::compare::run(global, &*store, filter, old, &args).await;
     }
-    let (mut answers, absent) = match args.response.simulated(&*store).await? {
-        _ if args.live => (ResponseSource::Live, AbsentSecrets::Missing),
-        simulated => (simulated.map_or(ResponseSource::Recorded, ResponseSource::Assumed), AbsentSecrets::Replaced),
+    let mut response_source = match args.response.simulated(&*store).await? {
+        _ if args.live => ResponseSource::Live,
+        Some(simulated) => ResponseSource::Assumed(simulated),
+        None => ResponseSource::Recorded,
     };
+    let absent = if args.live { AbsentSecrets::Missing } else { AbsentSecrets::Replaced };
     let plugin = super::load(&settings::load_for_command(global)?, &args.file, vec![], absent).await?;
     let mut ids = full_ids(&*store, &args.ids).await?;
     if ids.is_empty() {
+        // Ask for one more than the limit, to find out whether more messages match.
         ids = choose_by(&*store, &plugin, filter, args.limit as usize + 1).await?;
         if ids.len() > args.limit as usize {
             ids.pop();
@@ -55,30 +61,33 @@ pub async fn run(global: &Global, args: TryArgs) -> anyhow::Result<()> {
         )));
     }
     let mut runs = Vec::new();
-    for id in ids.into_iter().take_while(|id| !needs_confirmation || user::ask_yes_no(&format!("Send message {id} to its real target?")))
-    {
-        let dry_run = try_with_record(&*store, &plugin, id, &mut answers).await?;
+    for id in ids {
+        if needs_confirmation && !user::ask_yes_no(&format!("Send message {id} to its real target?")) {
+            break;
+        }
+        let dry_run = try_with_record(&*store, &plugin, id, &mut response_source).await?;
         if !args.json {
             print_run(&dry_run);
         }
         runs.push(dry_run);
     }
-    let all = Vec::from_iter(runs.iter().map(|run| run.tried.clone()));
+    let results = Vec::from_iter(runs.iter().map(|run| run.tried.clone()));
     let sent = if args.live { "the requests were real, and a redrive sends them again" } else { "nothing was sent" };
     if args.json {
         output::json(&runs)?
     } else {
-        output::line(format!("{}; {sent}; the outbox is unchanged", summary(&all)))
+        output::line(format!("{}; {sent}; the outbox is unchanged", summary(&results)))
     }
-    if let Some(tried) = all.iter().find(|tried| tried.may_need_a_body) {
+    if let Some(tried) = results.iter().find(|tried| tried.may_need_a_body) {
         responses::suggest_response_body(&*store, &tried.topic).await;
     }
-    if all.iter().all(Tried::is_delivered) { Ok(()) } else { bail!("not every message would be delivered") }
+    if results.iter().all(Tried::is_delivered) { Ok(()) } else { bail!("not every message would be delivered") }
 }
 
 fn print_run(run: &DryRun) {
     let tried = &run.tried;
-    let outcome = if tried.is_delivered() { output::green(tried.told()) } else { output::red(tried.told()) };
+    let outcome = tried.told();
+    let outcome = if tried.is_delivered() { output::green(outcome) } else { output::red(outcome) };
     output::line(format!("{}  {}  {outcome}", tried.id, one_line(&tried.topic, 100)));
     for (name, value) in run.details() {
         output::line(format!("    {name:<8} {}", output::indented(&value, 13)));

@@ -39,46 +39,54 @@ pub async fn invoke(global: &Global, args: InvokeArgs) -> anyhow::Result<()> {
         let why = format!("{} payloads need a [batch] count of at least {0} in the manifest", claims.len());
         return Err(WrongSettings::one(why));
     }
-    let payload = claims[0].message.payload.as_bytes().to_vec();
-    let run = match claims.as_slice() {
+    let first_payload = claims[0].message.payload.as_bytes().to_vec();
+    let outcomes_and_run = match claims.as_slice() {
         [claim] => {
+            // `--saved` becomes the message's first checkpoint.
             let checkpoint = args.saved.clone().and_then(|saved| Checkpoint::after(None, saved.into_bytes()));
-            plugin.run(claim, checkpoint, Responses::Live).await.map(|run| (vec![run.invoked.outcome.clone()], run))
+            let run = plugin.run(claim, checkpoint, Responses::Live).await;
+            run.map(|run| (vec![run.invoked.outcome.clone()], run))
         }
         _ => plugin.run_batch(claims).await,
     };
-    let (outcomes, Run { invoked, transcript, .. }) = run.map_err(anyhow::Error::msg)?;
-    let record = AttemptRecord::of(transcript, Some(&payload), payload.len() as u64);
-    let failed: Vec<&Outcome> = outcomes.iter().filter(|outcome| **outcome != Outcome::Success).collect();
+    let (outcomes, Run { invoked, transcript, .. }) = outcomes_and_run.map_err(anyhow::Error::msg)?;
+    let record = AttemptRecord::of(transcript, Some(&first_payload), first_payload.len() as u64);
     if args.json {
-        let (kind, error, after) = failed.first().copied().unwrap_or(&Outcome::Success).parts();
-        let mut result = json!({
-            "outcome": kind,
-            "error": error,
-            "after_ms": after.map(|after| after.as_millis() as u64),
-            "requests": invoked.requests,
-            "sends": invoked.sends,
-            "exchanges": record.exchanges,
-            "exchanges_omitted": record.exchanges_omitted,
-            "response_excerpt": invoked.response_excerpt,
-            "saved": invoked.saved.as_deref().map(String::from_utf8_lossy),
-            "cpu_us": invoked.cpu.as_micros() as u64,
-            "memory_bytes": invoked.memory_bytes,
-        });
-        if plugin.manifest.batch.is_some() {
-            result["outcomes"] = outcomes.iter().map(outcome_json).collect();
-        }
-        let result = ExactJson::of(result);
-        let published = ExactJson::Array(invoked.published.iter().map(follow_up_json).collect());
-        output::json(&result.merged(Some(ExactJson::object([("published", published)]))))?;
+        let takes_batches = plugin.manifest.batch.is_some();
+        output::json(&result_json(&invoked, &record, &outcomes, takes_batches))?;
     } else {
         print(&invoked, &record, &outcomes);
     }
-    match (failed.len(), outcomes.len()) {
+    let failed = outcomes.iter().filter(|outcome| **outcome != Outcome::Success).count();
+    match (failed, outcomes.len()) {
         (0, _) => Ok(()),
         (_, 1) => bail!("the message was not delivered"),
         (failed, all) => bail!("{failed} of {all} messages were not delivered"),
     }
+}
+
+/// The output of `--json`. Its `outcome` is that of the first message that failed, if any did.
+fn result_json(invoked: &Invoked, record: &AttemptRecord, outcomes: &[Outcome], takes_batches: bool) -> ExactJson {
+    let first_failure = outcomes.iter().find(|outcome| **outcome != Outcome::Success);
+    let (kind, error, after) = first_failure.unwrap_or(&Outcome::Success).parts();
+    let mut result = json!({
+        "outcome": kind,
+        "error": error,
+        "after_ms": after.map(|after| after.as_millis() as u64),
+        "requests": invoked.requests,
+        "sends": invoked.sends,
+        "exchanges": record.exchanges,
+        "exchanges_omitted": record.exchanges_omitted,
+        "response_excerpt": invoked.response_excerpt,
+        "saved": invoked.saved.as_deref().map(String::from_utf8_lossy),
+        "cpu_us": invoked.cpu.as_micros() as u64,
+        "memory_bytes": invoked.memory_bytes,
+    });
+    if takes_batches {
+        result["outcomes"] = outcomes.iter().map(outcome_json).collect();
+    }
+    let published = ExactJson::Array(invoked.published.iter().map(follow_up_json).collect());
+    ExactJson::of(result).merged(Some(ExactJson::object([("published", published)])))
 }
 
 fn outcome_json(outcome: &Outcome) -> Value {
@@ -86,6 +94,7 @@ fn outcome_json(outcome: &Outcome) -> Value {
     json!({ "outcome": kind, "error": error, "after_ms": after.map(|after| after.as_millis() as u64) })
 }
 
+/// Reads and validates the payloads of `--payload-file` or `--payload`.
 fn payloads(args: &InvokeArgs, bytes_max: u64) -> anyhow::Result<Vec<Vec<u8>>> {
     let files = args.payload_file.iter().map(|path| {
         let bytes = File::open(path).and_then(|file| input::file(file, bytes_max));
@@ -99,12 +108,12 @@ fn payloads(args: &InvokeArgs, bytes_max: u64) -> anyhow::Result<Vec<Vec<u8>>> {
 /// names.
 fn validate_payload(args: &InvokeArgs, source: &str, bytes: Vec<u8>) -> anyhow::Result<Vec<u8>> {
     // Parsing as `RawValue` also checks for valid UTF-8, which `IgnoredAny` would not.
-    match serde_json::from_slice::<&RawValue>(&bytes).err().filter(|_| args.content_type.is_none()) {
-        Some(error) => {
-            Err(WrongSettings::one(format!("{source} is not JSON: {error}; for other data, pass --content-type")))
-        }
-        None => Ok(bytes),
+    if args.content_type.is_none()
+        && let Err(error) = serde_json::from_slice::<&RawValue>(&bytes)
+    {
+        return Err(WrongSettings::one(format!("{source} is not JSON: {error}; for other data, pass --content-type")));
     }
+    Ok(bytes)
 }
 
 fn print(invoked: &Invoked, record: &AttemptRecord, outcomes: &[Outcome]) {
@@ -116,6 +125,7 @@ fn print(invoked: &Invoked, record: &AttemptRecord, outcomes: &[Outcome]) {
             after.map(|after| format!(", retry after {}", humantime::format_duration(after))).unwrap_or_default();
         output::line(format!("outcome   {number}{kind}{error}{after}"));
     }
+    // The key and the ID are left out of the details, because the line of a send already has them.
     let print_details = |kind, index| {
         for (name, value) in record.details_of(kind, index).iter().filter(|(name, _)| !matches!(*name, "key" | "id")) {
             output::line(format!("{name:<9} {}", output::indented(value, 10)));

@@ -37,48 +37,55 @@ pub async fn list(global: &Global, admin: Option<String>, json: bool) -> anyhow:
 
 /// Formats one element of the relay's `/api/plugins` as a table row.
 fn row(plugin: &Value) -> Vec<String> {
-    let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
-    let items = |value: &Value, scheme: &str| {
-        let items = value.as_array().into_iter().flatten().filter_map(Value::as_str);
-        items.map(|item| format!("{scheme}{item}")).collect::<Vec<_>>()
+    let text = |field: &str| plugin[field].as_str().unwrap_or_default().to_owned();
+    let number = |field: &str| plugin[field].as_u64().map(|number| number.to_string()).unwrap_or_default();
+    let prefixed = |field: &str, prefix: &str| {
+        let items = plugin[field].as_array().into_iter().flatten().filter_map(Value::as_str);
+        items.map(|item| format!("{prefix}{item}")).collect::<Vec<_>>()
     };
-    let list = |value: &Value| items(value, "").join(" ");
-    let number = |value: &Value| value.as_u64().map(|number| number.to_string()).unwrap_or_default();
-    let short = |digest: &Value| text(digest).chars().take(12).collect::<String>();
-    let reaches = [("hosts", ""), ("private_networks", ""), ("tcp", "tcp://"), ("brokers", "broker:")];
-    let reaches = reaches.map(|(grants, scheme)| items(&plugin[grants], scheme)).concat();
-    let canary = &plugin["canary"];
-    let (limits, loaded) = (&plugin["limits"], plugin["loaded_at_ms"].as_u64());
-    let limits = match (limits["memory_bytes"].as_u64(), limits["cpu_ms"].as_u64(), limits["deadline_ms"].as_u64()) {
+    let reaches =
+        [prefixed("hosts", ""), prefixed("private_networks", ""), prefixed("tcp", "tcp://"), prefixed("brokers", "broker:")];
+    let secrets = [prefixed("secrets", ""), prefixed("credentials", "credential:")];
+    let loaded_at = plugin["loaded_at_ms"].as_u64().map(|ms| UNIX_EPOCH + Duration::from_millis(ms));
+    let error = match plugin["error"].as_str() {
+        Some(error) => format!("rejected: {error}"),
+        None => text("last_error"),
+    };
+    vec![
+        text("name"),
+        text("state"),
+        prefixed("topics", "").join(" "),
+        reaches.concat().join(" "),
+        secrets.concat().join(" "),
+        format_limits(&plugin["limits"]),
+        format_digests(plugin),
+        loaded_at.map(|at| humantime::format_rfc3339_seconds(at).to_string()).unwrap_or_default(),
+        number("calls"),
+        number("faults"),
+        error,
+    ]
+}
+
+fn format_limits(limits: &Value) -> String {
+    match (limits["memory_bytes"].as_u64(), limits["cpu_ms"].as_u64(), limits["deadline_ms"].as_u64()) {
         (Some(memory), Some(cpu), Some(deadline)) => {
             let [cpu, deadline] = [cpu, deadline].map(|ms| humantime::format_duration(Duration::from_millis(ms)));
             format!("{} MiB, {cpu} of {deadline}", memory >> 20)
         }
         _ => String::new(),
-    };
-    let loaded = loaded.map(|ms| humantime::format_rfc3339_seconds(UNIX_EPOCH + Duration::from_millis(ms)).to_string());
-    let errors = match (plugin["error"].as_str(), plugin["last_error"].as_str()) {
-        (Some(error), _) => format!("rejected: {error}"),
-        (None, last) => last.unwrap_or_default().into(),
-    };
-    vec![
-        text(&plugin["name"]),
-        text(&plugin["state"]),
-        list(&plugin["topics"]),
-        reaches.join(" "),
-        [items(&plugin["secrets"], ""), items(&plugin["credentials"], "credential:")].concat().join(" "),
-        limits,
-        if canary["digest"].is_string() {
-            let (digest, canary_digest) = (short(&plugin["digest"]), short(&canary["digest"]));
-            format!("{digest}, canary {canary_digest}: {} calls, {} faults", canary["calls"], canary["faults"])
-        } else if plugin["state"] == "parked" && plugin["previous"].is_string() {
-            format!("{}, previous {}", short(&plugin["digest"]), short(&plugin["previous"]))
-        } else {
-            short(&plugin["digest"])
-        },
-        loaded.unwrap_or_default(),
-        number(&plugin["calls"]),
-        number(&plugin["faults"]),
-        errors,
-    ]
+    }
+}
+
+/// Formats the plugin's digest, with that of its canary, or of its previous version if it is parked.
+fn format_digests(plugin: &Value) -> String {
+    let short = |digest: &Value| digest.as_str().unwrap_or_default().chars().take(12).collect::<String>();
+    let digest = short(&plugin["digest"]);
+    let canary = &plugin["canary"];
+    if canary["digest"].is_string() {
+        format!("{digest}, canary {}: {} calls, {} faults", short(&canary["digest"]), canary["calls"], canary["faults"])
+    } else if plugin["state"] == "parked" && plugin["previous"].is_string() {
+        format!("{digest}, previous {}", short(&plugin["previous"]))
+    } else {
+        digest
+    }
 }

@@ -21,14 +21,17 @@ pub const EDITOR_FILES: [File; 2] = [
 
 /// Writes the plugin `name` to `file`. No existing file is changed, and an error leaves none of the new ones behind.
 pub fn new(file: &Path, name: &str) -> anyhow::Result<()> {
+    // Unlike `Path::exists`, this also counts a dangling link.
+    let exists = |path: &Path| path.symlink_metadata().is_ok();
     let others = ["wasm", "toml", "tests"].map(|extension| file.with_extension(extension));
-    if let Some(existing) = sources_beside(file).chain(others).find(|path| path.symlink_metadata().is_ok()) {
+    if let Some(existing) = sources_beside(file).chain(others).find(|path| exists(path)) {
         bail!("{existing:?} already exists; choose another name, or remove it");
     }
     let from_template =
         |(path, text): &File| (file.with_file_name(path.replace("{{name}}", name)), text.replace("{{name}}", name));
     let mut files: BTreeMap<PathBuf, String> = COMMON.iter().chain(&EDITOR_FILES).map(from_template).collect();
-    files.retain(|path, _| path.symlink_metadata().is_err());
+    // The folder may already have the editor files, from another plugin.
+    files.retain(|path, _| !exists(path));
     let is_typescript = file.extension().is_some_and(|extension| extension == "ts" || extension == "mts");
     let handler = if is_typescript { TYPESCRIPT } else { JAVASCRIPT };
     // The handler comes last, so that a running relay does not load it without its manifest and test cases.

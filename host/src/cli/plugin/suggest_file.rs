@@ -20,7 +20,11 @@ pub fn check_is_path(global: &Global, command: &PluginCommand) -> anyhow::Result
         PluginCommand::Try(args) if !args.file.is_file() => ("try", &args.file),
         _ => return Ok(()),
     };
-    let Some(stem) = name.file_name().filter(|_| name.extension().is_none()) else { return Ok(()) };
+    // An argument with an extension was meant as a path, so the command reports the missing file.
+    if name.extension().is_some() {
+        return Ok(());
+    }
+    let Some(stem) = name.file_name() else { return Ok(()) };
     let plugins = settings::load_for_checks(global)?.plugins;
     // The last candidate is `NAME/NAME`, where a project's build puts its component.
     let candidates = [name.clone(), plugins.join(name), name.join(stem)];

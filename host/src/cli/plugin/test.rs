@@ -24,6 +24,8 @@ pub async fn test(global: &Global, path: &Path) -> anyhow::Result<()> {
         let mut warned = BTreeSet::new();
         for (name, test_case) in test_cases {
             total += 1;
+            // The case also runs as a retry, which warns if an idempotency key changes. Each warning
+            // is printed once per plugin.
             match plugin.rehearse_with_retry(&test_case).await {
                 Ok(warning) => {
                     output::line(format!("ok      {name}"));

@@ -27,7 +27,7 @@ pub struct WatchedFiles {
 
 #[derive(Clone, Copy)]
 struct FileState {
-    /// The inode, size and change time. The file is read again only if they differ.
+    /// The inode, the size, and the change time in seconds and nanoseconds. The file is read again only if they differ.
     metadata: (u64, u64, i64, i64),
     /// A hash of the content, so that a build that rewrites a file unchanged doesn't start another
     /// build.
@@ -37,12 +37,15 @@ struct FileState {
 impl WatchedFiles {
     /// Watches the folder at `path`, or the files of the plugin at `path`.
     pub fn new(path: &Path, has_build_script: bool) -> WatchedFiles {
-        let (folder, prefix) = match path.parent().filter(|_| !path.is_dir()) {
-            Some(folder) => (folder, format!("{}.", path.file_stem().unwrap_or_default().to_string_lossy())),
-            None => (path, String::new()),
+        let (folder, prefix) = match path.parent() {
+            Some(folder) if !path.is_dir() => {
+                (folder, format!("{}.", path.file_stem().unwrap_or_default().to_string_lossy()))
+            }
+            _ => (path, String::new()),
         };
         let folder = if folder.as_os_str().is_empty() { Path::new(".") } else { folder };
         let mut watched = WatchedFiles { folder: folder.into(), prefix, has_build_script, seen: BTreeMap::new() };
+        // Record the current state, for the next call to compare with.
         watched.changed();
         watched
     }
@@ -71,20 +74,17 @@ impl WatchedFiles {
 
     /// Lists the files breadth first, so that the limit drops the deepest ones.
     fn files(&self) -> Vec<PathBuf> {
-        let gitignore = if self.has_build_script { fs::read_to_string(self.folder.join(".gitignore")).ok() } else { None };
-        let lines = gitignore.iter().flat_map(|text| text.lines()).map(str::trim);
-        let output = self.has_build_script.then_some("*.wasm");
-        let patterns: Vec<&str> =
-            lines.filter(|line| !line.starts_with(['#', '!'])).chain(IGNORED).chain(output).collect();
-        let is_input = |path: &Path| {
+        let patterns = self.ignored_patterns();
+        let is_watched = |path: &Path| {
             let relative = path.strip_prefix(&self.folder).unwrap_or(path).to_string_lossy();
             // By convention, the files that plugins share start with an underscore.
-            (relative.starts_with(&self.prefix) || relative.starts_with('_'))
-                && !patterns.iter().any(|pattern| ignores(pattern, &relative))
+            let belongs_to_plugin = relative.starts_with(&self.prefix) || relative.starts_with('_');
+            belongs_to_plugin && !patterns.iter().any(|pattern| ignores(pattern, &relative))
         };
-        let (mut files, mut folders, mut next) = (vec![], vec![self.folder.clone()], 0);
-        while let Some(folder) = folders.get(next).filter(|_| files.len() + folders.len() < ENTRIES_MAX) {
-            for entry in fs::read_dir(folder).into_iter().flatten().flatten().filter(|entry| is_input(&entry.path())) {
+        let (mut files, mut folders, mut next) = (vec![], vec![self.folder.clone()], 0_usize);
+        while next < folders.len() && files.len() + folders.len() < ENTRIES_MAX {
+            let readable_entries = fs::read_dir(&folders[next]).into_iter().flatten().flatten();
+            for entry in readable_entries.filter(|entry| is_watched(&entry.path())) {
                 let is_folder = entry.file_type().is_ok_and(|kind| kind.is_dir());
                 if is_folder { folders.push(entry.path()) } else { files.push(entry.path()) }
             }
@@ -92,9 +92,22 @@ impl WatchedFiles {
         }
         files
     }
+
+    fn ignored_patterns(&self) -> Vec<String> {
+        let mut patterns = Vec::from(IGNORED.map(String::from));
+        if self.has_build_script {
+            patterns.push("*.wasm".into());
+            let gitignore = fs::read_to_string(self.folder.join(".gitignore")).unwrap_or_default();
+            // Skip comments, and exceptions, which are not supported.
+            let lines = gitignore.lines().map(str::trim).filter(|line| !line.starts_with(['#', '!']));
+            patterns.extend(lines.map(String::from));
+        }
+        patterns
+    }
 }
 
-/// Applies a line of `.gitignore` to a path within the folder. Only `*` is special.
+/// Applies a line of `.gitignore` to a path within the folder. Only `*` is special. A pattern
+/// without a slash matches the name of a file or folder at any depth.
 fn ignores(pattern: &str, path: &str) -> bool {
     let pattern = pattern.trim_start_matches("**/").trim_end_matches('/');
     if pattern.contains('/') {
@@ -108,8 +121,13 @@ fn ignores(pattern: &str, path: &str) -> bool {
 fn matches_glob(pattern: &str, text: &str) -> bool {
     let Some((start, rest)) = pattern.split_once('*') else { return pattern == text };
     let (middle, end) = rest.rsplit_once('*').unwrap_or(("", rest));
-    let between = text.strip_prefix(start).and_then(|text| text.strip_suffix(end));
-    between.and_then(|text| middle.split('*').try_fold(text, |text, part| Some(text.split_once(part)?.1))).is_some()
+    let Some(mut unmatched) = text.strip_prefix(start).and_then(|text| text.strip_suffix(end)) else { return false };
+    // The parts between the stars must occur in order.
+    for part in middle.split('*') {
+        let Some((_, after)) = unmatched.split_once(part) else { return false };
+        unmatched = after;
+    }
+    true
 }
 
 #[cfg(test)]

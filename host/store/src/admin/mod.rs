@@ -2,6 +2,10 @@
 //!
 //! This module has the traits and their types. `database/` implements them for the three databases,
 //! and `memory/` for tests.
+//!
+//! These items are released, so their names stay, although some use older words: to *stamp* an
+//! outbox is to mark it with its environment, *spaced* means rate-limited, *resting* means paused,
+//! and *told* means formatted for display. A method that was added later has a default for external stores.
 
 pub(crate) mod contents;
 pub(crate) mod delivered_summary;
@@ -420,15 +424,24 @@ impl MessageDetail {
     pub(crate) fn with_payload(mut self, stored: Option<Vec<u8>>, bytes_max: u64) -> MessageDetail {
         let header = self.headers.get(binary::CONTENT_TYPE_HEADER);
         self.content_type = header.map(|value| value.as_str().map_or_else(|| value.to_string(), str::to_owned));
-        if self.content_type.is_none() {
-            let stored = stored.filter(|_| self.payload_bytes <= bytes_max);
-            self.payload = stored.map(|bytes| String::from_utf8_lossy(&bytes).into_owned());
+        let is_json = self.content_type.is_none();
+        if is_json {
+            self.payload = match stored {
+                Some(bytes) if self.payload_bytes <= bytes_max => Some(String::from_utf8_lossy(&bytes).into_owned()),
+                _ => None,
+            };
             return self;
         }
-        let bytes = stored.map(binary::decode);
-        self.payload_bytes =
-            bytes.as_ref().map_or(binary::estimated_bytes(self.payload_bytes), |bytes| bytes.len() as u64);
-        self.payload_base64 = bytes.filter(|_| self.payload_bytes <= bytes_max).map(|bytes| binary::to_base64(&bytes));
+        // A binary payload is stored as base64, so its real size is smaller than the stored one.
+        let decoded = stored.map(binary::decode);
+        self.payload_bytes = match &decoded {
+            Some(bytes) => bytes.len() as u64,
+            None => binary::estimated_bytes(self.payload_bytes),
+        };
+        self.payload_base64 = match decoded {
+            Some(bytes) if self.payload_bytes <= bytes_max => Some(binary::to_base64(&bytes)),
+            _ => None,
+        };
         self
     }
 }
@@ -471,15 +484,19 @@ pub struct SpacedTopic {
     pub wait: Duration,
 }
 
-/// The most messages of one topic and state that are always counted exactly.
+// `OutboxAdmin::bounded_stats` first makes a quick count, which reads few rows. If that is not exact,
+// it makes a larger one, unless the outbox is huge. Beyond the rows that it reads, a count is an
+// estimate.
+
+/// The most messages of one topic and state that are counted exactly, unless the outbox is huge.
 const EXACT_COUNT_MAX: u64 = 100_000;
-/// The most rows that a bounded count reads from one range of an index. It exceeds
+/// The most rows that the larger count reads from one range of an index. It exceeds
 /// [`EXACT_COUNT_MAX`] because a range also contains the messages in flight.
 pub(crate) const COUNTED_ROWS_MAX: i64 = 110_000;
-/// The same limit for a quick first count, which is exact for a small outbox.
+/// The same limit for the quick count, which is exact for a small outbox.
 pub(crate) const QUICK_ROWS_MAX: i64 = 5000;
-/// If the quick count estimates at least this many undelivered messages, its estimates are used,
-/// and no larger count is made.
+/// If the quick count estimates at least this many undelivered messages, the outbox is huge:
+/// those estimates are used, and no larger count is made.
 const QUICK_ESTIMATE_FROM: u64 = 200_000;
 
 /// The numbers of one topic.
@@ -519,7 +536,8 @@ impl TopicStats {
 
     /// Whether [`OutboxAdmin::bounded_stats`] may have estimated the undelivered messages of this topic.
     pub fn is_estimate(&self) -> bool {
-        (self.pending + self.processing).max(self.held).max(self.dead) > EXACT_COUNT_MAX
+        // Pending and processing messages are counted together, from one range of an index.
+        [self.pending + self.processing, self.held, self.dead].into_iter().any(|count| count > EXACT_COUNT_MAX)
     }
 
     /// Whether [`OutboxAdmin::bounded_stats`] may have estimated the counts of any topic, because of the outbox's size.
@@ -528,6 +546,7 @@ impl TopicStats {
         TopicStats::are_too_many(all) || TopicStats::are_dead_estimated(all)
     }
 
+    /// Whether the outbox has so many undelivered messages that only the quick count is made.
     pub(crate) fn are_too_many(all: &[TopicStats]) -> bool {
         all.iter().map(|stats| stats.live() + stats.dead).sum::<u64>() >= QUICK_ESTIMATE_FROM
     }

@@ -25,13 +25,14 @@ pub(crate) struct Needle {
 
 impl Needle {
     pub(crate) fn new(typed: &str) -> Needle {
-        // A text with a backslash is probably copied from the stored JSON, escapes included.
+        // A text with a backslash is probably copied from the stored JSON, escapes included, so the
+        // message's escapes have to stay as they are.
         let with_escapes = !typed.contains('\\');
         let mut needle = Needle::default();
         for char in typed.chars() {
             let folded = fold(char);
-            let is_known = needle.replacements.iter().any(|[_, to]| to.starts_with(folded));
-            if !is_known && needle.replacements.len() >= REPLACEMENTS_MAX {
+            let has_replacements = needle.replacements.iter().any(|[_, to]| to.starts_with(folded));
+            if !has_replacements && needle.replacements.len() >= REPLACEMENTS_MAX {
                 needle.text.push(char.to_ascii_lowercase());
                 continue;
             }
@@ -43,7 +44,8 @@ impl Needle {
                 }
             }
         }
-        if typed.contains("\":") || typed.contains(['{', '}', '[', ']']) {
+        let looks_like_json = typed.contains("\":") || typed.contains(['{', '}', '[', ']']);
+        if looks_like_json {
             needle.ignore_json_spacing();
         }
         needle
@@ -52,9 +54,11 @@ impl Needle {
     /// Ignores the spacing around JSON punctuation. Operators see JSON indented, so text that they
     /// copy has other spacing than the stored payload.
     fn ignore_json_spacing(&mut self) {
+        // SQL has no repeated replace, so a run of spaces shrinks to one in steps: 8, 4, 2 and 2.
         let blanks = ["\n", "\r", "\t", "        ", "    ", "  ", "  "].map(|blank| [blank, " "]);
         let punctuation = [" :", ": ", " ,", ", ", "{ ", " }", "[ ", " ]"].map(|spaced| [spaced, spaced.trim()]);
         for [from, to] in blanks.into_iter().chain(punctuation) {
+            // Whitespace is always normalized, and punctuation only if the search contains it.
             if to == " " || self.text.contains(to) {
                 self.text = self.text.replace(from, to);
                 self.replacements.push([from.into(), to.into()]);
@@ -74,13 +78,16 @@ fn fold(char: char) -> char {
     if char.is_ascii() {
         return char.to_ascii_lowercase();
     }
+    // Convert to upper case first, so that `σ` and `ς`, which both become `Σ`, get the same form.
     let upper = single_non_ascii(char.to_uppercase()).unwrap_or(char);
     single_non_ascii(upper.to_lowercase()).unwrap_or(char)
 }
 
 /// The result of a case mapping, unless it is several characters (`ß` to `SS`) or ASCII (`ı` to `I`).
 fn single_non_ascii(mut mapped: impl Iterator<Item = char>) -> Option<char> {
-    mapped.next().filter(|char| !char.is_ascii() && mapped.next().is_none())
+    let first = mapped.next()?;
+    let is_single = mapped.next().is_none();
+    (is_single && !first.is_ascii()).then_some(first)
 }
 
 /// Returns the ways to write a character in any case, as they appear after ASCII letters are
@@ -90,13 +97,17 @@ fn spellings(char: char, with_escapes: bool) -> Vec<String> {
         return vec![];
     }
     let folded = fold(char);
-    let cases = [Some(char), Some(folded), single_non_ascii(folded.to_uppercase()), (folded == 'σ').then_some('ς')];
+    let upper = single_non_ascii(folded.to_uppercase());
+    let final_sigma = (folded == 'σ').then_some('ς');
+    let cases = [Some(char), Some(folded), upper, final_sigma];
     let mut spellings = Vec::new();
     for case in cases.into_iter().flatten() {
         spellings.push(case.to_string());
         if with_escapes {
             spellings.push(case.encode_utf16(&mut [0; 2]).iter().map(|unit| format!("\\u{unit:04x}")).collect());
-            spellings.extend(matches!(case, '"' | '/').then(|| format!("\\{case}")));
+            if matches!(case, '"' | '/') {
+                spellings.push(format!("\\{case}"));
+            }
         }
     }
     spellings

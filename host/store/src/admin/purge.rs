@@ -14,18 +14,33 @@ const SKIP_FOR: Duration = Duration::from_secs(3600);
 /// when, so that later purges skip them. It has one entry for delivered messages and one for dead
 /// ones.
 #[derive(Default)]
-pub(crate) struct Undeletable(Mutex<[Option<(i64, Instant)>; 2]>);
+pub(crate) struct Undeletable(Mutex<[Option<Skipped>; 2]>);
+
+#[derive(Clone, Copy)]
+struct Skipped {
+    count: i64,
+    since: Instant,
+}
 
 impl Undeletable {
+    /// Returns how many rows to skip, which is 0 again after [`SKIP_FOR`].
     fn get(&self, state: Finished, now: Instant) -> i64 {
         let entry = self.0.lock()[state as usize];
-        entry.filter(|(_, since)| now.saturating_duration_since(*since) < SKIP_FOR).map_or(0, |(count, _)| count)
+        match entry {
+            Some(Skipped { count, since }) if now.saturating_duration_since(since) < SKIP_FOR => count,
+            _ => 0,
+        }
     }
 
+    /// Updates the count. An entry keeps its time until it expires, so that frequent purges don't
+    /// postpone the next try forever.
     fn set(&self, state: Finished, count: i64, now: Instant) {
         let mut entries = self.0.lock();
-        let since = entries[state as usize].filter(|(_, since)| now.saturating_duration_since(*since) < SKIP_FOR);
-        entries[state as usize] = (count > 0).then(|| (count, since.map_or(now, |(_, since)| since)));
+        let since = match entries[state as usize] {
+            Some(Skipped { since, .. }) if now.saturating_duration_since(since) < SKIP_FOR => since,
+            _ => now,
+        };
+        entries[state as usize] = (count > 0).then_some(Skipped { count, since });
     }
 }
 
@@ -49,8 +64,9 @@ where
             Ok(count) => {
                 deleted += count;
                 let is_last = (count as i64) < size;
+                let remaining = i64::from(limit) - deleted as i64;
                 // The rows next to an undeletable one are usually fine, so the batch grows again.
-                size = (2 * size).min(i64::from(limit) - deleted as i64);
+                size = (2 * size).min(remaining);
                 if is_last {
                     break;
                 }

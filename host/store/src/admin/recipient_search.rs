@@ -74,10 +74,12 @@ impl RecipientSearch {
         if !search.takes(State::Delivered) {
             &[]
         } else if !self.endpoints.is_empty() {
+            // The key of an endpoint's copy is the endpoint's ID.
             &self.endpoints
         } else if self.copies != Copies::All || self.outbox_has_no_endpoints {
             &search.keys
         } else {
+            // A delivered copy for an endpoint may match by its event's key, which is not its own.
             &[]
         }
     }

@@ -12,13 +12,15 @@ use crate::{Intervention, Listed, MessageStatus, Scanned, StoreError, Tallies, T
 /// matches. Besides the matches, the statement returns the window's last row, and the next row if
 /// there is one, which shows that the search can continue.
 pub(crate) fn read_scan(rows: impl IntoIterator<Item = (Uuid, i64, bool)>, window: u32, limit: u32) -> Scanned {
-    let (mut ids, mut last) = (Vec::new(), None);
+    let (mut ids, mut last_examined) = (Vec::new(), None);
     for (id, position, matches) in rows {
         if position > i64::from(window) || ids.len() == limit as usize {
-            return Scanned { ids, stopped_at: last };
+            return Scanned { ids, stopped_at: last_examined };
         }
-        last = Some(MessageId(id));
-        ids.extend(last.filter(|_| matches));
+        last_examined = Some(MessageId(id));
+        if matches {
+            ids.push(MessageId(id));
+        }
     }
     Scanned { ids, stopped_at: None }
 }
@@ -81,6 +83,7 @@ pub(crate) type CheckpointRow = (Option<Vec<u8>>,);
 /// checkpoint.
 pub(crate) fn checkpoint(result: Result<Vec<CheckpointRow>, StoreError>) -> Result<Option<Checkpoint>, StoreError> {
     match result {
+        // The database's error names the missing column.
         Err(StoreError::Broken(reason)) if reason.contains("m.checkpoint") => Ok(None),
         rows => Ok(rows?.pop().and_then(|(column,)| Checkpoint::from_column(&column?))),
     }

@@ -5,7 +5,8 @@
 //!
 //! Charts come from the rollups in `<table>_tallies`, since delivered messages may be deleted
 //! immediately. The audit log is in `<table>_interventions`. The released names follow these
-//! tables: a [`Tally`] is a rollup, and an [`Intervention`] is an entry of the audit log.
+//! tables: a [`Tally`] is a rollup, and an [`Intervention`] is an entry of the audit log. The
+//! trait's method names are released too, so rely on their comments for what they do.
 
 use std::collections::BTreeMap;
 use std::ops::{Range, RangeInclusive};
@@ -199,6 +200,8 @@ impl Search {
     /// SQL expression for an element of that array.
     pub(crate) fn statement(&self, scan: &Statement, element: fn(usize) -> String) -> (Arc<str>, Vec<String>) {
         let pairs = self.needle().unwrap_or_default().replacements;
+        // The two slots surround the searched text, which gives nested calls such as
+        // `replace(replace(TEXT, from, to), from, to)`. In the array, each `from` precedes its `to`.
         let arguments = (0..pairs.len()).map(|pair| format!(", {}, {})", element(2 * pair), element(2 * pair + 1)));
         let sql = scan.with([
             ("direction", self.direction().into()),
@@ -218,7 +221,8 @@ impl Search {
 pub struct Scanned {
     /// In the order of the search.
     pub ids: Vec<MessageId>,
-    /// The last message that was examined, if older ones in the scope may match too.
+    /// The last message that was examined, if the scope has more that may match. The next window
+    /// continues after it.
     pub stopped_at: Option<MessageId>,
 }
 
@@ -285,8 +289,9 @@ impl Listed {
 
     /// Whether the message was redriven and has had no attempt since.
     pub fn is_redriven(&self) -> bool {
-        let was_dead = self.summary.reason.as_deref() == Some(Reason::Discarded.as_str())
-            || self.last.as_ref().is_some_and(|last| last.result == "dead");
+        // A redrive keeps the reason and the history, and restarts the attempts at 0.
+        let was_discarded = self.summary.reason.as_deref() == Some(Reason::Discarded.as_str());
+        let was_dead = was_discarded || self.last.as_ref().is_some_and(|last| last.result == "dead");
         was_dead && self.summary.state == "pending" && self.summary.attempts == 0
     }
 }

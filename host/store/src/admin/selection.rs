@@ -49,6 +49,7 @@ impl Selection {
                     states: if operation == Operation::Redrive { vec![State::Dead] } else { waiting() },
                     topics: Vec::from_iter(topic.clone()),
                     reasons: Vec::from_iter(*reason),
+                    // `failed` leaves out discarded messages.
                     failed: operation == Operation::Redrive && reason.is_none(),
                     not_due: operation == Operation::RetryNow,
                     oldest_first: true,

@@ -52,7 +52,7 @@ impl TopicWaits {
             failed: failed_ms.map(duration),
             held: held_ms.map(duration),
         });
-        waits.filter(|waits| waits.failed.or(waits.held).is_some()).collect()
+        waits.filter(|waits| waits.failed.is_some() || waits.held.is_some()).collect()
     }
 }
 
@@ -62,7 +62,7 @@ impl KeyWait {
         let Some((head, cause, left_ms)) = rows.pop() else { return KeyWait::default() };
         KeyWait {
             head: head.and_then(|head| head.0.parse().ok()).map(MessageId),
-            pause: cause.filter(|_| left_ms > 0).map(|cause| (cause.0, duration(left_ms))),
+            pause: if left_ms > 0 { cause.map(|cause| (cause.0, duration(left_ms))) } else { None },
         }
     }
 }
@@ -70,8 +70,11 @@ impl KeyWait {
 impl EndpointCounts {
     /// Reads the result of `endpoint_counts.sql`.
     pub(crate) fn from_rows(mut rows: Vec<(i64, i64, i64)>) -> EndpointCounts {
-        let (enabled, failing, newly) = rows.pop().unwrap_or_default();
-        let [healthy, newly_failing, failing] = [enabled - failing, newly, failing - newly].map(i64::unsigned_abs);
-        EndpointCounts { healthy, newly_failing, failing }
+        let (enabled, all_failing, newly_failing) = rows.pop().unwrap_or_default();
+        EndpointCounts {
+            healthy: (enabled - all_failing).unsigned_abs(),
+            newly_failing: newly_failing.unsigned_abs(),
+            failing: (all_failing - newly_failing).unsigned_abs(),
+        }
     }
 }

@@ -3,6 +3,9 @@
 //! Every `DeliveryStore` implements [`OutboxStore`] and [`OutboxRetries`], so that existing callers
 //! keep working. [`ExternalStore`] does the reverse, so that a relay can run on another program's
 //! implementation of the released traits.
+//!
+//! `Claimed`, `Note` and `Notes` are the released types here, and their counterparts are written
+//! with `delivery::`. In the released names, a *sleeper* is a message that waits for a retry.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -31,7 +34,8 @@ impl<S: DeliveryStore + 'static> OutboxStore for S {
     }
 
     async fn claim(&self, lanes: &[Lane], lease: Duration, lapses_max: u32) -> Result<Claimed, StoreError> {
-        Ok(self.claim_with(lanes, ClaimTerms { lease, lapses_max, pick: Pick::OLDEST }).await?.0)
+        let (claimed, _pasts) = self.claim_with(lanes, ClaimTerms { lease, lapses_max, pick: Pick::OLDEST }).await?;
+        Ok(claimed)
     }
 
     async fn settle(&self, settlements: &[Settlement]) -> Result<Vec<LeaseStatus>, StoreError> {
@@ -88,7 +92,8 @@ impl<S: DeliveryStore> OutboxRetries for S {
     }
 
     async fn settle_with(&self, settlements: &[Settlement], notes: &Notes) -> Result<Vec<LeaseStatus>, StoreError> {
-        Ok(DeliveryStore::settle(self, settlements, &from_compat_notes(notes), None).await?.statuses)
+        let successors = None;
+        Ok(DeliveryStore::settle(self, settlements, &from_compat_notes(notes), successors).await?.statuses)
     }
 
     async fn release_with(&self, released: &[Settlement], notes: &Notes) -> Result<Vec<LeaseStatus>, StoreError> {
@@ -129,7 +134,8 @@ fn to_compat_notes(notes: &delivery::Notes) -> Notes {
     notes.iter().map(|(id, note)| (*id, convert(note.clone()))).collect()
 }
 
-/// A store that implements only the released traits.
+/// A store that implements only the released traits. [`OutboxRetries`] is optional, so each method
+/// that uses it has a fallback.
 struct ExternalStore(Arc<dyn OutboxStore>);
 
 #[async_trait]
@@ -139,6 +145,7 @@ impl DeliveryStore for ExternalStore {
             Some(store) => store.claim_with(lanes, terms).await?,
             None => {
                 let claimed = self.0.claim(lanes, terms.lease, terms.lapses_max).await?;
+                // Of a message's earlier attempts, only their number is known.
                 let past = |claim: &Claim| Past { is_retry: claim.attempt.0 > 1, ..Past::default() };
                 let pasts = claimed.claims.iter().map(past).collect();
                 (claimed, pasts)
@@ -185,11 +192,13 @@ impl DeliveryStore for ExternalStore {
     }
 
     async fn waiting(&self, kind: Waiting, page: SleeperPage<'_>) -> Result<WaitingPage, StoreError> {
-        let Some(store) = self.0.retries().filter(|_| kind == Waiting::Failed) else {
+        // The released trait can list only failed messages.
+        let (Some(store), Waiting::Failed) = (self.0.retries(), kind) else {
             return Ok(WaitingPage::default());
         };
         let messages = store.sleepers(page).await?;
-        let next = messages.last().map(|last| last.position).filter(|_| messages.len() >= page.limit as usize);
+        let is_last_page = messages.len() < page.limit as usize;
+        let next = if is_last_page { None } else { messages.last().map(|last| last.position) };
         Ok(WaitingPage { messages, next })
     }
 

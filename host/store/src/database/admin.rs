@@ -1,4 +1,7 @@
 //! Implements [`OutboxAdmin`] for all databases.
+//!
+//! Most methods run one statement. Several of the trait's released names differ from those of their
+//! statements, which say best what the method does.
 
 use std::time::Duration;
 
@@ -46,14 +49,17 @@ impl<D: Database> OutboxAdmin for D {
         // cut short and the outbox is not huge.
         let quick: Vec<TopicStats> = self.stats_rows(Some(QUICK_ROWS_MAX)).await.map(convert_rows)?;
         let reaches_limit = |count: u64| count >= QUICK_ROWS_MAX.unsigned_abs();
-        let is_exact = !reaches_limit(quick.iter().map(|stats| stats.dead).sum())
-            && !quick.iter().any(|stats| reaches_limit(stats.pending + stats.processing) || reaches_limit(stats.held));
+        // The limit applies to all dead letters together, and to each topic's other messages.
+        let dead_are_cut_short = reaches_limit(quick.iter().map(|stats| stats.dead).sum());
+        let is_cut_short = |stats: &TopicStats| reaches_limit(stats.pending + stats.processing) || reaches_limit(stats.held);
+        let is_exact = !dead_are_cut_short && !quick.iter().any(is_cut_short);
         if is_exact || TopicStats::are_too_many(&quick) {
             return with_plugin_pauses(self, quick).await;
         }
         with_plugin_pauses(self, convert_rows(self.stats_rows(Some(COUNTED_ROWS_MAX)).await?)).await
     }
 
+    /// Whether the optional index that finds delivered messages by key exists.
     async fn finds_keys(&self) -> Result<bool, StoreError> {
         Ok(self.rows(query!(self.sql().has_key_index)).await?.iter().any(|(count,): &(i64,)| *count > 0))
     }
@@ -78,25 +84,29 @@ impl<D: Database> OutboxAdmin for D {
         spacing: Duration,
     ) -> Result<u64, StoreError> {
         let (ids, _) = selection.resolve(self, Operation::Redrive).await?;
-        let ids = self.choose(ids, Operation::Redrive, limit).await?;
+        let ids = self.first_eligible(ids, Operation::Redrive, limit).await?;
         self.wake_relay_after(self.change_messages(query!(self.sql().redrive, &ids[..], limit, spacing, first_after)).await)
     }
 
     async fn discard(&self, selection: &Selection, limit: u32) -> Result<u64, StoreError> {
         let (ids, states) = selection.resolve(self, Operation::Discard).await?;
-        self.wake_relay_after(self.discard_ids(&ids, &states, limit).await).inspect(|count| self.count_dead_rows(*count))
+        let discarded = self.wake_relay_after(self.discard_ids(&ids, &states, limit).await)?;
+        self.count_dead_rows(discarded);
+        Ok(discarded)
     }
 
     async fn retry_now(&self, selection: &Selection, limit: u32) -> Result<u64, StoreError> {
         let (ids, _) = selection.resolve(self, Operation::RetryNow).await?;
-        let ids = self.choose(ids, Operation::RetryNow, limit).await?;
+        let ids = self.first_eligible(ids, Operation::RetryNow, limit).await?;
         self.wake_relay_after(self.change_messages(query!(self.sql().retry_now, &ids[..], limit)).await)
     }
 
     async fn purge(&self, state: Finished, older_than: Duration, limit: u32) -> Result<u64, StoreError> {
         let (undeletable, refusals) = self.undeletable();
         let purge = |limit, skip| self.purge_batch(state, older_than, limit, skip);
-        purge_in_batches(state, limit, undeletable, refusals, purge).await.inspect(|count| self.count_dead_rows(*count))
+        let purged = purge_in_batches(state, limit, undeletable, refusals, purge).await?;
+        self.count_dead_rows(purged);
+        Ok(purged)
     }
 
     async fn erase(&self, ids: &[MessageId]) -> Result<u64, StoreError> {
@@ -105,15 +115,18 @@ impl<D: Database> OutboxAdmin for D {
 
     async fn environments(&self) -> Result<Vec<String>, StoreError> {
         let keys: Vec<(Text,)> = self.rows_for(Reader::Claim, query!(self.sql().list_markers, ENVIRONMENT_MARKER)).await?;
-        Ok(keys.iter().filter_map(|(key,)| Some(key.0.strip_prefix(ENVIRONMENT_MARKER)?.strip_suffix('"')?.to_owned())).collect())
+        let names = keys.iter().filter_map(|(key,)| key.0.strip_prefix(ENVIRONMENT_MARKER)?.strip_suffix('"'));
+        Ok(names.map(str::to_owned).collect())
     }
 
+    /// Makes `environment` the outbox's only environment. `None` leaves it without one.
     async fn stamp(&self, environment: Option<&str>) -> Result<(), StoreError> {
         let key = environment.map(|name| format!("{ENVIRONMENT_MARKER}{name}\""));
         if let Some(key) = &key {
             self.execute(query!(self.sql().add_marker, key)).await?;
         }
-        self.execute(query!(self.sql().delete_markers, ENVIRONMENT_MARKER, key.unwrap_or_default())).await.map(drop)
+        let key_to_keep = key.unwrap_or_default();
+        self.execute(query!(self.sql().delete_markers, ENVIRONMENT_MARKER, key_to_keep)).await.map(drop)
     }
 
     fn limits(&self) -> Result<&dyn crate::OutboxLimits, StoreError> {
@@ -136,6 +149,7 @@ impl<D: Database> OutboxAdmin for D {
         Ok(self)
     }
 
+    /// Reads the age and the size of the delivered messages that are still in the table.
     async fn kept(&self) -> Result<Option<Kept>, StoreError> {
         self.rows(query!(self.sql().delivered_age_and_size)).await.map(Kept::from_rows)
     }
@@ -175,6 +189,7 @@ impl<D: Database> OutboxAdmin for D {
         Ok(topics.into_iter().map(|(topic,)| topic.0).collect())
     }
 
+    /// Makes the held messages of a topic pending, once it no longer has per-key limits.
     async fn unorder(&self, topic: &str, limit: u32) -> Result<u64, StoreError> {
         self.unhold_topic(topic, limit).await
     }
@@ -213,7 +228,9 @@ async fn with_plugin_pauses(
 ) -> Result<Vec<TopicStats>, StoreError> {
     if topics.iter().any(|stats| stats.live() > 0 && !stats.paused) {
         let pauses = database.plugin_pauses().await?;
-        topics.iter_mut().for_each(|stats| stats.paused |= pauses.iter().any(|pause| pause.covers(&stats.topic)));
+        for stats in &mut topics {
+            stats.paused |= pauses.iter().any(|pause| pause.covers(&stats.topic));
+        }
     }
     Ok(topics)
 }

@@ -1,4 +1,5 @@
-//! Implements [`CancellationOperations`] for all databases.
+//! Implements [`CancellationOperations`] for all databases. `../cancellations.rs` explains the
+//! *records* that producers write, and the steps in which a relay completes them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,10 +21,10 @@ type CancellationRow = (Text, Text, bool, Option<i64>, bool);
 impl<D: Database> CancellationOperations for D {
     async fn cancellations(&self, limit: u32) -> Result<Vec<(Cancellation, Fate)>, StoreError> {
         let rows = self.rows_for(Reader::Maintenance, query!(self.sql().list_cancellations, limit)).await?;
-        let parse = |(topic, key, is_undelivered, delivered_at_ms, was_handled): CancellationRow| {
+        let parse = |(topic, key, is_undelivered, delivered_at_ms, is_by_plugin): CancellationRow| {
             let fate = match delivered_at_ms {
                 _ if is_undelivered => Fate::Undelivered,
-                Some(_) if was_handled => Fate::DeliveredByPlugin,
+                Some(_) if is_by_plugin => Fate::DeliveredByPlugin,
                 Some(at_ms) => Fate::FannedOut { at_ms },
                 None => Fate::Gone,
             };
@@ -40,8 +41,9 @@ impl<D: Database> CancellationOperations for D {
         let ids = Vec::from_iter(parents.iter().map(|record| record.id.to_string()));
         let series_key =
             |record: &Cancellation| if let Kind::Series { key } = &record.kind { Some(key.clone()) } else { None };
-        let keys = Vec::from_iter(BTreeSet::from_iter(parents.iter().filter_map(series_key)));
-        let search = query!(self.sql().cancelled_descendants, topics(parents), ids, keys, dead_since_ms.map(|ms| ms.max(0)));
+        let series_keys = Vec::from_iter(BTreeSet::from_iter(parents.iter().filter_map(series_key)));
+        let dead_since_ms = dead_since_ms.map(|ms| ms.max(0));
+        let search = query!(self.sql().cancelled_descendants, topics(parents), ids, series_keys, dead_since_ms);
         let parse = |(topic, id, is_dead, stored_headers): (Text, Text, bool, Text)| {
             let stored_headers = parse_headers(&stored_headers.0);
             let ancestors = Ancestors::decode(&topic.0, None, |name| header(&stored_headers, name));
@@ -67,23 +69,27 @@ impl<D: Database> CancellationOperations for D {
             Step::DeleteMessages => self.delete_cancelled(&ids).await,
             Step::FreeKeys => {
                 let freed = self.execute(query!(sql.free_cancelled_keys, topics(cancellations), &ids[..])).await?;
-                Ok(if freed > 0 { self.wake_relay_after(freed) } else { 0 })
+                if freed > 0 {
+                    self.wake_relay();
+                }
+                Ok(freed)
             }
             Step::Expire => self.change_messages(query!(sql.expire_cancelled, &ids[..])).await,
-            Step::WriteRecords | Step::DeleteRecords => {
-                let (mut keys, mut changed) = (BTreeMap::<&str, Vec<String>>::new(), 0);
-                cancellations.iter().for_each(|record| keys.entry(&record.topic).or_default().push(record.key()));
-                for (topic, keys) in keys {
-                    changed += match step {
-                        Step::WriteRecords => {
-                            self.execute(query!(sql.record_cancellations, topic, json!(keys).to_string())).await?
-                        }
-                        // Producers have deleted most of these messages themselves, which left dead
-                        // rows. `change_messages` counts one for each record.
-                        _ => self.change_messages(query!(sql.delete_cancellations, topic, keys)).await?,
-                    };
+            Step::WriteRecords => {
+                let mut written = 0;
+                for (topic, keys) in record_keys_by_topic(cancellations) {
+                    written += self.execute(query!(sql.record_cancellations, topic, json!(keys).to_string())).await?;
                 }
-                Ok(changed)
+                Ok(written)
+            }
+            Step::DeleteRecords => {
+                let mut deleted = 0;
+                for (topic, keys) in record_keys_by_topic(cancellations) {
+                    // Producers have deleted most of these messages themselves, and PostgreSQL has
+                    // to vacuum those too. `change_messages` counts one message for each record.
+                    deleted += self.change_messages(query!(sql.delete_cancellations, topic, keys)).await?;
+                }
+                Ok(deleted)
             }
         }
     }
@@ -95,6 +101,16 @@ pub(crate) async fn cancelled(database: &impl Database, ids: &[MessageId]) -> Re
     Ok(rows.into_iter().filter_map(|(id,)| id.0.parse().ok().map(MessageId)).collect())
 }
 
+/// Returns the keys of these records in the control table. They are not the keys of messages.
+fn record_keys_by_topic(cancellations: &[Cancellation]) -> BTreeMap<&str, Vec<String>> {
+    let mut keys = BTreeMap::<&str, Vec<String>>::new();
+    for record in cancellations {
+        keys.entry(&record.topic).or_default().push(record.key());
+    }
+    keys
+}
+
+/// Returns the distinct topics of these records.
 fn topics(cancellations: &[Cancellation]) -> Vec<String> {
     Vec::from_iter(BTreeSet::from_iter(cancellations.iter().map(|record| record.topic.clone())))
 }

@@ -1,4 +1,7 @@
-//! Implements [`OutboxContents`] for all databases.
+//! Implements [`OutboxContents`] for all databases: the operations that read, repair and erase what
+//! messages contain.
+//!
+//! A search examines at most `window` rows, and returns at most `limit` of them.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -65,6 +68,7 @@ impl<D: Database> OutboxContents for D {
         Ok((scanned, listed))
     }
 
+    /// Finds the copies of `originals`, among the messages whose IDs are in the range `among`.
     async fn copies(
         &self,
         originals: &[MessageId],
@@ -77,13 +81,17 @@ impl<D: Database> OutboxContents for D {
         self.rows(copies).await?.into_iter().map(|(id,)| message_id(id)).collect()
     }
 
+    /// Replaces the payload of a dead letter, and redrives it in the same transaction.
     async fn repair(&self, id: MessageId, payload: &str) -> Result<Changed, StoreError> {
         let set_payload = self.set_payload_statement().await?;
-        let redrive = query!(self.sql().redrive, &[id][..], 1_u32, Duration::ZERO, Duration::ZERO);
+        let limit = 1_u32;
+        let no_delay = Duration::ZERO;
+        let redrive = query!(self.sql().redrive, &[id][..], limit, no_delay, no_delay);
         let was_dead = self.wake_relay_after(self.execute_if(query!(set_payload, id, payload), redrive).await)?;
         Ok(Changed::from_rows(was_dead.into()))
     }
 
+    /// Reads a page of delivered or dead messages. `after` is the last one of the previous page.
     async fn finished(
         &self,
         state: Finished,
@@ -109,7 +117,8 @@ impl<D: Database> OutboxContents for D {
                     let (_, refusals) = self.undeletable();
                     refusals.log("a finished message cannot be purged and is skipped", &error);
                 }
-                count => deleted += count?,
+                Err(error) => return Err(error),
+                Ok(count) => deleted += count,
             }
         }
         Ok(deleted)
@@ -120,6 +129,7 @@ impl<D: Database> OutboxContents for D {
         Ok(rows.into_iter().map(|(cause,)| cause.0).collect())
     }
 
+    /// Erases a *remnant*: data that is derived from a message and outlives its row.
     async fn erase_remnant(&self, remnant: Remnant<'_>) -> Result<(), StoreError> {
         let sql = self.sql();
         let erase = match remnant {
@@ -137,7 +147,8 @@ impl<D: Database> OutboxContents for D {
 /// Writes the state into the SQL. A partial index is only used if the state is a literal rather
 /// than a parameter.
 fn for_state(statement: &Statement, state: Finished) -> Arc<str> {
-    statement.with([("finished", if state == Finished::Dead { "dead" } else { "delivered" }.into())])
+    let state = if state == Finished::Dead { "dead" } else { "delivered" };
+    statement.with([("finished", state.into())])
 }
 
 fn message_id(id: Text) -> Result<MessageId, StoreError> {
@@ -154,6 +165,7 @@ fn finished_message(row: (Text, i64, i64, Text, Option<Text>)) -> Result<Finishe
     let (id, position, age_ms, Text(topic), stored_headers) = row;
     let headers = stored_headers.map(|text| parse_headers(&text.0)).unwrap_or_default();
     let header = |name: &str| headers.iter().find(|(known, _)| known == name).map(|(_, value)| value.as_str());
+    // A copy is reported under the topic of its original.
     let topic = Lineage::decode(&topic, None, header).original().map_or(&*topic, |original| original.topic).into();
     Ok(FinishedMessage { id: message_id(id)?, topic, age: Duration::from_millis(age_ms.max(0) as u64), position })
 }

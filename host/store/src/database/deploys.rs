@@ -11,7 +11,7 @@ use outboxd_core::{KeyBacklog, MessageId, TopicPattern};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use super::{Database, Reader, query};
+use super::{Database, Query, Reader, query};
 use crate::row::RowId;
 use crate::text::Text;
 use crate::{OutboxDeploys, Paused, PluginPause, StoreError};
@@ -48,6 +48,7 @@ struct Proof {
     plugin: String,
     /// Orders the proofs of a plugin.
     number: u64,
+    /// Identifies the version.
     id: String,
 }
 
@@ -55,6 +56,13 @@ impl Proof {
     fn key(&self) -> String {
         format!("{PROOF}{}", serde_json::to_string(self).expect("strings and numbers are valid JSON"))
     }
+}
+
+/// Returns the statement that deletes one marker.
+fn delete_marker(database: &impl Database, key: String) -> Query {
+    // The statement deletes all markers with a prefix, except for one. Here the prefix is the whole
+    // key, and there is no exception.
+    query!(database.sql().delete_markers, key, "")
 }
 
 /// Reads the markers with this prefix, and parses the JSON after it. Invalid ones are skipped.
@@ -85,6 +93,7 @@ fn decode_pause(key: &str) -> Option<PluginPause> {
 #[async_trait]
 impl<D: Database> OutboxDeploys for D {
     async fn plugin_pauses(&self) -> Result<Vec<PluginPause>, StoreError> {
+        // Pauses have two prefixes, so list all markers.
         let keys: Vec<(Text,)> = self.rows(query!(self.sql().list_markers, "")).await?;
         Ok(keys.iter().filter_map(|(key,)| decode_pause(&key.0)).collect())
     }
@@ -101,7 +110,7 @@ impl<D: Database> OutboxDeploys for D {
     }
 
     async fn remove_plugin_pause(&self, pause: &PluginPause) -> Result<(), StoreError> {
-        self.wake_relay_after(self.execute(query!(self.sql().delete_markers, encode_pause(pause), "")).await).map(drop)
+        self.wake_relay_after(self.execute(delete_marker(self, encode_pause(pause))).await).map(drop)
     }
 
     async fn proofs(&self) -> Result<Vec<String>, StoreError> {
@@ -118,16 +127,20 @@ impl<D: Database> OutboxDeploys for D {
         let number = earlier.last().map_or(1, |last| last.number.saturating_add(1));
         self.execute(query!(self.sql().add_marker, Proof { plugin: plugin.into(), number, id: id.into() }.key()))
             .await?;
+        // Keep the newest proofs, of which the one just added is the first.
         for old in earlier.iter().rev().skip(PROOFS_MAX - 1) {
-            self.execute(query!(self.sql().delete_markers, old.key(), "")).await?;
+            self.execute(delete_marker(self, old.key())).await?;
         }
         Ok(())
     }
 
     async fn loaded_plugins(&self, environment: &str) -> Result<Option<Vec<String>>, StoreError> {
-        let all: Vec<(String, Option<String>)> = read_markers(self, LOADED).await?;
-        let own = all.iter().filter(|(name, _)| name == environment).filter_map(|(_, plugin)| plugin.clone());
-        Ok((!all.is_empty()).then(|| own.collect()))
+        let markers: Vec<(String, Option<String>)> = read_markers(self, LOADED).await?;
+        if markers.is_empty() {
+            return Ok(None);
+        }
+        let of_environment = markers.iter().filter(|(name, _)| name == environment);
+        Ok(Some(of_environment.filter_map(|(_, plugin)| plugin.clone()).collect()))
     }
 
     async fn add_loaded_plugin(&self, environment: &str, plugin: Option<&str>) -> Result<(), StoreError> {
@@ -139,7 +152,9 @@ impl<D: Database> OutboxDeploys for D {
         let rows: Vec<(i64, Option<Text>)> =
             self.rows_for(Reader::Attempt, query!(self.sql().list_markers_with_time, SIGHTING)).await?;
         let records = rows.iter().filter_map(|(_, key)| Some(key.as_ref()?.0.strip_prefix(SIGHTING)?.to_owned()));
-        Ok((rows.first().ok_or(sqlx::Error::RowNotFound)?.0, records.collect()))
+        // Every row has the database's time. If there is no marker, one row has only that.
+        let (now_ms, _) = rows.first().ok_or(sqlx::Error::RowNotFound)?;
+        Ok((*now_ms, records.collect()))
     }
 
     async fn change_sightings(&self, add: &[String], remove: &[String]) -> Result<(), StoreError> {
@@ -149,19 +164,21 @@ impl<D: Database> OutboxDeploys for D {
             self.execute_for_attempt(query!(self.sql().add_marker, format!("{SIGHTING}{record}"))).await?;
         }
         for record in remove {
-            self.execute_for_attempt(query!(self.sql().delete_markers, format!("{SIGHTING}{record}"), "")).await?;
+            self.execute_for_attempt(delete_marker(self, format!("{SIGHTING}{record}"))).await?;
         }
-        too_long
-            .first()
-            .map_or(Ok(()), |record| Err(StoreError::Refused(format!("this subscription is too long: {record}"))))
+        match too_long.first() {
+            Some(record) => Err(StoreError::Refused(format!("this subscription is too long: {record}"))),
+            None => Ok(()),
+        }
     }
 
     async fn key_backlog(&self, topic: &str, key: &str, before: MessageId) -> Result<KeyBacklog, StoreError> {
         let counts = query!(self.sql().key_backlog, topic, key, PENDING_READ_MAX, before);
-        // The row has the size of the sample, and how many of its messages have the key.
+        // The row has the size of a sample of the topic's unfinished messages, and how many of those
+        // have the key. A sample that has reached its limit may have missed the key.
         Ok(match self.rows_for::<(i64, i64)>(Reader::Attempt, counts).await?[..] {
             [(0, _)] => KeyBacklog::Empty,
-            [(..PENDING_READ_MAX, 0)] => KeyBacklog::OtherKeys,
+            [(sampled, 0)] if sampled < PENDING_READ_MAX => KeyBacklog::OtherKeys,
             _ => KeyBacklog::MayHaveKey,
         })
     }

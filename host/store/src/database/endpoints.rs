@@ -41,7 +41,8 @@ impl<D: Database> OutboxEndpoints for D {
     }
 
     async fn record_endpoint_success(&self, id: &str, revision: i64) -> Result<(), StoreError> {
-        self.execute(query!(self.sql().record_endpoint_health, replace_nul(id), revision, None::<&str>)).await.map(drop)
+        let no_error = None::<&str>;
+        self.execute(query!(self.sql().record_endpoint_health, replace_nul(id), revision, no_error)).await.map(drop)
     }
 
     async fn disable_failing_endpoint(
@@ -76,6 +77,7 @@ impl<D: Database> OutboxEndpoints for D {
             let page = query!(self.sql().list_endpoints, filter.state.map(|state| state.as_str()), replace_nul(after), limit);
             return self.rows::<EndpointRow>(page).await.map(convert_rows);
         };
+        // A tenant has few endpoints, so read them all and make the page here.
         let mut endpoints = self.endpoints_of(std::slice::from_ref(tenant)).await?;
         endpoints.retain(|endpoint| endpoint.id.as_str() > after && filter.state.is_none_or(|state| state == endpoint.state));
         endpoints.truncate(limit as usize);
@@ -84,6 +86,7 @@ impl<D: Database> OutboxEndpoints for D {
 
     async fn endpoint(&self, id: &str) -> Result<Option<Endpoint>, StoreError> {
         let rows: Vec<EndpointRow> = self.rows(query!(self.sql().show_endpoint, replace_nul(id))).await?;
+        // Compare again, since MySQL ignores trailing spaces.
         Ok(rows.into_iter().map(Endpoint::from).find(|endpoint| endpoint.id == id))
     }
 
@@ -121,12 +124,15 @@ impl<D: Database> OutboxEndpoints for D {
             }
             EndpointChange::Rotate { secret, grace } => query!(sql.rotate_endpoint_secret, replace_nul(id), secret, *grace),
             EndpointChange::Disable { reason } => {
-                query!(sql.disable_endpoint, replace_nul(id), None::<i64>, replace_nul(&stored_text(reason)))
+                let any_revision = None::<i64>;
+                query!(sql.disable_endpoint, replace_nul(id), any_revision, replace_nul(&stored_text(reason)))
             }
             EndpointChange::Enable => query!(sql.enable_endpoint, replace_nul(id)),
             EndpointChange::Delete => query!(sql.delete_endpoint, replace_nul(id)),
         };
-        Ok(self.execute(write).await? > 0 || self.endpoint(id).await?.is_some())
+        let has_changed = self.execute(write).await? > 0;
+        // The result is whether the endpoint existed, and a repeated change may have matched no row.
+        Ok(has_changed || self.endpoint(id).await?.is_some())
     }
 
     async fn send_test_event(&self, id: &str) -> Result<Option<MessageId>, StoreError> {

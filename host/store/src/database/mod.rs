@@ -62,6 +62,7 @@ pub(crate) enum Parameter {
     Ids(Vec<Uuid>),
 }
 
+/// Implements `From<Type> for Parameter` for each line.
 macro_rules! parameters {
     ($($value:ident: $type:ty => $parameter:expr,)*) => {$(
         impl From<$type> for Parameter {
@@ -120,12 +121,14 @@ pub(crate) trait Database: Send + Sync {
     /// The largest payload that a relay delivers. Bytes.
     fn payload_max(&self) -> i64;
 
-    /// The purge's memory of rows that cannot be deleted, and the log for such refusals.
+    /// Returns what purges remember about rows that the database refuses to delete, and the log in
+    /// which they report those rows.
     fn undeletable(&self) -> (&Undeletable, &RefusalLog);
 
+    /// Runs a query on the connections of `reader`, and returns its rows.
     async fn rows_for<T: AnyRow>(&self, reader: Reader, query: Query) -> Result<Vec<T>, StoreError>;
 
-    /// Returns how many rows the statement changed.
+    /// Runs a statement on the operators' connections, and returns how many rows it changed.
     async fn execute(&self, query: Query) -> Result<u64, StoreError>;
 
     /// Like [`Database::execute`], on the connections of [`Reader::Attempt`].
@@ -137,10 +140,11 @@ pub(crate) trait Database: Send + Sync {
     /// Wakes this process's relay.
     fn wake_relay(&self);
 
-    /// Reports that messages were updated or deleted, so that PostgreSQL's store can decide when to
-    /// vacuum.
+    /// Reports that messages were updated or deleted. Each leaves an old version, which PostgreSQL
+    /// calls a *dead row*, and its store uses the count to decide when to vacuum.
     fn count_dead_rows(&self, _rows: u64) {}
 
+    /// Like [`Database::rows_for`], on the operators' connections.
     async fn rows<T: AnyRow>(&self, query: Query) -> Result<Vec<T>, StoreError> {
         self.rows_for(Reader::Operator, query).await
     }
@@ -159,6 +163,10 @@ pub(crate) trait Database: Send + Sync {
         result
     }
 
+    // Each of the remaining methods is a step of an operator's operation that at least one database
+    // does in its own way. A default is what the others do.
+
+    /// Implements [`crate::OutboxAdmin::list`].
     async fn list_rows(
         &self,
         filter: &MessageFilter,
@@ -166,25 +174,29 @@ pub(crate) trait Database: Send + Sync {
         limit: u32,
     ) -> Result<Vec<SummaryRow>, StoreError>;
 
-    /// Reads at most `rows_max` messages from each range of an index, and estimates the rest.
+    /// Counts each topic's messages. It reads at most `rows_max` messages from each range of an
+    /// index, and estimates the rest.
     async fn stats_rows(&self, rows_max: Option<i64>) -> Result<Vec<StatsRow>, StoreError> {
         self.rows(query!(self.sql().stats, rows_max)).await
     }
 
+    /// Returns the query for how long each topic's failed and held messages have been waiting.
     async fn waits_query(&self, rows_max: i64) -> Result<Query, StoreError> {
         Ok(query!(self.sql().topic_waits, rows_max))
     }
 
+    /// Runs a query of `list_keys.sql`. MySQL needs further statements for the keys' depths.
     async fn key_rows(&self, keys: Query) -> Result<Vec<KeySummaryRow>, StoreError> {
         self.rows(keys).await
     }
 
     /// Returns the first `limit` of the messages that an operation applies to. The default returns
     /// all IDs, for databases whose statement applies the limit itself.
-    async fn choose(&self, ids: Vec<MessageId>, _: Operation, _limit: u32) -> Result<Vec<MessageId>, StoreError> {
+    async fn first_eligible(&self, ids: Vec<MessageId>, _: Operation, _limit: u32) -> Result<Vec<MessageId>, StoreError> {
         Ok(ids)
     }
 
+    /// Discards at most `limit` of these messages, if they are in one of `states`.
     async fn discard_ids(&self, ids: &[MessageId], states: &[State], limit: u32) -> Result<u64, StoreError>;
 
     /// Deletes at most `limit` finished messages, after the `skip` oldest.
@@ -204,7 +216,7 @@ pub(crate) trait Database: Send + Sync {
         self.execute(query!(self.sql().delete_cancelled, ids)).await
     }
 
-    /// Implements [`crate::OutboxAdmin::unorder`].
+    /// Makes the held messages of a topic pending, for [`crate::OutboxAdmin::unorder`].
     async fn unhold_topic(&self, topic: &str, limit: u32) -> Result<u64, StoreError>;
 
     /// Refuses a topic that the control table cannot hold.
@@ -212,6 +224,7 @@ pub(crate) trait Database: Send + Sync {
         Ok(())
     }
 
+    /// Examines `window` messages, and returns the IDs of at most `limit` that match.
     async fn scan_window(
         &self,
         search: &Search,
@@ -220,18 +233,19 @@ pub(crate) trait Database: Send + Sync {
         limit: u32,
     ) -> Result<Scanned, StoreError>;
 
-    /// Scans and loads the matches in one step. Returns `None` if the database has no faster way
-    /// than a scan followed by a listing.
+    /// Like [`Database::scan_window`], but also loads the matches. Returns `None` if the database
+    /// can't do that faster than with two separate statements.
     async fn scan_with_failures(
         &self,
         _: &Search,
         _: &RecipientSearch,
-        _: u32,
-        _: u32,
+        _window: u32,
+        _limit: u32,
     ) -> Result<Option<(Scanned, Vec<Listed>)>, StoreError> {
         Ok(None)
     }
 
+    /// Returns the statement that replaces a dead letter's payload.
     async fn set_payload_statement(&self) -> Result<Arc<str>, StoreError> {
         Ok(self.sql().set_payload.clone())
     }
@@ -241,20 +255,23 @@ pub(crate) trait Database: Send + Sync {
         Ok(())
     }
 
+    /// Adds counts to the charts' rollups.
     async fn write_rollups(&self, rollups: &[Tally]) -> Result<(), StoreError>;
 
+    /// Makes messages pending again, for a replay.
     async fn requeue_messages(&self, messages: &[Requeue]) -> Result<u64, StoreError>;
 
+    /// Inserts the new copies of a replay.
     async fn write_copies(&self, copies: &[NewCopy]) -> Result<u64, StoreError> {
         self.execute(query!(self.sql().insert_replay_copies, copies_json(copies))).await
     }
 
-    /// Fails if endpoints may exist although a statement has found none.
+    /// Called after a statement has found no endpoints. Fails if that result cannot be trusted.
     async fn confirm_no_endpoints(&self) -> Result<(), StoreError> {
         Ok(())
     }
 
-    /// `None` if the database has no roles.
+    /// Returns the privileges that each feature needs, or `None` if the database has no roles.
     fn privileges(&self) -> Option<&Privileges> {
         None
     }
@@ -264,10 +281,12 @@ pub(crate) trait Database: Send + Sync {
         Ok(None)
     }
 
+    /// Returns the session whose open snapshot is the oldest.
     async fn snapshot_holder(&self) -> Result<Option<SnapshotHolder>, StoreError> {
         Ok(None)
     }
 
+    /// Whether the store listens for producers' notifications.
     fn listener_state(&self) -> Listening {
         Listening::Never
     }

@@ -1,4 +1,8 @@
-//! Implements [`OutboxRecords`] for all databases.
+//! Implements [`OutboxRecords`] for all databases: searches for messages, the audit log, and the
+//! rollups behind the charts.
+//!
+//! The trait keeps its released names. An *intervention* is an entry of the audit log, and a *tally*
+//! is a rollup.
 
 use async_trait::async_trait;
 use outboxd_core::{Checkpoint, MessageId};
@@ -15,10 +19,12 @@ use crate::{
 
 #[async_trait]
 impl<D: Database> OutboxRecords for D {
+    /// Examines `window` messages, and returns the IDs of at most `limit` that match.
     async fn scan(&self, search: &Search, window: u32, limit: u32) -> Result<Scanned, StoreError> {
         self.scan_window(search, &RecipientSearch::default(), window, limit).await
     }
 
+    /// Like `scan`, but also loads the matching messages.
     async fn scan_failures(
         &self,
         search: &Search,
@@ -28,6 +34,7 @@ impl<D: Database> OutboxRecords for D {
         self.scan_failed_recipients(search, &RecipientSearch::default(), window, limit).await
     }
 
+    /// Loads messages for a list. `extent` says how much of each error and payload to load.
     async fn listed(&self, ids: &[MessageId], extent: Extent) -> Result<Vec<Listed>, StoreError> {
         let listed = query!(self.sql().messages_with_last_attempt, ids, extent.error_chars, extent.payload_chars);
         self.rows::<ListedRow>(listed).await.map(convert_rows)
@@ -37,6 +44,7 @@ impl<D: Database> OutboxRecords for D {
         self.rows(query!(self.sql().statuses, ids)).await.map(record_rows::statuses)
     }
 
+    /// Loads a message with its whole payload.
     async fn whole(&self, id: MessageId) -> Result<Option<MessageDetail>, StoreError> {
         detail(self, id, self.payload_max()).await
     }
@@ -45,16 +53,19 @@ impl<D: Database> OutboxRecords for D {
         record_rows::checkpoint(self.rows(query!(self.sql().show_checkpoint, id)).await)
     }
 
+    /// Reads what handlers have logged, which is stored in the message's history.
     async fn attempt_logs(&self, id: MessageId) -> Result<Vec<AttemptLog>, StoreError> {
         let rows: Vec<(Text, Text)> = self.rows(query!(self.sql().histories, &[id][..])).await?;
         // An application may have written anything into the column.
         Ok(rows.first().and_then(|(_, history)| serde_json::from_str(&history.0).ok()).unwrap_or_default())
     }
 
+    /// Undoes the redrive of these messages.
     async fn take_back(&self, ids: &[MessageId]) -> Result<u64, StoreError> {
         self.change_messages(query!(self.sql().undo_redrive, ids)).await
     }
 
+    /// Writes an entry to the audit log.
     async fn keep(
         &self,
         Intervention { id, who, via, action, what, changed, .. }: &Intervention,

@@ -27,7 +27,8 @@ impl<D: Database> OutboxReplay for D {
         let sources = CopySources::read(self, Reader::Operator, originals).await?;
         let mut copies = copies.to_vec();
         for copy in &mut copies {
-            copy.headers.extend(sources.header(copy.original, &copy.topic));
+            let stable_id_header = sources.header(copy.original, &copy.topic);
+            copy.headers.extend(stable_id_header);
         }
         self.wake_relay_after(self.write_copies(&copies).await)
     }

@@ -18,6 +18,7 @@ impl<D: Database> OutboxLimits for D {
     }
 
     async fn write_limit(&self, name: &str, revision: i64, state: &str) -> Result<bool, StoreError> {
+        // `read_limit` returns revision 0 for a limit that has no row yet.
         let write = match revision {
             0 => query!(self.sql().add_limit, name, state),
             _ => query!(self.sql().write_limit, name, state, revision),

@@ -1,4 +1,7 @@
 //! Reads what the IDs of copies and ticks are derived from, and implements [`OutboxStableIds`].
+//!
+//! A copy or a tick that a failover repeats must get the same ID again, so that its target can
+//! recognize the duplicate. Settings are stored as *markers*, which `deploys.rs` explains.
 
 use std::collections::{BTreeSet, HashMap};
 
@@ -33,13 +36,15 @@ impl<D: Database> OutboxStableIds for D {
         let seed = tick_seed(self).await?;
         // A restored outbox must derive the same IDs, but a clone must not. A clone has the same
         // seed, so the outbox's name, table and environment are hashed too.
-        let table = self.sql().publish_tick.name("{table}").replace(['"', '`'], "");
+        let quoted_table = self.sql().publish_tick.name("{table}");
+        let table = quoted_table.replace(['"', '`'], "");
         let environment = OutboxAdmin::environments(self).await?.into_iter().min().unwrap_or_default();
         let id = id_of_tick(&[&seed, outbox, &table, &environment], &tick.schedule, tick.at_ms);
         publish_tick_as(self, id, tick).await
     }
 }
 
+/// Publishes a tick under `id`, unless it or a later one is already recorded. Returns whether it did.
 pub(super) async fn publish_tick_as(database: &impl Database, id: MessageId, tick: &Tick) -> Result<bool, StoreError> {
     let Tick { schedule, at_ms, message: Draft { topic, key, payload, headers, .. }, expires_at_ms } = tick;
     let headers = json!(headers).to_string();
@@ -89,7 +94,10 @@ impl CopySources {
 
     /// Returns the header that holds a copy's stable ID, if it gets one.
     pub(super) fn header(&self, original: MessageId, topic: &str) -> Option<(String, String)> {
-        let source = self.0.get(&original).filter(|_| !CopyTopic::is_for_endpoints(topic))?;
+        if CopyTopic::is_for_endpoints(topic) {
+            return None;
+        }
+        let source = self.0.get(&original)?;
         Some(Lineage::header_of_stable_id(source.id_of_copy(topic)))
     }
 }

@@ -153,6 +153,7 @@ pub struct EndpointTarget {
     pub headers: BTreeMap<String, String>,
     /// The current secret, and then the previous one during its grace period.
     pub secrets: Vec<String>,
+    /// The database's time when the row was read.
     pub now_ms: i64,
 }
 
@@ -220,6 +221,7 @@ pub struct EndpointDelivery {
 
 /// Generates a Standard Webhooks secret of 24 bytes from the operating system's random source.
 pub fn new_endpoint_secret() -> String {
+    // The two random UUIDs only supply the bytes.
     rules::secret_from([Uuid::new_v4(), Uuid::new_v4()])
 }
 
@@ -238,9 +240,10 @@ impl EndpointChange {
     pub(crate) fn check(&self) -> Result<(), StoreError> {
         let checked = match self {
             EndpointChange::Update { url, topics, headers } => {
-                let url = url.as_deref().map_or(Ok(()), rules::check_url);
-                url.and(topics.as_deref().map_or(Ok(()), rules::check_topics))
-                    .and(headers.as_ref().map_or(Ok(()), rules::check_headers))
+                let url_check = url.as_deref().map_or(Ok(()), rules::check_url);
+                let topics_check = topics.as_deref().map_or(Ok(()), rules::check_topics);
+                let headers_check = headers.as_ref().map_or(Ok(()), rules::check_headers);
+                url_check.and(topics_check).and(headers_check)
             }
             EndpointChange::Rotate { secret, grace } => rules::check_secret(secret).and(rules::check_grace(*grace)),
             EndpointChange::Disable { .. } | EndpointChange::Enable | EndpointChange::Delete => Ok(()),

@@ -42,7 +42,8 @@ impl From<EndpointRow> for EndpointTarget {
         let headers: BTreeMap<String, String> =
             headers.into_iter().filter_map(|(name, value)| Some((name, value.as_str()?.to_owned()))).collect();
         let grace_ends_at_ms = row.previous_secret_expires_at_ms.filter(|at_ms| *at_ms > row.now_ms);
-        let previous_secret = row.previous_secret.filter(|_| grace_ends_at_ms.is_some());
+        let is_in_grace_period = grace_ends_at_ms.is_some();
+        let previous_secret = if is_in_grace_period { row.previous_secret } else { None };
         let endpoint = Endpoint {
             id: row.id.0,
             tenant: row.tenant.0,
@@ -100,7 +101,8 @@ impl From<CopyRow> for EndpointDelivery {
         let last: Option<HistoryEntry> = row.last_entry.and_then(|entry| serde_json::from_str(&entry.0).ok());
         // If the last request got no response, an older relay stored the response to an earlier
         // request instead. Ignore that one.
-        let responded = last.as_ref().filter(|entry| !entry.unanswered || entry.http_status.is_none());
+        let has_stale_response = last.as_ref().is_some_and(|entry| entry.unanswered && entry.http_status.is_some());
+        let responded = if has_stale_response { None } else { last.as_ref() };
         let is_waiting = matches!(row.state.0.as_str(), "pending" | "held");
         EndpointDelivery {
             message_id: Some(row.original_id.map_or_else(|| row.id.0.clone(), String::from)),

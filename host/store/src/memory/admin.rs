@@ -1,4 +1,5 @@
-//! Implements the operator actions for the memory store.
+//! Implements the operator actions for the memory store. An action that may make a message due
+//! raises `signal`, which wakes a waiting relay.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -31,8 +32,9 @@ impl OutboxAdmin for MemoryStore {
                 && filter.topic.as_ref().is_none_or(|topic| row.topic == *topic)
                 && (filter.reason.is_none() || row.reason == filter.reason)
         };
-        let before = table.rows.iter().rev().filter(|(id, _)| after.is_none_or(|after| **id < after));
-        Ok(before.filter(|(_, row)| matches(row)).take(limit as usize).map(|(id, row)| summary(*id, row)).collect())
+        // The list is newest first, so the messages that follow `after` have smaller IDs.
+        let following = table.rows.iter().rev().filter(|(id, _)| after.is_none_or(|after| **id < after));
+        Ok(following.filter(|(_, row)| matches(row)).take(limit as usize).map(|(id, row)| summary(*id, row)).collect())
     }
 
     async fn show(&self, id: MessageId) -> Result<Option<MessageDetail>, StoreError> {
@@ -45,7 +47,8 @@ impl OutboxAdmin for MemoryStore {
         // Each topic's stats, with the time and the ID of its latest failure so far.
         let mut topics: BTreeMap<&str, (TopicStats, Option<(i64, MessageId)>)> = BTreeMap::new();
         for topic in &table.paused {
-            topics.entry(topic).or_default().0.paused = true;
+            let (stats, _) = topics.entry(topic).or_default();
+            stats.paused = true;
         }
         for (id, row) in &table.rows {
             let (stats, latest_failure) = topics.entry(&row.topic).or_default();
@@ -64,9 +67,12 @@ impl OutboxAdmin for MemoryStore {
             let is_new = row.state == State::Pending && row.attempts == 0 && row.reason.is_none();
             stats.scheduled += u64::from(is_new && row.available_at > now);
             stats.discarded += u64::from(row.state == State::Dead && is_discarded(row));
-            let failed = Some((row.history.last().map_or(0, |entry| entry.at_ms), *id));
-            if row.last_error.is_some() && row.state != State::Delivered && failed >= *latest_failure {
-                *latest_failure = failed;
+
+            let has_failed = row.last_error.is_some() && row.state != State::Delivered;
+            let failed_at = row.history.last().map_or(0, |entry| entry.at_ms);
+            let failure = Some((failed_at, *id));
+            if has_failed && failure >= *latest_failure {
+                *latest_failure = failure;
                 stats.last_error = row.last_error.clone();
             }
         }
@@ -79,16 +85,19 @@ impl OutboxAdmin for MemoryStore {
         Ok(named.collect())
     }
 
+    /// Finds the longest time for which a message of each topic has been failing, and has been held.
     async fn waits(&self) -> Result<Vec<TopicWaits>, StoreError> {
         let table = self.table();
         let now = table.now();
         let mut topics: BTreeMap<&str, (Option<i64>, Option<i64>)> = BTreeMap::new();
         for row in table.rows.values().filter(|row| is_live(row.state) || row.state == State::Held) {
             let (failed_ms, held_ms) = topics.entry(&row.topic).or_default();
-            let last = row.history.last().filter(|last| matches!(&*last.result, "retry" | "released"));
-            if let Some(last) = last.filter(|_| !is_discarded(row)) {
-                let before_ms = row.wait.map_or(0, |wait| wait.failing_ms as i64);
-                *failed_ms = Some(now - last.at_ms + before_ms).max(*failed_ms);
+            if let Some(last) = row.history.last()
+                && matches!(&*last.result, "retry" | "released")
+                && !is_discarded(row)
+            {
+                let failing_before_last_ms = row.wait.map_or(0, |wait| wait.failing_ms as i64);
+                *failed_ms = Some(now - last.at_ms + failing_before_last_ms).max(*failed_ms);
             }
             if row.state == State::Held && row.available_at <= now {
                 *held_ms = Some(now - row.available_at).max(*held_ms);
@@ -101,21 +110,22 @@ impl OutboxAdmin for MemoryStore {
 
     async fn key_wait(&self, topic: &str, key: &str) -> Result<KeyWait, StoreError> {
         let filter = KeyFilter { topic: Some(topic.into()), state: None };
-        let found = self.table().key_summaries(&filter, u32::MAX).into_iter().filter(|found| found.key == key);
-        let row = |key: KeySummary| {
-            let left_ms = key.due_in_ms.filter(|_| key.state == KeyState::Paused.as_str()).unwrap_or(0);
-            (key.head.map(Text), key.reason.map(Text), left_ms as i64)
-        };
-        Ok(KeyWait::from_rows(found.map(row).collect()))
+        let summaries = self.table().key_summaries(&filter, u32::MAX);
+        let rows = summaries.into_iter().filter(|summary| summary.key == key).map(|summary| {
+            let is_paused = summary.state == KeyState::Paused.as_str();
+            let pause_left_ms = if is_paused { summary.due_in_ms.unwrap_or(0) } else { 0 };
+            (summary.head.map(Text), summary.reason.map(Text), pause_left_ms as i64)
+        });
+        Ok(KeyWait::from_rows(rows.collect()))
     }
 
     async fn endpoint_counts(&self, within: Duration) -> Result<EndpointCounts, StoreError> {
         let filter = EndpointFilter { tenant: None, state: Some(EndpointState::Enabled) };
         let enabled = self.list_endpoints(&filter, None, u32::MAX).await?;
-        let recent_ms = self.table().now() - milliseconds(within);
-        let failing = || enabled.iter().filter_map(|endpoint| endpoint.failing_since_ms);
-        let newly = failing().filter(|since_ms| *since_ms > recent_ms).count();
-        Ok(EndpointCounts::from_rows(vec![(enabled.len() as i64, failing().count() as i64, newly as i64)]))
+        let recent_from_ms = self.table().now() - milliseconds(within);
+        let failing_since = Vec::from_iter(enabled.iter().filter_map(|endpoint| endpoint.failing_since_ms));
+        let newly_failing = failing_since.iter().filter(|since_ms| **since_ms > recent_from_ms).count();
+        Ok(EndpointCounts::from_rows(vec![(enabled.len() as i64, failing_since.len() as i64, newly_failing as i64)]))
     }
 
     async fn redrive(
@@ -130,24 +140,22 @@ impl OutboxAdmin for MemoryStore {
         let now = table.now();
         let is_dead = |row: &Row| row.state == State::Dead;
         let ids = BTreeSet::from_iter(ids);
-        let mut dead: Vec<(Option<i64>, &MessageId, &mut Row)> = table
-            .rows
-            .iter_mut()
-            .filter(|(id, row)| is_dead(row) && ids.contains(*id))
-            .map(|(id, row)| (row.dead_at, id, row))
-            .collect();
-        dead.sort_by_key(|(dead_at, id, _)| (*dead_at, **id));
+        let mut dead: Vec<(&MessageId, &mut Row)> =
+            table.rows.iter_mut().filter(|(id, row)| is_dead(row) && ids.contains(*id)).collect();
+        dead.sort_by_key(|(id, row)| (row.dead_at, **id));
         dead.truncate(limit as usize);
         let count = dead.len() as u64;
-        for (index, (_, _, row)) in dead.into_iter().enumerate() {
+        for (index, (_, row)) in dead.into_iter().enumerate() {
             let was_never_tried = row.attempts == 0 && row.history.is_empty();
             row.state = State::Pending;
             row.attempts = 0;
             row.lapses = 0;
             row.lease_id = None;
             row.dead_at = None;
+            // An expiry that has passed is removed, or the message would die again at once.
             row.expires_at = row.expires_at.filter(|expires_at| *expires_at > now);
             let due = now + milliseconds(first_after) + milliseconds(spacing.saturating_mul(index as u32));
+            // A message that was never tried keeps the delay that its producer gave it.
             row.available_at = if was_never_tried { due.max(row.available_at) } else { due };
         }
         drop(table);
@@ -159,12 +167,17 @@ impl OutboxAdmin for MemoryStore {
         let (ids, states) = selection.resolve(self, Operation::Discard).await?;
         let mut table = self.table();
         let now = table.now();
-        let is_eligible = |row: &Row| states.contains(&row.state) && !(row.state == State::Dead && is_discarded(row));
+        let is_eligible = |row: &Row| {
+            let is_already_discarded = row.state == State::Dead && is_discarded(row);
+            states.contains(&row.state) && !is_already_discarded
+        };
         let discarded = change_rows(&mut table.rows, &ids, limit, is_eligible, |row| {
             row.lease_id = None;
             // A replayed message that has had no attempt yet goes back to `delivered`.
-            if let Some(last) = row.history.last().filter(|_| row.is_first_attempt())
-                && row.history.iter().any(|entry| entry.result == "delivered")
+            let is_replay = row.history.iter().any(|entry| entry.result == "delivered");
+            if is_replay
+                && row.is_first_attempt()
+                && let Some(last) = row.history.last()
             {
                 (row.delivered_at, row.attempts) = (Some(last.at_ms), last.attempt);
                 (row.state, row.reason, row.last_error) = (State::Delivered, None, None);
@@ -262,6 +275,7 @@ impl OutboxAdmin for MemoryStore {
         Ok(topics.into_iter().collect())
     }
 
+    /// Makes the held messages of a topic pending, once it no longer has per-key limits.
     async fn unorder(&self, topic: &str, limit: u32) -> Result<u64, StoreError> {
         let changed = self.table().unhold_topic(topic, limit);
         self.signal.raise();
@@ -296,11 +310,12 @@ fn change_rows(
 ) -> Vec<MessageId> {
     let ids = BTreeSet::from_iter(ids);
     let rows = rows.iter_mut().filter(|(id, row)| is_eligible(row) && ids.contains(id));
-    let changed = rows.take(limit as usize).map(|(id, row)| {
+    let mut changed = Vec::new();
+    for (id, row) in rows.take(limit as usize) {
         change(row);
-        *id
-    });
-    changed.collect()
+        changed.push(*id);
+    }
+    changed
 }
 
 pub(super) fn detail(id: MessageId, row: &Row, payload_bytes_max: u64) -> MessageDetail {

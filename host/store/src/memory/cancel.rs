@@ -7,6 +7,9 @@
 //! In a database, a replace locks its row in `<table>_replacements`, publishes the new message, and
 //! cancels the previous one by ID. So the outbox table needs no new column or index, and MySQL
 //! takes no gap locks.
+//!
+//! Replacing a delayed message postpones its delivery, so a replace may set a *maximum wait*. A
+//! *series* is a chain of follow-ups with the same topic and key, named by its first message's ID.
 
 use std::time::Duration;
 
@@ -42,7 +45,7 @@ pub(super) struct Replacement {
     /// When the latest message is due.
     due_at: i64,
     /// Whether the maximum wait decided `due_at`.
-    is_forced: bool,
+    is_due_by_max_wait: bool,
 }
 
 /// How far a message has got, as far as a replace is concerned.
@@ -62,30 +65,45 @@ impl MemoryStore {
     pub fn cancel(&self, topic: &str, key: &str) -> MemoryCancelled {
         let mut table = self.table();
         let mut found = Vec::new();
+        let mut records = Vec::new();
         for (id, row) in table.unfinished() {
-            let original = row.lineage().original().filter(|source| source.topic == topic && source.key == Some(key));
-            if original.is_some() || (row.topic == topic && row.key.as_deref() == Some(key)) {
-                let original = original.and_then(|source| source.message_id());
-                let series =
-                    (row.state == State::Processing).then(|| row.ancestors().series.or(original).unwrap_or(id));
-                found.push((id, original, series));
+            let matches_itself = row.topic == topic && row.key.as_deref() == Some(key);
+            let matching_original =
+                row.lineage().original().filter(|original| original.topic == topic && original.key == Some(key));
+            if !matches_itself && matching_original.is_none() {
+                continue;
+            }
+            found.push(id);
+            let original_id = matching_original.and_then(|original| original.message_id());
+            if let Some(original_id) = original_id {
+                records.push((original_id, Kind::CopiesCancelled));
+            }
+            // A message in flight may still publish follow-ups, so its whole series is cancelled.
+            if row.state == State::Processing {
+                let series_id = row.ancestors().series.or(original_id).unwrap_or(id);
+                records.push((series_id, Kind::Series { key: key.into() }));
             }
         }
-        for (_, original, series) in &found {
-            let kinds = [original.zip(Some(Kind::CopiesCancelled)), series.zip(Some(Kind::Series { key: key.into() }))];
-            table.cancellations.extend(kinds.into_iter().flatten().map(|record| (record, topic.into())));
+        for record in records {
+            table.cancellations.insert(record, topic.into());
         }
-        table.cancel_messages(found.into_iter().map(|(id, ..)| id))
+        table.cancel_messages(found)
     }
 
     /// Cancels one message, or its copies if it was copied already.
     pub fn cancel_id(&self, id: MessageId) -> MemoryCancelled {
         let mut table = self.table();
-        let matches = |(own, row): &(MessageId, &Row)| {
-            [Some(*own), row.ancestors().original, row.ancestors().via].contains(&Some(id))
+        let is_message_or_copy = |(row_id, row): &(MessageId, &Row)| {
+            // `via` is the copy that a copy for an endpoint was made from.
+            let Ancestors { original, via, .. } = row.ancestors();
+            *row_id == id || original == Some(id) || via == Some(id)
         };
-        let found: Vec<MessageId> = table.unfinished().filter(matches).map(|(id, _)| id).collect();
-        if let Some(original) = table.rows.get(&id).filter(|row| row.state == State::Delivered && !found.is_empty()) {
+        let found: Vec<MessageId> = table.unfinished().filter(is_message_or_copy).map(|(id, _)| id).collect();
+        // If the message itself is delivered, everything that was found is a copy of it.
+        if !found.is_empty()
+            && let Some(original) = table.rows.get(&id)
+            && original.state == State::Delivered
+        {
             let topic = original.topic.clone();
             table.cancellations.insert((id, Kind::CopiesCancelled), topic);
         }
@@ -101,36 +119,53 @@ impl MemoryStore {
     /// copies.
     pub fn replace(&self, replace_key: &str, message: MemoryMessage, max_wait: Option<Duration>) -> MessageId {
         let mut table = self.table();
-        let (now, name) = (table.now(), (message.topic.clone(), replace_key.to_owned()));
+        let now = table.now();
+        let name = (message.topic.clone(), replace_key.to_owned());
+        let (topic, _) = &name;
         let old = table.replacements.get(&name).copied().unwrap_or_default();
-        let (last, earlier) = (table.progress(old.message_id), table.progress(old.past_max_wait_id));
+        let previous_progress = table.progress(old.message_id);
+        let past_max_wait_progress = table.progress(old.past_max_wait_id);
+
         // Decide which message keeps its one attempt: one that is still waiting for it, or else the
-        // latest message if that has just reached its maximum wait.
-        let past_max_wait_id = match earlier {
+        // previous message if that has just reached its maximum wait.
+        let previous_reached_max_wait = old.is_due_by_max_wait && old.due_at <= now;
+        let past_max_wait_id = match past_max_wait_progress {
             Progress::New => old.past_max_wait_id,
-            _ if old.is_forced && old.due_at <= now && last != Progress::Failed => old.message_id,
+            _ if previous_reached_max_wait && previous_progress != Progress::Failed => old.message_id,
             Progress::Started => old.past_max_wait_id,
             Progress::Failed => None,
         };
-        // The maximum wait keeps running only if this replaces a message that has had no attempt.
-        let wait_started_at = if last == Progress::New && past_max_wait_id != old.message_id { old.wait_started_at } else { now };
+        let keeps_previous = past_max_wait_id == old.message_id;
+
+        // Decide when the new message is due. The maximum wait keeps running only if this cancels a
+        // message that has had no attempt.
+        let continues_wait = previous_progress == Progress::New && !keeps_previous;
+        let wait_started_at = if continues_wait { old.wait_started_at } else { now };
+        let max_wait_ends_at = max_wait.map(|wait| wait_started_at + milliseconds(wait));
         let delayed_until = now + milliseconds(message.delay);
-        let forced_at = max_wait.map(|wait| wait_started_at + milliseconds(wait)).filter(|end| *end <= delayed_until);
-        // Without a delay, the message takes its predecessor's place in the queue.
-        let due_at = forced_at.unwrap_or(if message.delay.is_zero() { wait_started_at } else { delayed_until });
+        let (due_at, is_due_by_max_wait) = match max_wait_ends_at {
+            Some(ends_at) if ends_at <= delayed_until => (ends_at, true),
+            // Without a delay, the message takes the previous one's place in the queue.
+            _ if message.delay.is_zero() => (wait_started_at, false),
+            _ => (delayed_until, false),
+        };
 
         let key = message.key.clone().or_else(|| Some(replace_key.into()));
         let id = table.insert(MemoryMessage { key, ..message });
         table.rows.entry(id).and_modify(|row| row.available_at = due_at);
-        let failed = old.past_max_wait_id.filter(|_| earlier == Progress::Failed);
-        for superseded in [old.message_id, failed].into_iter().flatten().filter(|id| Some(*id) != past_max_wait_id) {
-            table.cancel_message(name.0.clone(), superseded);
+
+        // Cancel the previous message, and an earlier one whose one attempt has failed.
+        let failed_id = if past_max_wait_progress == Progress::Failed { old.past_max_wait_id } else { None };
+        for superseded in [old.message_id, failed_id].into_iter().flatten() {
+            if Some(superseded) != past_max_wait_id {
+                table.cancel_message(topic.clone(), superseded);
+            }
         }
-        if let Some(newly_past_max_wait) = past_max_wait_id.filter(|id| Some(*id) == old.message_id) {
-            table.cancellations.insert((newly_past_max_wait, Kind::PastMaxWait), name.0.clone());
+        if keeps_previous && let Some(previous_id) = old.message_id {
+            table.cancellations.insert((previous_id, Kind::PastMaxWait), topic.clone());
         }
-        let is_forced = forced_at.is_some();
-        table.replacements.insert(name, Replacement { message_id: Some(id), past_max_wait_id, wait_started_at, due_at, is_forced });
+        let new = Replacement { message_id: Some(id), past_max_wait_id, wait_started_at, due_at, is_due_by_max_wait };
+        table.replacements.insert(name, new);
         self.signal.raise();
         id
     }
@@ -155,11 +190,17 @@ impl Table {
         }
         let Ancestors { original, via, series } = row.ancestors();
         let is_recorded = |record| self.cancellations.contains_key(&record);
-        let had_attempt = row.attempts > u32::from(row.state == State::Processing);
-        let key = row.lineage().original().map_or(row.key.as_deref(), |source| source.key);
-        let has_cancellation = |id| is_recorded((id, Kind::Started)) || (had_attempt && is_recorded((id, Kind::PastMaxWait)));
-        [Some(id), original, via].into_iter().flatten().any(has_cancellation)
-            || series.zip(key).is_some_and(|(first, key)| is_recorded((first, Kind::Series { key: key.into() })))
+        // The attempt of a message in flight is already counted, but is not an earlier one.
+        let had_earlier_attempt = row.attempts > u32::from(row.state == State::Processing);
+        let has_cancellation =
+            |id| is_recorded((id, Kind::Started)) || (had_earlier_attempt && is_recorded((id, Kind::PastMaxWait)));
+        if [Some(id), original, via].into_iter().flatten().any(has_cancellation) {
+            return true;
+        }
+        // A series is recorded with the key of the original, not with that of a copy.
+        let key = row.lineage().original().map_or(row.key.as_deref(), |original| original.key);
+        let (Some(series_id), Some(key)) = (series, key) else { return false };
+        is_recorded((series_id, Kind::Series { key: key.into() }))
     }
 
     fn unfinished(&self) -> impl Iterator<Item = (MessageId, &Row)> {
@@ -169,11 +210,14 @@ impl Table {
             .map(|(id, row)| (*id, row))
     }
 
+    /// Forgets old replace keys whose messages are all delivered or gone.
     pub(super) fn purge_replacements(&mut self, older_than: Duration, limit: u32) -> u64 {
         let before = self.now() - milliseconds(older_than);
         let is_undelivered = |id: &MessageId| self.rows.get(id).is_some_and(|row| row.state != State::Delivered);
-        let is_old =
-            |replacement: &Replacement| replacement.due_at < before && !replacement.message_id.iter().chain(&replacement.past_max_wait_id).any(is_undelivered);
+        let is_old = |replacement: &Replacement| {
+            let mut message_ids = replacement.message_id.iter().chain(&replacement.past_max_wait_id);
+            replacement.due_at < before && !message_ids.any(is_undelivered)
+        };
         let old = self.replacements.iter().filter(|(_, replacement)| is_old(replacement)).map(|(name, _)| name.clone());
         let old: Vec<_> = old.take(limit as usize).collect();
         for name in &old {
@@ -206,23 +250,31 @@ impl Table {
 
     /// Records the cancellation, and deletes the message unless it is in flight or delivered.
     fn cancel_message(&mut self, topic: String, id: MessageId) {
-        let mut kind = Kind::Started;
-        match self.rows.get_mut(&id) {
-            // Clear the dedup key, so that the cancelled message doesn't suppress a new one.
-            Some(row) if row.state == State::Processing => row.dedup_key = None,
+        let kind = match self.rows.get_mut(&id) {
+            Some(row) if row.state == State::Processing => {
+                // Clear the dedup key, so that the cancelled message doesn't suppress a new one.
+                row.dedup_key = None;
+                Kind::Started
+            }
             Some(row) if row.state != State::Delivered => {
                 self.rows.remove(&id);
-                kind = Kind::Deleted;
+                Kind::Deleted
             }
-            _ => {}
-        }
+            // It is delivered, or was deleted after its delivery, so it may have copies.
+            _ => Kind::Started,
+        };
         self.cancellations.insert((id, kind), topic);
     }
 
-    /// Returns `None` while the record cannot be completed: the message is in flight, or is past
-    /// its maximum wait and still waiting for its attempt.
+    /// Returns what has happened to a record's message, or `None` while the record cannot be
+    /// completed: the message is in flight, or is past its maximum wait and still waiting for its
+    /// attempt.
     fn fate(&self, id: MessageId, kind: &Kind) -> Option<Fate> {
-        let Some(row) = self.rows.get(&id).filter(|_| *kind != Kind::Deleted) else { return Some(Fate::Gone) };
+        // If the producer has deleted the message, a row with its ID is a new message.
+        if *kind == Kind::Deleted {
+            return Some(Fate::Gone);
+        }
+        let Some(row) = self.rows.get(&id) else { return Some(Fate::Gone) };
         match (row.state, row.delivered_at) {
             (State::Processing, _) if row.available_at > self.now() => None,
             _ if *kind == Kind::PastMaxWait && self.progress(Some(id)) == Progress::New => None,
@@ -236,12 +288,13 @@ impl Table {
 impl CancellationOperations for MemoryStore {
     async fn cancellations(&self, limit: u32) -> Result<Vec<(Cancellation, Fate)>, StoreError> {
         let table = self.table();
-        let due = table.cancellations.iter().filter_map(|((id, kind), topic)| {
+        let ready = table.cancellations.iter().filter_map(|((id, kind), topic)| {
             Some((Cancellation { id: *id, kind: kind.clone(), topic: topic.clone() }, table.fate(*id, kind)?))
         });
-        Ok(due.take(limit as usize).collect())
+        Ok(ready.take(limit as usize).collect())
     }
 
+    /// Returns every undelivered message, since the caller checks their ancestors anyway.
     async fn descendants(&self, _: &[Cancellation], _: Option<i64>) -> Result<Vec<Descendant>, StoreError> {
         let descendant = |(id, row): (&MessageId, &Row)| Descendant {
             topic: row.topic.clone(),
@@ -254,10 +307,10 @@ impl CancellationOperations for MemoryStore {
 
     async fn replaced_past_max_wait(&self, cancellations: &[Cancellation]) -> Result<Vec<PastMaxWait>, StoreError> {
         let table = self.table();
-        let waits =
+        let awaits_its_attempt =
             |id| table.cancellations.contains_key(&(id, Kind::PastMaxWait)) && table.progress(Some(id)) == Progress::New;
         let waiting =
-            table.unfinished().filter(|(id, row)| waits(*id) && cancellations.iter().any(|record| record.topic == row.topic));
+            table.unfinished().filter(|(id, row)| awaits_its_attempt(*id) && cancellations.iter().any(|record| record.topic == row.topic));
         let convert = |(id, row): (MessageId, &Row)| {
             let original_key = row.lineage().original()?.key.map(str::to_owned);
             Some(PastMaxWait { id, topic: row.topic.clone(), key: row.key.clone(), original_key })
@@ -275,17 +328,18 @@ impl CancellationOperations for MemoryStore {
                 }
                 Step::DeleteMessages => {}
                 Step::FreeKeys => {
-                    // A producer may have reused the ID for a new message. That message's own key
-                    // keeps its head.
-                    let reused = table.rows.get(&id).filter(|row| row.state != State::Delivered);
-                    let reused_key = reused.and_then(|row| Some((row.topic.clone(), row.key.clone()?)));
-                    let heads = table.keys.iter_mut().filter(|(_, key)| key.head == Some(id));
-                    for (_, key) in heads.filter(|(name, _)| Some(*name) != reused_key.as_ref()) {
+                    // Free the keys whose head is the cancelled message. A producer may have reused
+                    // its ID for a new message, and that message's own key keeps its head.
+                    let new_message = table.rows.get(&id).filter(|row| row.state != State::Delivered);
+                    let key_to_keep = new_message.and_then(|row| Some((row.topic.clone(), row.key.clone()?)));
+                    let headed_keys = table.keys.iter_mut().filter(|(_, key)| key.head == Some(id));
+                    for (_, key) in headed_keys.filter(|(name, _)| Some(*name) != key_to_keep.as_ref()) {
                         (key.head, key.free_at) = (None, key.free_at.max(now));
                         changed += 1;
                         self.signal.raise();
                     }
                 }
+                // A replay skips a delivered message that has expired.
                 Step::Expire => {
                     if let Some(row) = table.rows.get_mut(&id).filter(|row| row.state == State::Delivered) {
                         row.expires_at = Some(row.expires_at.map_or(now, |at| at.min(now)));

@@ -25,7 +25,10 @@ impl Table {
             let original = self.leased_row(held.id, held.lease_id);
             let Some(original) = original.cloned() else { continue };
             let (topic, dedup_key) = (copy.topic, original.dedup_key.map(|dedup_key| copy.dedup_scope + &dedup_key));
-            if dedup_key.as_ref().is_some_and(|dedup_key| !self.free_dedup_key(&topic, dedup_key)) {
+            if let Some(dedup_key) = &dedup_key
+                && !self.free_dedup_key(&topic, dedup_key)
+            {
+                // The new copy would be a duplicate of the waiting one.
                 continue;
             }
             let (key, payload, mut headers) = (copy.key.or(original.key), original.payload, original.headers);

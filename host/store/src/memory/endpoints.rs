@@ -30,7 +30,8 @@ impl StoredEndpoint {
         let mut endpoint = self.endpoint.clone();
         endpoint.header_names = self.headers.keys().cloned().collect();
         endpoint.previous_secret_expires_at_ms.take_if(|at_ms| *at_ms <= now_ms);
-        let secret_count = 1 + usize::from(endpoint.previous_secret_expires_at_ms.is_some());
+        let is_in_grace_period = endpoint.previous_secret_expires_at_ms.is_some();
+        let secret_count = if is_in_grace_period { 2 } else { 1 };
         let secrets = self.secrets.iter().take(secret_count).cloned().collect();
         EndpointTarget { endpoint, headers: self.headers.clone(), secrets, now_ms }
     }
@@ -70,6 +71,7 @@ impl StoredEndpoint {
                 (endpoint.failing_since_ms, endpoint.last_error) = (None, None);
                 endpoint.revision += 1;
             }
+            // The change is already in effect, or it is a deletion, which the caller does.
             _ => return,
         }
         endpoint.updated_at_ms = now_ms;
@@ -77,6 +79,7 @@ impl StoredEndpoint {
 }
 
 impl Table {
+    /// Returns the wanted endpoints with their headers and secrets, sorted by ID.
     fn targets(&self, is_wanted: impl Fn(&Endpoint) -> bool) -> impl Iterator<Item = EndpointTarget> {
         let now_ms = self.now();
         self.endpoints.values().filter(move |stored| is_wanted(&stored.endpoint)).map(move |stored| stored.target_at(now_ms))
@@ -169,6 +172,7 @@ impl OutboxEndpoints for MemoryStore {
             tenant,
             url,
             topics,
+            // `target_at` fills these in.
             header_names: Vec::new(),
             state: EndpointState::Enabled,
             disabled_at_ms: None,

@@ -29,7 +29,8 @@ impl Row {
         is_live(self.state) && self.available_at <= now
     }
 
-    /// Holds the message until it gets a slot. If it was `processing`, its lease has expired.
+    /// Holds the message until it gets a slot. If it was `processing`, its lease has expired, which
+    /// counts as a lapse.
     fn hold(&mut self) {
         self.lapses = self.lapses.saturating_add(u32::from(self.state == State::Processing));
         self.lease_id = None;
@@ -50,6 +51,7 @@ impl Table {
         }
     }
 
+    /// Arranges the chosen keys of one topic, and returns how many changed.
     fn arrange_topic(
         &mut self,
         lane: &Lane,
@@ -58,30 +60,31 @@ impl Table {
         is_chosen: impl Fn(&KeyName) -> bool,
     ) -> u64 {
         let now = self.now();
-        let mut messages: BTreeMap<KeyName, Vec<(u64, MessageId)>> = BTreeMap::new();
+        // Group the topic's messages by key, and add the keys that don't exist yet.
+        let mut messages_by_key: BTreeMap<KeyName, Vec<MessageId>> = BTreeMap::new();
         for (id, row) in self.rows.iter().filter(|(_, row)| *row.topic == *lane.topic) {
             let Some(name) = row.key_name() else { continue };
             if mode != ArrangeMode::SlotsFreed && row.is_due(now) {
                 self.keys.entry(name.clone()).or_insert_with(|| StoredKey::new(now));
             }
-            messages.entry(name).or_default().push((row.seq, *id));
+            messages_by_key.entry(name).or_default().push(*id);
         }
+        let chosen: Vec<KeyName> =
+            self.keys.keys().filter(|name| *name.0 == *lane.topic && is_chosen(name)).cloned().collect();
         let mut changed = 0;
-        for name in
-            self.keys.keys().filter(|name| *name.0 == *lane.topic && is_chosen(name)).cloned().collect::<Vec<_>>()
-        {
-            let mut messages = messages.remove(&name).unwrap_or_default();
-            messages.sort_unstable();
-            changed += u64::from(self.arrange_key(&name, &messages, lane.order, mode, pick, now));
+        for name in chosen {
+            let mut ids = messages_by_key.remove(&name).unwrap_or_default();
+            ids.sort_unstable_by_key(|id| (self.rows[id].seq, *id));
+            changed += u64::from(self.arrange_key(&name, &ids, lane.order, mode, pick, now));
         }
         changed
     }
 
-    /// Returns whether the key changed. `messages` are all of its messages, in publish order.
+    /// Returns whether the key changed. `ids` are all of its messages, in publish order.
     fn arrange_key(
         &mut self,
         name: &KeyName,
-        messages: &[(u64, MessageId)],
+        ids: &[MessageId],
         order: Order,
         mode: ArrangeMode,
         pick: Pick,
@@ -89,26 +92,34 @@ impl Table {
     ) -> bool {
         let Some(stored) = self.keys.get_mut(name) else { return false };
         let is_paused = stored.free_at > now;
-        let has_due = messages.iter().any(|(_, id)| self.rows[id].is_due(now));
-        // Select the same keys as the databases' statements do: those with a free slot, and in some
-        // modes those with due messages.
-        let is_selected = stored.head.is_none() && !is_paused
-            || match mode {
-                ArrangeMode::Idle => has_due,
-                ArrangeMode::Busy => has_due && (stored.head.is_none() || is_paused),
-                ArrangeMode::SlotsFreed => false,
-            };
-        if !is_selected {
+        let has_free_slot = stored.head.is_none();
+        let has_due = ids.iter().any(|id| self.rows[id].is_due(now));
+        // Select the same keys as the databases' statements do: those that can start a message, and
+        // in some modes those with due messages to hold.
+        let can_start = has_free_slot && !is_paused;
+        let has_messages_to_hold = match mode {
+            ArrangeMode::Idle => has_due,
+            ArrangeMode::Busy => has_due && (has_free_slot || is_paused),
+            ArrangeMode::SlotsFreed => false,
+        };
+        if !can_start && !has_messages_to_hold {
             return false;
         }
-        // A message that runs without a slot started before the topic had per-key limits, and blocks nothing.
-        let is_relevant =
-            |(id, row): &(&MessageId, &Row)| stored.has_slot(id) || row.state != State::Processing || row.is_due(now);
-        let message = |(id, row): (&MessageId, &Row)| KeyMessage { id: *id, state: row.state, is_due: row.is_due(now) };
-        let retries = messages.iter().map(|(_, id)| *id).filter(|id| !self.rows[id].is_first_attempt());
-        let retries: Vec<MessageId> = retries.collect();
-        let messages = messages.iter().map(|(_, id)| (id, &self.rows[id])).filter(is_relevant).map(message).collect();
+
+        let retries: Vec<MessageId> = ids.iter().copied().filter(|id| !self.rows[id].is_first_attempt()).collect();
+        let mut messages = Vec::new();
+        for id in ids {
+            let row = &self.rows[id];
+            let is_running = row.state == State::Processing && !row.is_due(now);
+            // A message that runs without a slot started before the topic had per-key limits, and
+            // blocks nothing.
+            if is_running && !stored.has_slot(id) {
+                continue;
+            }
+            messages.push(KeyMessage { id: *id, state: row.state, is_due: row.is_due(now) });
+        }
         let Some(arranged) = mode.arrange(&stored.to_key(order, now, messages), &retries, pick) else { return false };
+
         for id in &arranged.given {
             if let Some(row) = self.rows.get_mut(id).filter(|row| row.state == State::Held) {
                 (row.state, row.available_at) = (State::Pending, row.available_at.max(now));
@@ -129,11 +140,12 @@ impl Table {
         self.keys.iter().filter(|(_, key)| key.head.is_none()).map(|(name, key)| (key.free_at, name))
     }
 
-    /// Returns whether a claim may take the message, because it has no key or has a slot.
+    /// Returns whether a claim may take the message, because it needs no slot or has one.
     pub(super) fn may_start(&self, id: MessageId, order: Order, now: i64) -> bool {
-        let Some(name) = self.rows.get(&id).and_then(Row::key_name).filter(|_| order != Order::None) else {
+        if order == Order::None {
             return true;
-        };
+        }
+        let Some(name) = self.rows.get(&id).and_then(Row::key_name) else { return true };
         self.keys.get(&name).is_some_and(|key| match order {
             Order::Limited { .. } => {
                 // While the circuit breaker is open, only the head may start, as a probe.
@@ -173,6 +185,7 @@ impl Table {
         row.key_name().and_then(|name| self.keys.get(&name)).is_some_and(|key| key.head == Some(id))
     }
 
+    /// Frees the slot of a blocked key, so that its next message can start. Returns whether it was blocked.
     pub(super) fn skip_key(&mut self, topic: &str, key: &str) -> bool {
         let now = self.now();
         let name = (topic.to_owned(), key.to_owned());
@@ -185,28 +198,30 @@ impl Table {
 
     /// Whether the message at the key's head is dead or deleted.
     fn is_blocked(&self, key: &StoredKey<MessageId>) -> bool {
-        let is_live = |id| self.rows.get(id).is_some_and(|row| row.is_waiting() || row.state == State::Processing);
-        key.head.as_ref().is_some_and(|id| !is_live(id))
+        let is_unfinished = |id| self.rows.get(id).is_some_and(|row| row.is_waiting() || row.state == State::Processing);
+        key.head.as_ref().is_some_and(|id| !is_unfinished(id))
     }
 
-    pub(super) fn pause_key(&mut self, topic: &str, key: &str, time: std::time::Duration) {
+    pub(super) fn pause_key(&mut self, topic: &str, key: &str, time: Duration) {
         let now = self.now();
         let key = self.keys.entry((topic.to_owned(), key.to_owned())).or_insert_with(|| StoredKey::new(now));
         key.free_at = key.free_at.max(now + crate::row::milliseconds(time));
         key.cause = None;
+        // A head that is due but not claimed loses its slot, or it would start despite the pause.
         key.head.take_if(|head| {
             self.rows.get(head).is_some_and(|row| row.state == State::Pending && row.available_at <= now)
         });
     }
 
+    /// Ends the key's pause and the delay of its head. Returns whether there was either.
     pub(super) fn resume_key(&mut self, topic: &str, key: &str) -> bool {
         let now = self.now();
         let Some(key) = self.keys.get_mut(&(topic.to_owned(), key.to_owned())) else { return false };
         let was_paused = key.free_at > now;
         key.free_at = key.free_at.min(now);
         let head = key.head;
-        let waiting = |row: &&mut Row| row.state == State::Pending && row.available_at > now;
-        let Some(row) = head.and_then(|head| self.rows.get_mut(&head)).filter(waiting) else { return was_paused };
+        let is_delayed = |row: &&mut Row| row.state == State::Pending && row.available_at > now;
+        let Some(row) = head.and_then(|head| self.rows.get_mut(&head)).filter(is_delayed) else { return was_paused };
         row.available_at = now;
         true
     }
@@ -225,16 +240,23 @@ impl Table {
 
     fn key_summary(&self, name: &KeyName, key: &StoredKey<MessageId>) -> KeySummary {
         let now = self.now();
-        let row = key.head.and_then(|id| self.rows.get(&id));
-        let delayed_head = row.filter(|row| row.is_waiting() && row.available_at > now);
-        let is_paused = key.free_at > now && row.is_none_or(|row| row.state != State::Dead);
-        let state = match (key.head, row) {
-            _ if is_paused => KeyState::Paused,
-            (None, _) => KeyState::Ready,
-            (_, Some(_)) if delayed_head.is_some() => KeyState::Waiting,
-            (_, Some(row)) if row.is_waiting() => KeyState::Ready,
-            (_, Some(row)) if row.state == State::Processing => KeyState::Processing,
-            _ => KeyState::Blocked,
+        let head_row = key.head.and_then(|id| self.rows.get(&id));
+        let head_state = head_row.map(|row| row.state);
+        let delayed_head = head_row.filter(|row| row.is_waiting() && row.available_at > now);
+        // A key that is both paused and blocked by a dead letter is shown as blocked.
+        let is_paused = key.free_at > now && head_state != Some(State::Dead);
+        let state = if is_paused {
+            KeyState::Paused
+        } else if key.head.is_none() {
+            KeyState::Ready
+        } else if delayed_head.is_some() {
+            KeyState::Waiting
+        } else {
+            match head_state {
+                Some(State::Pending | State::Held) => KeyState::Ready,
+                Some(State::Processing) => KeyState::Processing,
+                Some(State::Delivered | State::Dead) | None => KeyState::Blocked,
+            }
         };
         let behind = self
             .rows
@@ -245,12 +267,12 @@ impl Table {
             key: name.1.clone(),
             state: state.as_str().into(),
             head: key.head.map(|id| id.to_string()),
-            since_ms: match (key.head, row) {
-                (Some(_), Some(row)) => row.dead_at.unwrap_or(row.created_at),
-                _ => key.free_at.min(now),
+            since_ms: match head_row {
+                Some(row) => row.dead_at.unwrap_or(row.created_at),
+                None => key.free_at.min(now),
             },
-            reason: if is_paused { key.cause.clone() } else { row.and_then(|row| row.reason.clone()) },
-            error: row.and_then(|row| row.last_error.clone()),
+            reason: if is_paused { key.cause.clone() } else { head_row.and_then(|row| row.reason.clone()) },
+            error: head_row.and_then(|row| row.last_error.clone()),
             due_in_ms: if is_paused {
                 Some((key.free_at - now) as u64)
             } else {
@@ -260,10 +282,15 @@ impl Table {
         }
     }
 
-    /// Implements [`crate::OutboxAdmin::unorder`].
+    /// Makes at most `limit` held messages pending. Once there are none, it deletes the topic's keys.
+    /// Returns how many messages or keys it changed.
     pub(super) fn unhold_topic(&mut self, topic: &str, limit: u32) -> u64 {
         let held = self.rows.values_mut().filter(|row| row.topic == topic && row.state == State::Held);
-        let changed = held.take(limit as usize).map(|row| row.state = State::Pending).count() as u64;
+        let mut changed = 0;
+        for row in held.take(limit as usize) {
+            row.state = State::Pending;
+            changed += 1;
+        }
         if changed > 0 {
             return changed;
         }
@@ -272,6 +299,8 @@ impl Table {
         (before - self.keys.len()) as u64
     }
 
+    /// Returns the topics in which a due message waits only for its key's rate limit, each with the
+    /// shortest such wait.
     pub(super) fn rate_limited_topics(&self) -> Vec<SpacedTopic> {
         let now = self.now();
         let is_rate_limited = |key: &StoredKey<MessageId>| {
@@ -282,15 +311,15 @@ impl Table {
                 .values()
                 .any(|row| row.is_waiting() && row.available_at <= now && row.key_name().as_ref() == Some(name))
         };
-        let mut first: BTreeMap<&str, i64> = BTreeMap::new();
+        let mut earliest_free_at: BTreeMap<&str, i64> = BTreeMap::new();
         for (name, key) in self.keys.iter().filter(|(name, key)| is_rate_limited(key) && has_due(name)) {
             if !self.paused.contains(&name.0) {
-                let until = first.entry(&name.0).or_insert(key.free_at);
+                let until = earliest_free_at.entry(&name.0).or_insert(key.free_at);
                 *until = key.free_at.min(*until);
             }
         }
         let wait = |until: i64| Duration::from_millis((until - now).max(0) as u64);
-        first.into_iter().map(|(topic, until)| SpacedTopic { topic: topic.into(), wait: wait(until) }).collect()
+        earliest_free_at.into_iter().map(|(topic, until)| SpacedTopic { topic: topic.into(), wait: wait(until) }).collect()
     }
 
     /// Counts the topic's paused keys, except those that are blocked or only rate-limited.

@@ -1,4 +1,5 @@
-//! Implements [`DeliveryStore`] for the memory store.
+//! Implements [`DeliveryStore`] for the memory store. While a message is `processing`, its
+//! `available_at` is the end of its lease.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -102,7 +103,7 @@ impl DeliveryStore for MemoryStore {
         }
         let mut topics: Vec<_> = oldest.into_iter().map(|(topic, due_at)| (now - due_at, topic.to_owned())).collect();
         // Most overdue first, and then by name.
-        topics.sort_by(|(a, a_topic), (b, b_topic)| (b, a_topic).cmp(&(a, b_topic)));
+        topics.sort_by(|(a_ms, a_topic), (b_ms, b_topic)| b_ms.cmp(a_ms).then(a_topic.cmp(b_topic)));
         Ok(topics)
     }
 
@@ -115,7 +116,9 @@ impl DeliveryStore for MemoryStore {
         let now = table.now();
         let mut released = 0;
         for (id, row) in &mut table.rows {
-            if row.lease_id == Some(lease_of_successor(successors, *id)) && row.available_at > now {
+            let is_successor = row.lease_id == Some(lease_of_successor(successors, *id));
+            let is_lease_running = row.available_at > now;
+            if is_successor && is_lease_running {
                 row.state = State::Pending;
                 row.attempts = row.attempts.saturating_sub(1);
                 row.available_at = now;
@@ -138,6 +141,7 @@ impl DeliveryStore for MemoryStore {
         let effects = Effects::of(settlements, notes);
         let publishes = effects.publishes();
         let settled = self.apply(settlements, changes, effects, successors, |row| row.lapses = 0);
+        // Wake the relay if it may now have something to claim.
         if settled.leaves_free_slots(settlements) || publishes {
             self.signal.raise();
         }
@@ -155,14 +159,21 @@ impl DeliveryStore for MemoryStore {
         let now = table.now();
         let is_delayed = |row: &Row| {
             let is_in_window = (now + 1..=now + milliseconds(page.within)).contains(&row.available_at);
-            let is_wanted =
-                row.reason.as_ref().is_some_and(|reason| kind == Waiting::Failed || reason == kind.reason());
+            let is_wanted = match kind {
+                Waiting::Failed => row.reason.is_some(),
+                Waiting::HeldBack => row.reason.as_ref().is_some_and(|reason| reason == kind.reason()),
+            };
             row.state == State::Pending && is_in_window && is_wanted && row.topic == page.topic
         };
-        let rows = table.rows.iter().filter(|(_, row)| is_delayed(row));
-        let rows = rows.map(|(id, row)| (Position { due_us: row.available_at * 1000, id: *id }, row));
-        let rows: BTreeMap<Position, &Row> = rows.filter(|(position, _)| *position > page.start()).collect();
-        let rows = rows.into_iter().take(page.limit as usize).map(|(position, row)| DelayedMessageRow {
+        let mut delayed: BTreeMap<Position, &Row> = BTreeMap::new();
+        for (id, row) in table.rows.iter().filter(|(_, row)| is_delayed(row)) {
+            let position = Position { due_us: row.available_at * 1000, id: *id };
+            if position > page.start() {
+                delayed.insert(position, row);
+            }
+        }
+        // Build the rows that a database would return, so that the same code makes the page.
+        let rows = delayed.into_iter().take(page.limit as usize).map(|(position, row)| DelayedMessageRow {
             id: Text(position.id.to_string()),
             due_us: position.due_us,
             last_entry: row.last_entry().map(Text),
@@ -207,7 +218,8 @@ impl ClaimOperations for MemoryStore {
     }
 
     async fn arrange(&self, lanes: &[Lane], mode: ArrangeMode, pick: Pick, _: &Starts) -> Result<u64, StoreError> {
-        Ok(self.table().arrange(&split_by_key_limits(lanes).1, mode, pick))
+        let (_, keyed_lanes) = split_by_key_limits(lanes);
+        Ok(self.table().arrange(&keyed_lanes, mode, pick))
     }
 
     /// The memory store always reads every due message, so there is no further window.
@@ -222,21 +234,25 @@ impl ClaimOperations for MemoryStore {
 
 impl Table {
     fn may_claim(&self, id: MessageId, row: &Row, lane: &Lane, terms: ClaimTerms, now: i64) -> bool {
+        // Claiming a message that is still `processing` counts the expiry of its lease.
+        let lapses_after_claim = row.lapses.saturating_add(u32::from(row.state == State::Processing));
         *row.topic == *lane.topic
             && self.is_due_and_not_paused(row, now)
             && (!terms.only_first() || row.is_first_attempt())
             && !self.is_cancelled(id, row)
             && self.may_start(id, lane.order, now)
-            && row.lapses.saturating_add(u32::from(row.state == State::Processing)) <= terms.lapses_max
+            && lapses_after_claim <= terms.lapses_max
     }
 }
 
-/// Gives each message a lease ID of its own, as this store's claims do.
+/// Derives a successor's lease ID from the one that all `successors` share. Each message then has
+/// its own, as in this store's other claims.
 fn lease_of_successor(successors: &Successors, id: MessageId) -> LeaseId {
     LeaseId(uuid::Uuid::from_u128(successors.lease_id.0.as_u128() ^ id.0.as_u128()))
 }
 
 impl MemoryStore {
+    /// Leases one message and counts its attempt. Returns `None` if it doesn't exist.
     fn lease(&self, table: &mut Table, Held { id, lease_id }: Held, lane: &Lane, lease: Duration) -> Option<ClaimedMessage> {
         let now = table.now();
         let key_failures = if lane.order == Order::None { 0 } else { table.key_failures(id) };
@@ -257,7 +273,8 @@ impl MemoryStore {
         Some((Claim { lapsed, order: lane.order, key_failures, ..claim }, previous))
     }
 
-    /// Claims the head of each of these keys, if it qualifies as a successor.
+    /// Claims the head of each of these keys as a *successor*, which a settle claims directly. Only a
+    /// first attempt without lease expiries qualifies.
     fn claim_successors(&self, table: &mut Table, keys: &[KeyName], successors: &Successors) -> Vec<ClaimedMessage> {
         let terms = ClaimTerms { lease: successors.lease, lapses_max: 0, pick: Pick::FirstAttempts };
         let claim_head = |name: &KeyName| {
@@ -286,54 +303,67 @@ impl MemoryStore {
         let mut table = self.table();
         let now = table.now();
         table.write_effects(effects);
-        let (mut held, mut changed) = (Vec::new(), Vec::new());
+
+        // The fence: drop the changes whose lease is lost.
+        let mut held_leases = Vec::new();
+        let mut accepted = Vec::new();
         for change in changes {
             let row = table.leased_row(change.id, change.lease_id);
             if row.is_none() {
                 continue;
             }
-            held.push((change.id, change.lease_id));
-            changed.push(change);
+            held_leases.push((change.id, change.lease_id));
+            accepted.push(change);
         }
+
+        // Update the keys first, because a message's key is found through its row.
         let updates =
-            changed.iter().filter(|change| change.updates_key()).map(|change| KeyUpdate::of(change.id, change));
-        let keys = table.update_keys(updates);
-        for change in changed {
+            accepted.iter().filter(|change| change.updates_key()).map(|change| KeyUpdate::of(change.id, change));
+        let updated_keys = table.update_keys(updates);
+        for change in accepted {
+            // If delivered messages are deleted at once, the change says `deleted`, which is no `State`.
             let Some(state) = State::parse(change.state) else {
                 table.rows.remove(&change.id);
                 continue;
             };
             let Some(row) = table.rows.get_mut(&change.id) else { continue };
-            row.state = state;
-            if state == State::Pending {
-                row.available_at = now + change.after_ms;
-            }
-            row.lease_id = None;
-            row.reason = change.reason.map(str::to_string);
-            row.last_error = change.error;
-            row.delivered_at = (state == State::Delivered).then_some(now);
-            row.dead_at = (state == State::Dead).then_some(now);
-            // Consecutive times that a message is held back share one history entry.
-            if row.carryover.held_back && change.entry.carryover.held_back {
-                row.history.pop();
-            }
-            if row.history.len() >= HISTORY_ENTRIES_MAX {
-                row.history.remove(0);
-            }
-            row.history.push(change.entry.to_stored(now));
-            row.wait = change.entry.wait;
-            row.carryover = change.entry.carryover;
+            write_change(row, state, change, now);
             update_counters(row);
         }
-        table.pass_on_freed_slots(&lanes_with_freed_slots(settlements), &keys);
+
+        table.pass_on_freed_slots(&lanes_with_freed_slots(settlements), &updated_keys);
         let status = |settlement: &Settlement| {
-            if held.contains(&(settlement.id, settlement.lease_id)) { LeaseStatus::Held } else { LeaseStatus::Lost }
+            if held_leases.contains(&(settlement.id, settlement.lease_id)) { LeaseStatus::Held } else { LeaseStatus::Lost }
         };
-        let successors = successors.map(|successors| self.claim_successors(&mut table, &keys, successors));
+        let successors = successors.map(|successors| self.claim_successors(&mut table, &updated_keys, successors));
         Settled { statuses: settlements.iter().map(status).collect(), successors: successors.unwrap_or_default() }
     }
 }
 
+/// Writes an attempt's result into its message's row, and ends the lease.
+fn write_change(row: &mut Row, state: State, change: Change, now: i64) {
+    row.state = state;
+    if state == State::Pending {
+        row.available_at = now + change.after_ms;
+    }
+    row.lease_id = None;
+    row.reason = change.reason.map(str::to_string);
+    row.last_error = change.error;
+    row.delivered_at = (state == State::Delivered).then_some(now);
+    row.dead_at = (state == State::Dead).then_some(now);
+    // Consecutive times that a message is held back share one history entry.
+    if row.carryover.held_back && change.entry.carryover.held_back {
+        row.history.pop();
+    }
+    if row.history.len() >= HISTORY_ENTRIES_MAX {
+        row.history.remove(0);
+    }
+    row.history.push(change.entry.to_stored(now));
+    row.wait = change.entry.wait;
+    row.carryover = change.entry.carryover;
+}
+
+/// Builds the claim of a leased row. The caller sets `lapsed`, `order` and `key_failures`.
 fn claim_from_row(id: MessageId, row: &Row, now: i64, payload_max: u64) -> Claim {
     let mut claim = Claim {
         message: Message {

@@ -1,4 +1,7 @@
 //! Implements searches, the audit log and rollups for the memory store.
+//!
+//! The trait keeps its released names. An *intervention* is an entry of the audit log, and a *tally*
+//! is a rollup.
 
 use std::collections::BTreeSet;
 
@@ -14,14 +17,23 @@ use crate::{
     StoreError, Tallies, Tally,
 };
 
+/// A message that is due within this time may be about to become the head of its key.
+const HEAD_MARGIN_MS: i64 = 1000;
+
+/// A search text of this length also matches the end of an ID. A shorter one would match by chance.
+const ID_END_BYTES_MIN: usize = 8;
+
 #[async_trait]
 impl OutboxRecords for MemoryStore {
+    /// Examines the first `window` messages in the search's *scope*, which is the part that a database
+    /// reads through an index. Returns at most `limit` of them that match the whole search.
     async fn scan(&self, search: &Search, window: u32, limit: u32) -> Result<Scanned, StoreError> {
         let table = self.table();
         let is_in_scope = |(id, row): &(&MessageId, &Row)| {
             let time = row.delivered_at.or(row.dead_at).unwrap_or(row.created_at);
-            search.ids.contains(&id.0)
-                && (search.is_wide() || search.takes(row.state) && search.time_ms.contains(&time))
+            let has_state_and_time = search.takes(row.state) && search.time_ms.contains(&time);
+            // For a wide search, a database reads by ID alone, and so meets messages of every state.
+            search.ids.contains(&id.0) && (search.is_wide() || has_state_and_time)
         };
         let mut scope: Vec<_> = table.rows.iter().filter(is_in_scope).collect();
         if !search.oldest_first {
@@ -29,9 +41,13 @@ impl OutboxRecords for MemoryStore {
         }
         let now = table.now();
         let rows = scope.into_iter().zip(1..).map(|((id, row), position)| (id.0, position, matches(search, *id, row, now)));
-        Ok(read_scan(rows.filter(|(_, position, matches)| *matches || *position >= i64::from(window)), window, limit))
+        // Besides the matches, `read_scan` needs the rows from the window's end onwards. They tell it
+        // where the scan has stopped, and whether it can continue.
+        let rows = rows.filter(|(_, position, is_match)| *is_match || *position >= i64::from(window));
+        Ok(read_scan(rows, window, limit))
     }
 
+    /// Loads messages for a list, newest first. `extent` says how much of each error and payload to load.
     async fn listed(&self, ids: &[MessageId], extent: Extent) -> Result<Vec<Listed>, StoreError> {
         let table = self.table();
         let listed = ids.iter().filter_map(|id| {
@@ -64,12 +80,13 @@ impl OutboxRecords for MemoryStore {
                 is_due: row.available_at <= now,
                 is_expired: row.expires_at.is_some_and(|at| at <= now),
                 is_head: heads.contains(id),
-                may_become_head: row.key.is_some() && row.available_at <= now + 1000,
+                may_become_head: row.key.is_some() && row.available_at <= now + HEAD_MARGIN_MS,
             })
         };
         Ok(BTreeSet::from_iter(ids).into_iter().filter_map(status).collect())
     }
 
+    /// Loads a message with its whole payload.
     async fn whole(&self, id: MessageId) -> Result<Option<MessageDetail>, StoreError> {
         Ok(self.table().rows.get(&id).map(|row| detail(id, row, self.payload_max)))
     }
@@ -78,16 +95,19 @@ impl OutboxRecords for MemoryStore {
         Ok(self.table().rows.get(&id).and_then(|row| row.checkpoint.clone()))
     }
 
+    /// Undoes a redrive: dead-letters the messages again, unless they have had an attempt since.
     async fn take_back(&self, ids: &[MessageId]) -> Result<u64, StoreError> {
         let table = &mut *self.table();
         let (now, mut count) = (table.now(), 0);
         for id in ids {
             let Some(row) = table.rows.get_mut(id) else { continue };
+            // A redrive resets the attempts, but keeps the reason of the last failure.
+            let is_redriven = row.state == State::Pending && row.attempts == 0 && row.reason.is_some();
+            // As a dead letter, a key's head would block the key.
             let is_head = table.keys.values().any(|key| key.head == Some(*id));
-            // As a dead letter, a key's head would block the key. A message that is due within a
-            // second may be about to become the head.
-            let cannot_block_key = row.key.is_none() || row.available_at > now + 1000 && !is_head;
-            if row.state == State::Pending && row.attempts == 0 && row.reason.is_some() && cannot_block_key {
+            let is_due_soon = row.available_at <= now + HEAD_MARGIN_MS;
+            let may_block_key = row.key.is_some() && (is_head || is_due_soon);
+            if is_redriven && !may_block_key {
                 (row.state, row.dead_at) = (State::Dead, Some(now));
                 count += 1;
             }
@@ -95,6 +115,7 @@ impl OutboxRecords for MemoryStore {
         Ok(count)
     }
 
+    /// Writes an entry to the audit log, or updates the count of an entry that exists.
     async fn keep(&self, intervention: &Intervention) -> Result<(), StoreError> {
         let mut table = self.table();
         let at_ms = table.now();
@@ -126,18 +147,20 @@ fn matches(search: &Search, id: MessageId, row: &Row, now: i64) -> bool {
     fn matches_list(list: &[impl AsRef<str>], value: Option<&String>) -> bool {
         list.is_empty() || value.is_some_and(|value| list.iter().any(|listed| listed.as_ref() == value))
     }
-    let contains = |needle: Needle| {
+    let contains_text = |needle: Needle| {
         let headers_and_payload = [serde_json::json!(row.headers).to_string(), String::from_utf8_lossy(&row.payload).into_owned()];
         let mut parts = headers_and_payload.iter().chain([&row.key, &row.dedup_key, &row.last_error].into_iter().flatten());
-        parts.any(|part| needle.is_in(part)) || needle.text.len() >= 8 && id.to_string().ends_with(&needle.text)
+        let is_end_of_id = needle.text.len() >= ID_END_BYTES_MIN && id.to_string().ends_with(&needle.text);
+        is_end_of_id || parts.any(|part| needle.is_in(part))
     };
+    let has_failed = (row.state == State::Dead || row.reason.is_some()) && !is_discarded(row);
     search.takes(row.state)
         && matches_list(&search.topics, Some(&row.topic))
         && matches_list(&search.keys, row.key.as_ref())
         && matches_list(&search.reason_names(), row.reason.as_ref())
         && search.headers.iter().all(|(name, value)| row.headers.get(name) == Some(value))
         && search.id_end.as_ref().is_none_or(|end| id.to_string().ends_with(end))
-        && (!search.failed || (row.state == State::Dead || row.reason.is_some()) && !is_discarded(row))
+        && (!search.failed || has_failed)
         && (!search.not_due || row.available_at > now)
-        && search.needle().is_none_or(contains)
+        && search.needle().is_none_or(contains_text)
 }

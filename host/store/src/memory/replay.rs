@@ -15,8 +15,9 @@ impl OutboxReplay for MemoryStore {
         let facts = |id: &MessageId| {
             let row = table.rows.get(id)?;
             let has_record = |kind| table.cancellations.contains_key(&(*id, kind));
-            let is_expired = row.expires_at.is_some_and(|at| at <= table.now())
-                || [Kind::Started, Kind::PastMaxWait, Kind::CopiesCancelled].into_iter().any(has_record);
+            let is_cancelled = [Kind::Started, Kind::PastMaxWait, Kind::CopiesCancelled].into_iter().any(has_record);
+            // A cancelled message counts as expired, so that a replay skips it.
+            let is_expired = row.expires_at.is_some_and(|at| at <= table.now()) || is_cancelled;
             Some(ReplayFacts { id: *id, seq: row.seq as i64, headers: Vec::from_iter(row.headers.clone()), is_expired })
         };
         Ok(ids.iter().filter_map(facts).collect())
@@ -52,8 +53,10 @@ impl OutboxReplay for MemoryStore {
         let mut table = self.table();
         let (now, mut count) = (table.now(), 0);
         for copy in copies {
-            let original = table.rows.get(&copy.original).filter(|_| !table.rows.contains_key(&copy.id));
-            let Some(mut original) = original.cloned() else { continue };
+            if table.rows.contains_key(&copy.id) {
+                continue;
+            }
+            let Some(mut original) = table.rows.get(&copy.original).cloned() else { continue };
             original.headers.extend(copy.headers.clone());
             table.insert(MemoryMessage {
                 id: Some(copy.id),

@@ -1,5 +1,9 @@
 //! Implements [`Database`] for MySQL and MariaDB. It runs the statements of the shared code in
 //! `database/`, and has the admin operations that work differently on each database.
+//!
+//! `fill!` writes values into a statement as literals, and `fill!("text")` alone makes a fragment of
+//! SQL. A message's `phase` is its state, except that `pending` and `processing` are both `live`.
+//! `session.queue` buffers a statement, which is sent with the next one.
 
 use std::time::Duration;
 
@@ -97,15 +101,17 @@ impl Database for MySql {
     }
 
     async fn waits_query(&self, rows_max: i64) -> Result<Query, StoreError> {
-        let sql = fill!(self.sql.topic_waits, self.undelivered_query(Some(rows_max)).await?.0).to_string().into();
+        let (undelivered, _) = self.undelivered_query(Some(rows_max)).await?;
+        let sql = fill!(self.sql.topic_waits, undelivered).to_string().into();
         Ok(Query { sql, parameters: Vec::new() })
     }
 
-    async fn key_rows(&self, keys: Query) -> Result<Vec<KeySummaryRow>, StoreError> {
-        let keys = to_sql(keys);
+    /// Lists keys, and then counts the *depth* of each: the messages that wait behind its head.
+    async fn key_rows(&self, list_keys: Query) -> Result<Vec<KeySummaryRow>, StoreError> {
+        let list_keys = to_sql(list_keys);
         let reading = self.admin.run(move |session| {
             Box::pin(async move {
-                let mut keys: Vec<KeySummaryRow> = session.rows(keys).await?;
+                let mut keys: Vec<KeySummaryRow> = session.rows(list_keys).await?;
                 for row in &keys {
                     let head = row.head.as_deref().and_then(unhex);
                     session.queue(fill!(session.sql.key_depth, row.topic.0, row.key.0, head, KEY_DEPTH_MAX));
@@ -118,27 +124,30 @@ impl Database for MySql {
         reading.await
     }
 
-    async fn choose(
+    async fn first_eligible(
         &self,
         ids: Vec<MessageId>,
         operation: Operation,
         limit: u32,
     ) -> Result<Vec<MessageId>, StoreError> {
         match operation {
-            Operation::Redrive => self.choose_where(&ids, fill!("phase = 'dead'"), "ended_at, id", limit).await,
-            _ => self.choose_where(&ids, fill!("state = 'pending'"), "id", limit).await,
+            Operation::Redrive => self.first_where(&ids, fill!("phase = 'dead'"), "ended_at, id", limit).await,
+            // The only other operation that comes here is `RetryNow`.
+            _ => self.first_where(&ids, fill!("state = 'pending'"), "id", limit).await,
         }
     }
 
     async fn discard_ids(&self, ids: &[MessageId], states: &[State], limit: u32) -> Result<u64, StoreError> {
         let states = list(states.iter().map(|state| state.as_str()));
         let is_discardable = fill!("state in (?1) and not (state = 'dead' and reason <=> 'discarded')", states);
-        let ids = uuids(&self.choose_where(ids, is_discardable, "id", limit).await?);
+        let ids = uuids(&self.first_where(ids, is_discardable, "id", limit).await?);
         let discarded = self.admin.transact(move |session| {
             Box::pin(async move {
+                // The empty fragment leaves out `skip locked`, so this waits for locked messages.
                 let locked: Vec<LockedMessage> =
                     session.rows(fill!(session.sql.lock_messages, ids, states, fill!(""))).await?;
                 session.queue(fill!(session.sql.discard, list(locked.iter().map(|message| message.id))));
+                // Free their keys' slots. With no lanes, those are passed on only by a later claim.
                 update_keys(session, &[], &locked, |message| Some(KeyUpdate::discarded(hex(message.id)))).await?;
                 Ok(locked.len() as u64)
             })
@@ -151,11 +160,11 @@ impl Database for MySql {
         let purged = self.admin.transact(move |session| {
             Box::pin(async move {
                 let sql = session.sql;
-                let ids: Vec<Uuid> =
+                let purgeable: Vec<Uuid> =
                     session.column(fill!(sql.purgeable_ids, state, milliseconds(age), limit, skip)).await?;
-                let ids: Vec<Uuid> =
-                    session.column(fill!(sql.lock_messages, list(ids), state, fill!("skip locked"))).await?;
-                session.execute(fill!(sql.delete_messages, list(ids))).await
+                let locked: Vec<Uuid> =
+                    session.column(fill!(sql.lock_messages, list(purgeable), state, fill!("skip locked"))).await?;
+                session.execute(fill!(sql.delete_messages, list(locked))).await
             })
         });
         purged.await
@@ -180,6 +189,7 @@ impl Database for MySql {
         let ids = uuids(ids);
         let removed = self.admin.transact(move |session| {
             Box::pin(async move {
+                // MySQL's version of `delete_cancelled.sql` only locks the messages that may be deleted.
                 let locked: Vec<Uuid> = session.column(fill!(session.sql.delete_cancelled, ids)).await?;
                 session.queue(fill!(session.sql.delete_messages, list(&locked)));
                 Ok(locked.len() as u64)
@@ -200,8 +210,9 @@ impl Database for MySql {
                     return Ok(freed);
                 }
                 let keys: Vec<Vec<u8>> = session.column(fill!(sql.lock_keys_of_topic, topic, limit)).await?;
-                let keys: Vec<FirstWaiting> = session.rows(fill!(sql.first_waiting, topic, list(keys))).await?;
-                let unused_keys = list(keys.iter().filter(|(_, _, held)| held.is_none()).map(|(key, ..)| key));
+                let waiting: Vec<FirstWaiting> = session.rows(fill!(sql.first_waiting, topic, list(keys))).await?;
+                // A key stays as long as one of its messages is held.
+                let unused_keys = list(waiting.iter().filter(|(_, _, first_held)| first_held.is_none()).map(|(key, ..)| key));
                 Ok(freed + session.execute(fill!(sql.delete_keys, topic, unused_keys)).await?)
             })
         });
@@ -227,8 +238,13 @@ impl Database for MySql {
         self.scan_by_best_index(search, recipients, window, limit).await
     }
 
+    /// Adds the counts to the current time slot of each chart period, and deletes the time slots that
+    /// have become too old.
     async fn write_rollups(&self, tallies: &[Tally]) -> Result<(), StoreError> {
-        let slot_now = |period: Period| {
+        if tallies.is_empty() {
+            return Ok(());
+        }
+        let current_slot = |period: Period| {
             fill!("timestampdiff(second, '1970-01-01', utc_timestamp()) * 1000 div ?1", period.slot_ms())
         };
         // All relays lock the rows in the same order, to avoid deadlocks.
@@ -236,15 +252,15 @@ impl Database for MySql {
         tallies.sort_by_key(|tally| (&tally.topic, &tally.cause));
         let rows = Period::ALL.into_iter().flat_map(|period| {
             tallies.iter().map(move |Tally { topic, cause, delivered, failed, waited_ms }| {
-                let (slot_ms, slot) = (period.slot_ms(), slot_now(period));
+                let (slot_ms, slot) = (period.slot_ms(), current_slot(period));
                 fill!("(?1, ?2, ?3, ?4, ?5, ?6, ?7)", slot_ms, slot, topic, cause, delivered, failed, waited_ms)
             })
         });
-        let old = |period: Period| {
-            fill!("slot_ms = ?1 and slot <= ?2 - ?3", period.slot_ms(), slot_now(period), period.slots())
+        let is_too_old = |period: Period| {
+            fill!("slot_ms = ?1 and slot <= ?2 - ?3", period.slot_ms(), current_slot(period), period.slots())
         };
-        let add = fill!(self.sql.add_rollups, Sql::any(Period::ALL.into_iter().map(old)), list(rows));
-        if tallies.is_empty() { Ok(()) } else { self.admin.execute(add).await.map(drop) }
+        let add = fill!(self.sql.add_rollups, Sql::any(Period::ALL.into_iter().map(is_too_old)), list(rows));
+        self.admin.execute(add).await.map(drop)
     }
 
     async fn requeue_messages(&self, messages: &[Requeue]) -> Result<u64, StoreError> {
@@ -282,6 +298,7 @@ impl Database for MySql {
         let holder = self.admin.run(|session| {
             Box::pin(async move {
                 match session.rows(fill!(session.sql.oldest_snapshot)).await {
+                    // An account that may not see other sessions reports no holder.
                     Err(error) if server_error(&error).is_some_and(|error| error.number() == SERVER_ACCESS_DENIED) => Ok(None),
                     holders => Ok(holders?.pop()),
                 }
@@ -293,7 +310,7 @@ impl Database for MySql {
 
 impl MySql {
     /// Returns the first `limit` of the messages that meet a condition.
-    async fn choose_where(
+    async fn first_where(
         &self,
         ids: &[MessageId],
         condition: Sql,

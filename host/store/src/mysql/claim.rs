@@ -27,14 +27,15 @@ impl ClaimOperations for MySql {
         let (owned_lanes, starts, idle_timeout) = (lanes.to_vec(), starts.clone(), claim.lease.min(self.idle_timeout));
         let claims = self.claims.run(move |session| {
             Box::pin(async move {
+                // If the relay freezes here, its locks must not last longer than a lease would.
                 session.begin(idle_timeout);
                 let claims = terms.lock(session, &owned_lanes, &starts).await?;
                 terms.lease(session, &claims);
                 session.commit();
                 match send_and_catch_rejection(session).await? {
                     None => Ok(claims),
-                    // The database has rejected at least one of the messages.
-                    Some(_) => terms.lease_each(session, claims).await,
+                    // The database has rejected at least one of the messages. Find out which.
+                    Some(_rejection) => terms.lease_each(session, claims).await,
                 }
             })
         });
@@ -69,19 +70,20 @@ pub(super) async fn claim_successors(
     promoted: &Promoted,
     payload_max: u64,
 ) -> sqlx::Result<Vec<ClaimedMessage>> {
+    // Only a first attempt that has never lost a lease can be a successor.
     let claim = ClaimTerms { lease: successors.lease, lapses_max: 0, pick: Pick::FirstAttempts };
     let terms = LeaseTerms { lease_id: successors.lease_id.0, claim, payload_max };
     let sql = session.sql;
     let columns = fill!(sql.claimed_columns, terms.lease_id, payload_max);
-    let read_lane = |lane: &Lane| {
+    let lock_promoted = |lane: &Lane| {
         let ids = promoted.get(lane.topic.as_bytes()).filter(|ids| !ids.is_empty())?;
         Some(fill!(sql.claim_by_key, columns, lane.topic, list(ids), claim.lapses_max, has_slot(sql, lane)))
     };
-    let reads = Vec::from_iter(successors.lanes.iter().filter_map(read_lane));
-    if reads.is_empty() {
+    let locks = Vec::from_iter(successors.lanes.iter().filter_map(lock_promoted));
+    if locks.is_empty() {
         return Ok(Vec::new());
     }
-    reads.into_iter().for_each(|read| session.queue(read));
+    locks.into_iter().for_each(|lock| session.queue(lock));
     let rows: Vec<ClaimRow> = session.send().await?;
     let claims = Vec::from_iter(rows.into_iter().filter(ClaimRow::is_first_attempt).filter_map(|row| row.read().ok()));
     terms.lease(session, &claims);
@@ -99,24 +101,29 @@ struct LeaseTerms {
 impl LeaseTerms {
     /// Locks the messages that may start.
     async fn lock(self, session: &mut Session<'_>, lanes: &[Lane], starts: &Starts) -> sqlx::Result<Vec<ClaimedMessage>> {
-        let (sql, (plain, by_key)) = (session.sql, split_by_key_limits(lanes));
+        let sql = session.sql;
+        let (plain, by_key) = split_by_key_limits(lanes);
         let columns = fill!(sql.claimed_columns, self.lease_id, self.payload_max);
         let ClaimTerms { lapses_max, pick, .. } = self.claim;
         let mut rows: Vec<ClaimRow> = Vec::new();
+        // In a lane with per-key limits, first find the messages that have one of their key's
+        // slots, and then lock them by ID.
         for lane in &by_key {
             let due =
                 due_with_keys(session, lane, window_size(&by_key, ArrangeMode::Idle), lapses_max, pick, starts).await?;
-            let ids: Vec<Uuid> = due.iter().filter(|message| message.has_turn).map(|message| message.id).collect();
+            let with_slot: Vec<Uuid> = due.iter().filter(|message| message.has_turn).map(|message| message.id).collect();
             // Another relay may have locked some of these messages, so continue with the next ones
             // until the lane is full.
-            let (mut remaining, rows_max) = (&ids[..], rows.len() + lane.slots as usize);
+            let (mut remaining, rows_max) = (&with_slot[..], rows.len() + lane.slots as usize);
             while rows.len() < rows_max && !remaining.is_empty() {
-                let (next, later) = remaining.split_at(remaining.len().min(rows_max - rows.len()));
+                let room = rows_max - rows.len();
+                let (next, later) = remaining.split_at(remaining.len().min(room));
                 let lock = fill!(sql.claim_by_key, columns, lane.topic, list(next), lapses_max, has_slot(sql, lane));
                 rows.extend(session.rows(lock).await?);
                 remaining = later;
             }
         }
+        // The other lanes need one statement each, and share a round trip.
         for lane in plain {
             let (only_first, start) = (self.claim.only_first(), from_position(sql, starts.of(&lane.topic)));
             session.queue(fill!(sql.claim, columns, lane.topic, lane.slots, lapses_max, only_first, start));
@@ -148,7 +155,8 @@ impl LeaseTerms {
             warn!("a message of topic {:?} cannot be claimed and is set aside: {error}", message.topic);
         }
         for (message, error) in refused {
-            // If no message of the topic could be leased, this one is not the cause.
+            // If no message of the topic could be leased, this one is not the cause. It is then only
+            // delayed, instead of becoming a dead letter.
             let is_at_fault = leased.iter().any(|(claim, _)| claim.message.topic == message.topic);
             session.queue(fill!(session.sql.quarantine_unclaimable, message.id.0, error, is_at_fault));
             // A message that can't even be quarantined stays due.
@@ -159,7 +167,8 @@ impl LeaseTerms {
     }
 }
 
-/// Sends the queued statements. If a row is rejected, this returns the error and leaves the transaction open.
+/// Sends the queued statements. If a row is rejected, this returns the server's message and leaves
+/// the transaction open.
 async fn send_and_catch_rejection(session: &mut Session<'_>) -> sqlx::Result<Option<String>> {
     let Err(error) = session.send::<()>().await else { return Ok(None) };
     match server_error(&error).map(mysql_error) {

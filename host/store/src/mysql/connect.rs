@@ -71,6 +71,8 @@ impl MySql {
         member: Option<Arc<Member>>,
         group: impl Fn(&StoreOptions, Class) -> Group,
     ) -> Self {
+        // A settle gives up on a lock early. It gets one more connection, so that other settles and
+        // renewals continue while it waits.
         let settles = StoreOptions {
             lock_timeout: options.lock_timeout.min(SETTLE_LOCK_TIMEOUT),
             connections_max: options.connections_max + 1,
@@ -112,12 +114,15 @@ pub(super) struct Group {
 impl Group {
     fn new(options: &StoreOptions, connector: MySqlConnector, sql: &Arc<Statements>, health: &ConnectionHealth) -> Self {
         let StoreOptions { statement_timeout, lock_timeout, connections_max, .. } = *options;
-        let captured = (connector, sql.clone(), settings(sql, statement_timeout, lock_timeout));
+        let statements = sql.clone();
+        let settings = settings(sql, statement_timeout, lock_timeout);
         let open: Opener<MySqlConnection> = Box::new(move || {
-            let (connector, sql, settings) = captured.clone();
+            let connector = connector.clone();
+            let statements = statements.clone();
+            let settings = settings.clone();
             Box::pin(async move {
                 let mut connection = connector.open().await?.connection;
-                Session::new(&mut connection, &sql).execute(settings).await?;
+                Session::new(&mut connection, &statements).execute(settings).await?;
                 Ok(connection)
             })
         });
@@ -140,12 +145,14 @@ impl Group {
         T: Send + 'static,
         F: for<'s, 'c> FnOnce(&'s mut Session<'c>) -> Work<'s, T> + Clone + Send + 'static,
     {
-        Ok(self.run_job(Box::new(move |session| Output::of(work.clone()(session)))).await?.take())
+        // `Output` erases the result's type, so that `run_job` is compiled only once.
+        let job: RepeatableJob = Box::new(move |session| Output::of(work.clone()(session)));
+        Ok(self.run_job(job).await?.take())
     }
 
     async fn run_job(&self, mut work: RepeatableJob) -> Result<Output, StoreError> {
         let (sql, lock_timeout) = (self.sql.clone(), self.lock_timeout);
-        // An outer error closes the connection. An inner one, after a rollback, keeps it open.
+        // Below, returning `Err(..)` closes the connection, while `Ok(Err(..))` keeps it open.
         let running = self.connections.run(move |connection| {
             Box::pin(async move {
                 let (mut session, started) = (Session::new(connection, &sql), Instant::now());
@@ -154,16 +161,22 @@ impl Group {
                         Ok(output) => session.send_raw().await.map(|_| output),
                         failed => failed,
                     };
-                    let store_error = result.as_ref().err().and_then(server_error).map(mysql_error);
+                    let driver_error = match result {
+                        Ok(output) => return Ok(Ok(output)),
+                        Err(error) => error,
+                    };
+                    // The connection stays usable only after a lock conflict or a rejected row.
+                    let store_error = server_error(&driver_error).map(mysql_error);
                     let Some(error @ (StoreError::Locked(_) | StoreError::Refused(_))) = store_error else {
-                        return result.map(Ok);
+                        return Err(driver_error);
                     };
                     // Roll back explicitly, since closing the connection would free its locks too
                     // late for the next try.
                     if session.roll_back().await.is_err() {
-                        return result.map(Ok);
+                        return Err(driver_error);
                     }
-                    if matches!(error, StoreError::Refused(_)) || started.elapsed() >= lock_timeout {
+                    let may_retry = matches!(error, StoreError::Locked(_)) && started.elapsed() < lock_timeout;
+                    if !may_retry {
                         return Ok(Err(error));
                     }
                     tokio::time::sleep(RETRY_DELAY).await;
@@ -213,7 +226,8 @@ impl Group {
     }
 }
 
-/// Returns the SQL that applies a session's settings.
+/// Returns the SQL that applies a session's settings. The statement timeout is passed twice, since
+/// the network timeouts that follow it take only whole seconds.
 pub(super) fn settings(sql: &Statements, statement_timeout: Duration, lock_timeout: Duration) -> Sql {
     let (statement_s, lock_s) = (whole_seconds(statement_timeout), whole_seconds(lock_timeout));
     fill!(

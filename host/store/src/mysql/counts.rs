@@ -27,17 +27,21 @@ impl MySql {
         let (delivered, first_delivered_seq, first_seq, last_seq): (i64, i64, i64, i64) =
             self.admin.rows(fill!(self.sql.sample_bounds, COUNTED_MAX)).await?.pop().unwrap_or_default();
         let has_many_delivered = delivered == COUNTED_MAX;
-        let (in_sample, scale) = match (has_many_delivered, large.is_empty()) {
-            (false, true) => (fill!("false"), 1),
-            (true, true) => sample(first_delivered_seq, last_seq),
-            (_, false) => sample(first_seq, last_seq),
+        // The sample spans the messages that are estimated. Each one in it stands for `scale` messages.
+        let (in_sample, scale) = if !large.is_empty() {
+            sample(first_seq, last_seq)
+        } else if has_many_delivered {
+            sample(first_delivered_seq, last_seq)
+        } else {
+            (fill!("false"), 1)
         };
         let is_large = Sql::any(large.iter().map(Phase::condition));
         let stats = fill!(self.sql.stats, COUNTED_MAX, in_sample, scale, undelivered, has_many_delivered, is_large);
         let mut rows: Vec<StatsRow> = self.admin.rows(stats).await?;
         for phase in &large {
-            let row = rows.iter_mut().find(|row| row.topic.0.as_bytes() == phase.topic);
-            row.into_iter().for_each(|row| phase.raise_estimate(row, rows_max.unwrap_or(0)));
+            if let Some(row) = rows.iter_mut().find(|row| row.topic.0.as_bytes() == phase.topic) {
+                phase.raise_estimate(row, rows_max.unwrap_or(0));
+            }
         }
         Ok(rows)
     }
@@ -45,14 +49,15 @@ impl MySql {
     /// Returns a query that selects the undelivered messages, and the phases that have more than
     /// `rows_max` messages. The query reads only a part of those large phases.
     pub(super) async fn undelivered_query(&self, rows_max: Option<i64>) -> Result<(Sql, Vec<Phase>), StoreError> {
-        let phases: Vec<(Vec<u8>, Vec<u8>, bool)> = match rows_max {
-            Some(rows_max) => self.admin.rows(fill!(self.sql.topic_phases, rows_max)).await?,
-            None => Vec::new(),
-        };
-        let of_size = |is_large: bool| {
-            let phases = phases.iter().filter(move |(_, _, has_many)| *has_many == is_large);
-            phases.map(|(topic, name, _)| Phase { topic: topic.clone(), name: name.clone() })
-        };
+        let mut small: Vec<Phase> = Vec::new();
+        let mut large: Vec<Phase> = Vec::new();
+        if let Some(rows_max) = rows_max {
+            let phases: Vec<(Vec<u8>, Vec<u8>, bool)> = self.admin.rows(fill!(self.sql.topic_phases, rows_max)).await?;
+            for (topic, name, is_large) in phases {
+                let same_size = if is_large { &mut large } else { &mut small };
+                same_size.push(Phase { topic, name });
+            }
+        }
         // Histories are read only if there are few messages. The column must be left out of the
         // statement, since the server fetches every column that it names, even in a branch that
         // isn't taken.
@@ -60,20 +65,20 @@ impl MySql {
             [(true,)] => self.sql.undelivered_rows.clone(),
             _ => self.sql.undelivered_rows.with([("last_history_entry", "null".into())]),
         };
-        let select = |index: &str, condition: Sql| fill!(undelivered, fill!(index), condition);
-        let large = Vec::from_iter(of_size(true));
+        let select_by_index = |index: &str, condition: Sql| fill!(undelivered, fill!(index), condition);
         if large.is_empty() {
-            return Ok((select("ended", fill!("m.phase in ('live', 'held', 'dead')")), large));
+            return Ok((select_by_index("ended", fill!("m.phase in ('live', 'held', 'dead')")), large));
         }
-        let ranges = large.iter().flat_map(|phase| {
-            ["<=", ">"].map(|operator| fill!("?1 and m.available_at ?2 utc_timestamp(6)", phase.condition(), fill!(operator)))
-        });
-        let add_range = |all: Sql, range| {
-            let order = fill!("order by m.topic, m.phase, m.available_at");
-            fill!("?1 union all (?2 ?3 limit ?4)", all, select("due", range), order, ESTIMATED_ROWS)
-        };
-        let small = Sql::any(of_size(false).map(|phase| phase.condition()));
-        Ok((ranges.fold(select("due", small), add_range), large))
+        // Select all of each small phase, and the first due and first future rows of each large one.
+        let mut query = select_by_index("due", Sql::any(small.iter().map(Phase::condition)));
+        let order = fill!("order by m.topic, m.phase, m.available_at");
+        for phase in &large {
+            for operator in ["<=", ">"] {
+                let range = fill!("?1 and m.available_at ?2 utc_timestamp(6)", phase.condition(), fill!(operator));
+                query = fill!("?1 union all (?2 ?3 limit ?4)", query, select_by_index("due", range), order, ESTIMATED_ROWS);
+            }
+        }
+        Ok((query, large))
     }
 }
 
@@ -88,6 +93,7 @@ impl Phase {
         match &self.name[..] {
             b"live" => row.pending = row.pending.max(minimum),
             b"held" => row.held = row.held.max(minimum),
+            // The dead messages include the discarded ones, which keep their share.
             _ if (1..minimum).contains(&row.dead) => {
                 row.discarded = row.discarded * minimum / row.dead;
                 row.dead = minimum;

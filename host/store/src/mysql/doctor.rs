@@ -28,7 +28,9 @@ from_row! {
         flushes: bool,
         /// Whether the binary log is on, but isn't synced at each commit.
         binlog_lags: bool,
+        /// Whether the binary log has the format STATEMENT.
         logs_statements: bool,
+        /// Whether it has the format MIXED.
         logs_mixed: bool,
         packet_max: i64,
         now_ms: i64,
@@ -39,10 +41,11 @@ pub(crate) async fn examine(options: &StoreOptions, snapshot_max: Duration) -> V
     let mut findings = Vec::new();
     let at_most = options.client_timeout().max(Duration::from_secs(10));
     if let Err(error) = with_timeout(at_most, run_checks(options, snapshot_max, &mut findings)).await {
-        let advice = if findings.is_empty() {
-            "check the server, the URL, and its user and password"
-        } else {
+        let has_connected = !findings.is_empty();
+        let advice = if has_connected {
             "the remaining checks were skipped"
+        } else {
+            "check the server, the URL, and its user and password"
         };
         findings.push(Finding::fail("database", error.to_string(), advice));
     }
@@ -61,6 +64,7 @@ async fn run_checks(options: &StoreOptions, snapshot_max: Duration, findings: &m
     let server: Server = session.row(fill!(sql.doctor_server)).await?;
     findings.push(clock(server.now_ms, sent_at, SystemTime::now()));
     findings.extend([server.durability(), server.writable(), server.packets(options.payload_max)]);
+    // The first of these findings is about the schema, and the second about its indexes.
     let mut compared = comparison_findings(compare(session, &options.table).await);
     let is_schema_usable = compared[0].verdict != Verdict::Fail;
     findings.append(&mut compared);
@@ -106,7 +110,9 @@ impl Server {
     /// Checks that the largest payload fits into a packet. It may take twice its size there, since
     /// values are written in hexadecimal.
     fn packets(&self, payload_max: u64) -> Finding {
-        let needed = payload_max.saturating_mul(2).saturating_add(1 << 20).max(16 << 20);
+        const MIB: u64 = 1 << 20;
+        // Allow 1 MiB for the rest of the statement, and never advise less than 16 MiB.
+        let needed = payload_max.saturating_mul(2).saturating_add(MIB).max(16 * MIB);
         let found = format!("max_allowed_packet is {} bytes", self.packet_max);
         if self.packet_max as u64 >= needed {
             return Finding::ok("packets", found);
@@ -125,8 +131,9 @@ async fn snapshot(session: &mut Session<'_>, age_max: Duration) -> Result<Findin
         holders => holders?.pop(),
     };
     let Some(holder) = holder else { return Ok(Finding::ok(CHECK, "none is open")) };
-    let found = format!("the oldest is held {}", holder.told());
-    if holder.age_s > Some(age_max.as_secs_f64()) {
+    let age_and_holder = holder.told();
+    let found = format!("the oldest is held {age_and_holder}");
+    if holder.age_s.is_some_and(|age_s| age_s > age_max.as_secs_f64()) {
         let advice = "end it (kill CONNECTION): until then, claims get slower with every message";
         return Ok(Finding::warn(CHECK, found, advice));
     }

@@ -26,7 +26,8 @@ impl Driver for MySqlConnection {
     fn servers(url: &str) -> Result<Vec<Server<Self>>, StoreError> {
         let url = mysql_url(url).map_err(StoreError::invalid_url)?;
         let options = MySqlConnectOptions::from_str(&url).map_err(StoreError::invalid_url)?;
-        let host = options.get_socket().is_none().then(|| (options.get_host().to_owned(), options.get_port()));
+        let uses_tcp = options.get_socket().is_none();
+        let host = uses_tcp.then(|| (options.get_host().to_owned(), options.get_port()));
         // The driver's log is off, since statements contain their values.
         let options = options.timezone(Some("SYSTEM".to_owned())).disable_statement_logging();
         Ok(vec![Server { url, options, host }])
@@ -43,6 +44,7 @@ impl Driver for MySqlConnection {
 
     fn url_at(server: &Server<Self>, address: IpAddr) -> String {
         let (authority, rest) = server.url.trim_start_matches("mysql://").split_once('/').unwrap_or_default();
+        // This is `user:password@`, or empty.
         let userinfo = &authority[..authority.rfind('@').map_or(0, |at| at + 1)];
         let url = format!("mysql://{userinfo}{}/{rest}", SocketAddr::new(address, server.options.get_port()));
         if url.contains("tls-sni-servername=") {

@@ -108,7 +108,8 @@ struct Arranged {
 /// The messages to which a settle has passed a slot, by topic.
 pub(super) type Promoted = BTreeMap<Vec<u8>, Vec<Uuid>>;
 
-/// Reads the first `window` due messages of a lane, each with the state of its key.
+/// Reads the first `window` due messages of a lane, each with the state of its key. A *lane* is a
+/// topic and the number of messages that a claim wants from it.
 pub(super) async fn due_with_keys(
     session: &mut Session<'_>,
     lane: &Lane,
@@ -127,12 +128,14 @@ pub(super) async fn due_with_keys(
 
 /// Returns the condition that a message is at or after `position` in the queue.
 pub(super) fn from_position(sql: &Statements, position: Position) -> Sql {
-    if position.due_us > 0 { fill!(sql.is_from_position, position.due_us, position.id.0) } else { fill!("true") }
+    let is_start_of_topic = position.due_us <= 0;
+    if is_start_of_topic { fill!("true") } else { fill!(sql.is_from_position, position.due_us, position.id.0) }
 }
 
 /// Returns the condition that a message has one of its key's slots, and may start.
 pub(super) fn has_slot(sql: &Statements, lane: &Lane) -> Sql {
-    fill!(sql.has_slot, matches!(lane.order, Order::ByKey { .. }), KEY_FAILURES_MAX)
+    let is_ordered = matches!(lane.order, Order::ByKey { .. });
+    fill!(sql.has_slot, is_ordered, KEY_FAILURES_MAX)
 }
 
 /// Arranges the keys of these lanes that have a free slot or a due message. Due messages are read
@@ -148,8 +151,14 @@ pub(super) async fn arrange_lanes(
     let (sql, mut changed) = (session.sql, 0);
     for lane in lanes {
         let (mut to_arrange, mut new_keys) = (KeysToArrange::default(), BTreeSet::new());
-        for message in due_with_keys(session, lane, window_size(lanes, mode), u32::MAX, pick, starts).await? {
-            let Some(key) = message.key.filter(|_| mode == ArrangeMode::Idle || message.is_free) else { continue };
+        // Collect the keys of the due messages, however many leases those have lost.
+        let lapses_max = u32::MAX;
+        for message in due_with_keys(session, lane, window_size(lanes, mode), lapses_max, pick, starts).await? {
+            let Some(key) = message.key else { continue };
+            // A key without a free slot only has messages to hold, and a busy relay saves those writes.
+            if !message.is_free && mode != ArrangeMode::Idle {
+                continue;
+            }
             if message.is_new {
                 new_keys.insert(key.clone());
             }
@@ -159,6 +168,7 @@ pub(super) async fn arrange_lanes(
         if !new_keys.is_empty() {
             session.queue(fill!(sql.add_keys, list(new_keys.iter().map(|key| fill!("(?1, ?2)", lane.topic, key)))));
         }
+        // Add the keys that have a free slot, whose messages may all be held.
         let free = fill!(
             sql.keys_with_free_slot,
             lane.topic,
@@ -206,44 +216,71 @@ async fn arrange_keys(
     if keys.is_empty() {
         return Ok(Arranged::default());
     }
+    let is_settle = !updates.is_empty();
     // A settle must update its keys, so it waits for their locks.
-    let skip = fill!(if updates.is_empty() { "skip locked" } else { "" });
+    let skip = fill!(if is_settle { "" } else { "skip locked" });
     let mut keys: Vec<LockedKey> = session.rows(fill!(session.sql.lock_keys, topic, list(keys), skip)).await?;
-    keys.retain(|key| updates.is_empty() || key.slot_holders().iter().any(|id| updates.contains_key(id)));
+    if is_settle {
+        // A result changes a key only if its message has one of the key's slots.
+        keys.retain(|key| key.slot_holders().iter().any(|id| updates.contains_key(id)));
+    }
     if keys.is_empty() {
         return Ok(Arranged::default());
     }
-    // This slice has the topic's lane, or is empty if the topic has none.
+    // The shared functions take a slice of lanes. This one has the topic's lane, or is empty.
     let lane = lanes.iter().find(|lane| lane.topic.as_bytes() == topic).map(std::slice::from_ref).unwrap_or_default();
-    let messages = read_messages(session, topic, lane, &keys, due).await?;
-    // `arrange` takes one row for each key, and one for each of the key's messages. A row's `place`
-    // is the index of its key in `keys`.
-    let indexes: HashMap<&KeyBytes, usize> = keys.iter().enumerate().map(|(index, key)| (&key.key, index)).collect();
-    let join_with_key = |message: KeyMessage| {
-        let index = *indexes.get(message.key.as_ref()?)?;
-        Some(keys[index].row(index, Some(message)))
-    };
-    let key_rows = keys.iter().enumerate().map(|(index, key)| key.row(index, None));
-    let mut rows: Vec<KeyRow> = key_rows.chain(messages.into_iter().filter_map(join_with_key)).collect();
-    for row in keys_with_hidden_first_attempts(&rows, lane) {
-        let Ok(key) = row.place.parse().map(|index: usize| &keys[index].key) else { continue };
-        // While a key's circuit breaker is open, only its newest first attempt may start, as a probe.
-        let (count, direction) = if row.is_circuit_open() { (1, "desc") } else { (per_key_max(lane), "asc") };
-        session.queue(fill!(session.sql.held_first_attempts, topic, key, count, fill!(direction)));
-    }
-    rows.extend(session.send::<KeyMessage>().await?.into_iter().filter_map(join_with_key));
+    let rows = read_key_rows(session, topic, lane, &keys, due).await?;
     let mut changes = arrange(rows, lane, mode, pick, &updates);
-    // A pending message can yield its slot to another. That change is dropped if the message can't
-    // be locked, since another relay may be claiming it.
+    // A pending retry can yield its slot to a first attempt. That change is dropped if the retry
+    // can't be locked, since another relay may be claiming it.
     let yielded: Vec<Uuid> = changes.iter().filter_map(|change| unhex(change.yielded.as_ref()?)).collect();
     if !yielded.is_empty() {
-        let lock = fill!(session.sql.lock_messages, list(yielded), list(["pending"]), fill!("skip locked"));
-        let locked_by_us: HashSet<String> = session.column(lock).await?.into_iter().map(hex).collect();
+        let locked_by_us = try_lock_messages(session, yielded, &["pending"]).await?;
         changes.retain(|change| change.yielded.as_ref().is_none_or(|id| locked_by_us.contains(id)));
     }
     let arranged = write_messages(session, &keys, &mut changes).await?;
     write_keys(session, topic, &keys, changes);
     Ok(arranged)
+}
+
+/// Reads the input for [`arrange`]: one row for each key, and one for each of the key's messages.
+async fn read_key_rows(
+    session: &mut Session<'_>,
+    topic: &[u8],
+    lane: &[Lane],
+    keys: &[LockedKey],
+    due: Vec<Uuid>,
+) -> sqlx::Result<Vec<KeyRow>> {
+    let messages = read_messages(session, topic, lane, keys, due).await?;
+    let indexes: HashMap<&KeyBytes, usize> = keys.iter().enumerate().map(|(index, key)| (&key.key, index)).collect();
+    let join_with_key = |message: KeyMessage| {
+        let index = *indexes.get(message.key.as_ref()?)?;
+        Some(keys[index].row(index, Some(message)))
+    };
+    let mut rows: Vec<KeyRow> = keys.iter().enumerate().map(|(index, key)| key.row(index, None)).collect();
+    rows.extend(messages.into_iter().filter_map(join_with_key));
+    // Only each key's oldest held messages were read. Add the first attempts that wait behind them.
+    for row in keys_with_hidden_first_attempts(&rows, lane) {
+        let Some(LockedKey { key, .. }) = key_at(keys, &row.place) else { continue };
+        // While a key's circuit breaker is open, only its newest first attempt may start, as a probe.
+        let (count, direction) = if row.is_circuit_open() { (1, "desc") } else { (per_key_max(lane), "asc") };
+        session.queue(fill!(session.sql.held_first_attempts, topic, key, count, fill!(direction)));
+    }
+    rows.extend(session.send::<KeyMessage>().await?.into_iter().filter_map(join_with_key));
+    Ok(rows)
+}
+
+/// Returns the key that a row or a change is about. Its `place` is the key's index in `keys`.
+fn key_at<'a>(keys: &'a [LockedKey], place: &str) -> Option<&'a LockedKey> {
+    let index: usize = place.parse().ok()?;
+    Some(&keys[index])
+}
+
+/// Locks the messages that are in one of `states`, except those that another transaction has
+/// locked. Returns their IDs in hexadecimal.
+async fn try_lock_messages(session: &mut Session<'_>, ids: Vec<Uuid>, states: &[&str]) -> sqlx::Result<HashSet<String>> {
+    let lock = fill!(session.sql.lock_messages, list(ids), list(states), fill!("skip locked"));
+    Ok(session.column(lock).await?.into_iter().map(hex).collect())
 }
 
 /// Reads the messages that are due or have a slot, plus the first waiting ones if the topic has a lane.
@@ -252,14 +289,16 @@ async fn read_messages(
     topic: &[u8],
     lane: &[Lane],
     keys: &[LockedKey],
-    mut ids: Vec<Uuid>,
+    due: Vec<Uuid>,
 ) -> sqlx::Result<Vec<KeyMessage>> {
     let (sql, per_key) = (session.sql, per_key_max(lane));
+    let mut ids = due;
     ids.extend(keys.iter().flat_map(LockedKey::slot_holders).filter_map(|id| unhex(&id)));
     if !lane.is_empty() {
         let first = fill!(sql.first_waiting, topic, list(keys.iter().map(|key| &key.key)));
         for (key, pending, held) in session.rows::<FirstWaiting>(first).await? {
             ids.extend(pending.into_iter().chain(held));
+            // A key with several slots may need more held messages. They arrive with the rows below.
             if held.is_some() && per_key > 1 {
                 session.queue(fill!(sql.read_held, topic, key, per_key));
             }
@@ -281,16 +320,19 @@ async fn write_messages(
     if ids.is_empty() {
         return Ok(Arranged { changed: changes.len() as u64, given: Vec::new() });
     }
-    let lock = fill!(sql.lock_messages, list(ids), list(["pending", "processing", "held"]), fill!("skip locked"));
-    let locked_by_us: HashSet<String> = session.column(lock).await?.into_iter().map(hex).collect();
+    let locked_by_us = try_lock_messages(session, ids, &["pending", "processing", "held"]).await?;
     let (mut given, mut held, mut changed_count) = (Vec::new(), Vec::new(), 0);
     for change in changes {
+        // Take back the slots that were given to messages which we couldn't lock.
         if change.given.iter().any(|id| !locked_by_us.contains(id)) {
             change.key.head = None;
             change.key.turns.retain(|id| locked_by_us.contains(id) || !change.given.contains(id));
         }
-        let is_paused = change.place.parse().is_ok_and(|index: usize| keys[index].pause_if_locked(change, &locked_by_us));
-        changed_count += u64::from(is_paused || change.given.iter().chain(&change.held).all(|id| locked_by_us.contains(id)));
+        let is_paused = key_at(keys, &change.place).is_some_and(|key| key.pause_if_locked(change, &locked_by_us));
+        let is_fully_written = change.given.iter().chain(&change.held).all(|id| locked_by_us.contains(id));
+        if is_paused || is_fully_written {
+            changed_count += 1;
+        }
         given.extend(change.given.iter().filter(|id| locked_by_us.contains(*id)).filter_map(|id| unhex(id)));
         held.extend(change.held.iter().filter(|id| locked_by_us.contains(*id)).filter_map(|id| unhex(id)));
     }
@@ -302,18 +344,18 @@ async fn write_messages(
     Ok(Arranged { changed: changed_count, given })
 }
 
-/// Queues the writes of the changed keys, and deletes the keys that are no longer needed.
+/// Queues the writes of the changed keys, and deletes the keys that have no unfinished message left.
 fn write_keys(session: &mut Session<'_>, topic: &[u8], keys: &[LockedKey], changes: Vec<KeyChange>) {
     const ROW: &str = "(?1, ?2, ?3, ?4, timestamp '1970-01-01 00:00:00' + interval ?5 * 1000 microsecond, ?6, ?7)";
     let (mut to_delete, mut rows) = (Vec::new(), Vec::new());
     for change in changes {
-        let Ok(name) = change.place.parse().map(|index: usize| &keys[index].key) else { continue };
+        let Some(LockedKey { key, .. }) = key_at(keys, &change.place) else { continue };
         let StoredKey { head, turns, free_at, failures, cause } = change.key;
         let (head, turns) = (head.as_deref().and_then(unhex), json!(turns).to_string());
         if change.is_over {
-            to_delete.push(name);
+            to_delete.push(key);
         } else {
-            rows.push(fill!(ROW, topic, name, head, turns, free_at, failures, cause));
+            rows.push(fill!(ROW, topic, key, head, turns, free_at, failures, cause));
         }
     }
     if !rows.is_empty() {
@@ -325,6 +367,7 @@ fn write_keys(session: &mut Session<'_>, topic: &[u8], keys: &[LockedKey], chang
 }
 
 impl LockedMessage {
+    /// Returns the message's ID with the ID of its lease, if it has one.
     pub(super) fn lease(&self) -> Option<Held> {
         Some(Held { id: MessageId(self.id), lease_id: LeaseId(self.lease_id?) })
     }
@@ -342,12 +385,20 @@ impl LockedKey {
     /// messages that should get its slots. Many such keys would otherwise hide all other free keys.
     /// The pause is longer if the last one had the same cause. Returns whether the key was paused.
     fn pause_if_locked(&self, KeyChange { key, given, .. }: &mut KeyChange, locked_by_us: &HashSet<String>) -> bool {
-        let (after_ms, pause_ms, cause) = LOCKED_KEY;
-        let was_locked = !given.is_empty() && key.cause.take_if(|previous| previous == cause).is_some();
-        let is_locked = self.head.is_none() && !given.is_empty() && !given.iter().any(|id| locked_by_us.contains(id));
-        let should_pause = is_locked && (was_locked || key.free_at < self.now - after_ms);
+        if given.is_empty() {
+            return false;
+        }
+        let (free_for_ms, [first_pause_ms, later_pause_ms], cause) = LOCKED_KEY;
+        // This also clears the cause. It is set again below if the messages are still locked.
+        let was_paused_for_lock = key.cause.take_if(|previous| previous == cause).is_some();
+        let has_waited = was_paused_for_lock || key.free_at < self.now - free_for_ms;
+        let is_free = self.head.is_none();
+        let are_all_locked_by_others = !given.iter().any(|id| locked_by_us.contains(id));
+        let should_pause = is_free && has_waited && are_all_locked_by_others;
         if should_pause {
-            (key.free_at, key.cause) = (self.now + pause_ms[usize::from(was_locked)], Some(cause.into()));
+            let pause_ms = if was_paused_for_lock { later_pause_ms } else { first_pause_ms };
+            key.free_at = self.now + pause_ms;
+            key.cause = Some(cause.into());
         }
         should_pause
     }
@@ -355,6 +406,7 @@ impl LockedKey {
     /// Returns the input for [`arrange`]: this key, joined with one of its messages or with none.
     fn row(&self, index: usize, message: Option<KeyMessage>) -> KeyRow {
         KeyRow {
+            // `arrange` is given at most one lane.
             lane: 0,
             place: index.to_string(),
             version: String::new(),

@@ -42,7 +42,8 @@ impl Sql {
                 [b'-', b'-', b' ' | b'\n', ..] => rest.find('\n').unwrap_or(rest.len()),
                 // A quoted name, or a single character without a special meaning.
                 _ => {
-                    let end = rest.strip_prefix('`').and_then(|name| name.find('`')).map_or(1, |end| end + 2);
+                    let name_len = rest.strip_prefix('`').and_then(|name| name.find('`'));
+                    let end = name_len.map_or(1, |name_len| name_len + "``".len());
                     sql.push_str(&rest[..end]);
                     end
                 }
@@ -145,7 +146,8 @@ pub(super) fn list<T: Literal>(values: impl IntoIterator<Item = T>) -> Sql {
         value.write(&mut sql);
         sql.push(',');
     }
-    Sql(if sql.pop().is_some() { sql } else { "null".into() })
+    let last_comma = sql.pop();
+    Sql(if last_comma.is_some() { sql } else { "null".into() })
 }
 
 #[cfg(test)]

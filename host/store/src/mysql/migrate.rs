@@ -48,9 +48,11 @@ pub(super) fn migrations() -> [Migration<'static>; 4] {
 /// The current definitions of the views, which replace those in the migrations.
 pub(super) const VIEWS: &str = include_str!("../../../../migrations/mysql/repeatable/views.sql");
 
-/// The revision of [`VIEWS`]. It is recorded in the versions table, and shares its numbering with
-/// the procedures' revisions.
+/// The revision of [`VIEWS`]. It is recorded in the versions table as a negative version, and
+/// shares its numbering with the procedures' revisions.
 const VIEWS_REVISION: u32 = 27;
+
+const STATEMENT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// How long a migration waits for another one. It is less than the minute that a whole migration may take.
 pub(super) const LOCK_WAIT_S: u64 = 50;
@@ -69,7 +71,9 @@ const OWN_TABLES: [(&str, &str); 6] = [
 const VERSIONS_TABLE: (&str, &str) = ("{versions}", "works_with");
 
 pub(crate) async fn migrate(options: &StoreOptions) -> Result<Migrated, StoreError> {
-    Ok(with_session(options, async |session| update_schema(session, &options.table, Caller::StartingRelay).await).await?.0)
+    let (migrated, _procedures) =
+        with_session(options, async |session| update_schema(session, &options.table, Caller::StartingRelay).await).await?;
+    Ok(migrated)
 }
 
 pub(crate) async fn migrate_explicitly(options: &StoreOptions) -> Result<(Migrated, Procedures), StoreError> {
@@ -77,14 +81,17 @@ pub(crate) async fn migrate_explicitly(options: &StoreOptions) -> Result<(Migrat
 }
 
 pub(crate) async fn check_version(options: &StoreOptions) -> Result<Migrated, StoreError> {
-    Ok(with_session(options, async |session| update_schema(session, &options.table, Caller::VersionCheck).await).await?.0)
+    let (migrated, _procedures) =
+        with_session(options, async |session| update_schema(session, &options.table, Caller::VersionCheck).await).await?;
+    Ok(migrated)
 }
 
+/// Records that no older relay is left, which enables the features that those would mishandle.
 pub(crate) async fn enable_features(options: &StoreOptions) -> Result<(), StoreError> {
     let sql = Statements::new(&Names::mysql(&options.table));
     let mut connection = connector(options)?.open().await?.connection;
     let mut session = Session::new(&mut connection, &sql);
-    session.queue(settings(&sql, Duration::from_secs(60), options.lock_timeout));
+    session.queue(settings(&sql, STATEMENT_TIMEOUT, options.lock_timeout));
     session.require_writable();
     let enabled = session.execute(fill!(sql.enable_features)).await;
     let _ = connection.close().await;
@@ -118,7 +125,7 @@ pub(super) async fn with_session<T>(
     let mut connection = connector(options)?.open().await?.connection;
     let mut session = Session::new(&mut connection, &sql);
     check_server(&mut session).await?;
-    session.queue(settings(&sql, Duration::from_secs(60), options.lock_timeout));
+    session.queue(settings(&sql, STATEMENT_TIMEOUT, options.lock_timeout));
     let result = work(&mut session).await;
     // The result is already known, so an error while closing is ignored.
     let _ = connection.close().await;
@@ -135,32 +142,38 @@ async fn update_schema(
     // An empty versions table means that a migration was interrupted, since a migration creates
     // that table first. A restore that is in progress creates it last.
     let was_interrupted = !comparison.is_recorded && own_table_exists(session, &Names::mysql(table), VERSIONS_TABLE).await?;
-    let plan = match comparison.plan() {
-        _ if caller != Caller::VersionCheck && was_interrupted => apply(session, table).await?,
-        Ok(plan) if caller != Caller::VersionCheck && plan.from < plan.to => apply(session, table).await?,
-        Ok(plan) if plan.from == 0 => return Ok((plan, Procedures::default())),
-        plan => plan.inspect(|_| comparison.log())?,
+    let may_migrate = caller != Caller::VersionCheck;
+    let migrated = if may_migrate && was_interrupted {
+        apply(session, table).await?
+    } else {
+        let plan = comparison.plan()?;
+        let has_outbox = plan.from != 0;
+        if may_migrate && plan.from < plan.to {
+            apply(session, table).await?
+        } else if has_outbox {
+            comparison.log();
+            plan
+        } else {
+            return Ok((plan, Procedures::default()));
+        }
     };
+
     if caller == Caller::MigrateCommand {
         lock_migrations(session, table, LOCK_WAIT_S).await?;
-        if session.rows::<()>(fill!(session.sql.has_revision, VIEWS_REVISION)).await?.is_empty() {
-            // The old views still work for most applications, so a missing privilege doesn't fail
-            // the deployment.
-            if let Some(error) = procedures::try_execute(session, fill!(replace_views_sql(table))).await? {
-                warn!("the views of table {table} are outdated, and this account cannot replace them: {error}");
-            }
-        }
-        return Ok((plan, procedures::install(session, table, Drops::Allowed).await?));
+        replace_outdated_views(session, table).await?;
+        return Ok((migrated, procedures::install(session, table, Drops::Allowed).await?));
     }
+
     // Relays don't call the procedures, so a problem with them never stops a relay.
     if caller == Caller::StartingRelay {
-        match lock_migrations(session, table, 1).await {
+        let wait_s = 1;
+        match lock_migrations(session, table, wait_s).await {
             Ok(()) => {
                 let installed = procedures::install(session, table, Drops::Never).await.unwrap_or_default().installed;
                 installed.iter().for_each(|name| info!("procedure {name} was installed"));
             }
             // The lock's holder is installing them. If it has frozen, it must not delay every other relay's start.
-            Err(StoreError::Locked(_)) => return Ok((plan, Procedures::default())),
+            Err(StoreError::Locked(_)) => return Ok((migrated, Procedures::default())),
             Err(_) => {}
         }
     }
@@ -169,7 +182,20 @@ async fn update_schema(
     {
         warn!("{}", finding.describe());
     }
-    Ok((plan, Procedures::default()))
+    Ok((migrated, Procedures::default()))
+}
+
+async fn replace_outdated_views(session: &mut Session<'_>, table: &TableName) -> Result<(), StoreError> {
+    let is_outdated = session.rows::<()>(fill!(session.sql.has_revision, VIEWS_REVISION)).await?.is_empty();
+    if !is_outdated {
+        return Ok(());
+    }
+    // The old views still work for most applications, so a missing privilege doesn't fail the
+    // deployment.
+    if let Some(error) = procedures::try_execute(session, fill!(replace_views_sql(table))).await? {
+        warn!("the views of table {table} are outdated, and this account cannot replace them: {error}");
+    }
+    Ok(())
 }
 
 /// Waits for other migrations of the table. The lock is held until the connection closes.
@@ -192,10 +218,14 @@ async fn apply(session: &mut Session<'_>, table: &TableName) -> Result<Migrated,
         own_table_exists(session, &names, own_table).await?;
     }
     let comparison = compare(session, table).await?;
-    let recorded = plan(comparison.applied.filter(|_| comparison.is_recorded), table)?;
+    // A version that was only inferred from the tables doesn't count, since its migration may have
+    // been interrupted. All migrations then run again, as for a new outbox.
+    let is_new = !comparison.is_recorded;
+    let recorded_version = if is_new { None } else { comparison.applied };
+    let migrated = plan(recorded_version, table)?;
     session.require_writable();
     session.queue(fill!(sql.create_versions_table));
-    let missing: Vec<_> = migrations().into_iter().filter(|migration| migration.version > recorded.from).collect();
+    let missing: Vec<_> = migrations().into_iter().filter(|migration| migration.version > migrated.from).collect();
     for migration in &missing {
         session.queue(fill!(names.render(migration.text.trim_end_matches([';', '\n']))));
     }
@@ -205,17 +235,18 @@ async fn apply(session: &mut Session<'_>, table: &TableName) -> Result<Migrated,
         session.queue(fill!(
             sql.record_migration,
             migration.version,
-            migration.works_with_after(!comparison.is_recorded)
+            migration.works_with_after(is_new)
         ));
     }
     if !missing.is_empty() {
         session.queue(fill!(replace_views_sql(table)));
     }
     session.send::<()>().await?;
-    if comparison.applied.is_none() {
+    let had_outbox = comparison.applied.is_some();
+    if !had_outbox {
         comparison.log_creation();
     }
-    Ok(recorded)
+    Ok(migrated)
 }
 
 /// Returns the statements that replace the views and record their revision.
@@ -261,6 +292,7 @@ union all
 select 5, 5;
 ";
 
+/// Returns the SQL of all migrations, views and procedures, for an operator or a migration tool.
 pub(crate) fn print(table: &TableName, printed: Printed) -> String {
     let names = Names::mysql(table);
     let sql = Statements::new(&names);

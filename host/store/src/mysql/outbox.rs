@@ -66,6 +66,7 @@ impl DeliveryStore for MySql {
     }
 
     async fn wait_for_work(&self, at_most: Duration) -> Wake {
+        // One of many outboxes waits for the batched poll, which checks them all in one round trip.
         if let Some(member) = &self.member {
             if self.claim_state.bounds.lock().needs_own_poll() {
                 member.poll_alone();
@@ -119,6 +120,7 @@ impl DeliveryStore for MySql {
             settled => settled.map_err(|error| effects.refusal(error))?,
         };
         self.claim_state.count_successors(&settled.successors);
+        // Wake the relay if the settle may have made other messages claimable.
         if settled.leaves_free_slots(settlements) || effects.publishes() {
             self.signal.raise();
         }
@@ -131,15 +133,11 @@ impl DeliveryStore for MySql {
 
     async fn waiting(&self, kind: Waiting, page: SleeperPage<'_>) -> Result<WaitingPage, StoreError> {
         let (Position { due_us, id }, within_ms) = (page.start(), milliseconds(page.within));
-        kind.page(
-            self.admin
-                .rows(fill!(self.sql.delayed_messages, page.topic, due_us, id.0, within_ms, page.limit, kind.reason()))
-                .await?,
-            page.limit,
-        )
+        let delayed = fill!(self.sql.delayed_messages, page.topic, due_us, id.0, within_ms, page.limit, kind.reason());
+        kind.page(self.admin.rows(delayed).await?, page.limit)
     }
 
-    async fn wake(&self, _: &str, messages: &[Position]) -> Result<u64, StoreError> {
+    async fn wake(&self, _topic: &str, messages: &[Position]) -> Result<u64, StoreError> {
         let (ids, due_us) = (list(messages.iter().map(|message| message.id.0)), list(messages.iter().map(|message| message.due_us)));
         let lock = fill!(self.sql.lock_delayed, ids, due_us);
         let woken = self.claims.transact(move |session| {
@@ -160,35 +158,34 @@ struct Writes {
     statements: Vec<Sql>,
     effects: Effects,
     /// How each message's result changes its key.
-    updates: HashMap<Held, KeyUpdate<String>>,
+    key_updates: HashMap<Held, KeyUpdate<String>>,
     /// The ordered topics in which slots are freed.
-    ended: Vec<Lane>,
+    freed_lanes: Vec<Lane>,
     successors: Option<Successors>,
 }
 
 impl MySql {
-    /// Runs `due_topics.sql`, and returns each topic's due time and name.
+    /// Runs `due_topics.sql`, and returns for how many milliseconds each topic has been due, and its name.
     async fn poll(&self, poll: &Poll) -> Result<Vec<(i64, String)>, StoreError> {
         // A topic with a start position gets its own subquery, which reads from there. All other
         // topics are read from their beginning.
-        let add = |parts: Sql, (topic, position): (_, Position)| {
-            fill!(
-                "?1 ?2",
-                parts,
-                fill!(self.sql.due_topic_from_position, topic, from_position(&self.sql, position), position.due_us)
-            )
-        };
-        let bounded = poll.starts.0.iter().map(|(topic, position)| (topic, *position)).fold(fill!(""), add);
-        let is_unbounded = if poll.starts.0.is_empty() {
+        let mut subqueries = fill!("");
+        for (topic, position) in &poll.starts.0 {
+            let is_from_position = from_position(&self.sql, *position);
+            let subquery = fill!(self.sql.due_topic_from_position, topic, is_from_position, position.due_us);
+            subqueries = fill!("?1 ?2", subqueries, subquery);
+        }
+        let is_other_topic = if poll.starts.0.is_empty() {
             fill!("true")
         } else {
             fill!("topic not in (?1)", list(poll.starts.0.keys()))
         };
         // An idle relay only reads, so without this check it would stay connected to a primary that
         // was demoted.
-        let due = fill!("?1; ?2", fill!(self.sql.require_writable), fill!(self.sql.due_topics, is_unbounded, bounded));
+        let due = fill!("?1; ?2", fill!(self.sql.require_writable), fill!(self.sql.due_topics, is_other_topic, subqueries));
         let group = if poll.is_long() { &self.long_sweeps } else { &*self.claims };
         let topics = polling::run(&self.claim_state.bounds, poll, group.rows(due)).await?;
+        // No plugin can handle a topic with an invalid name, so its messages become dead letters.
         let dead_letter = |topic: Vec<u8>| {
             self.claims.execute(fill!(self.sql.dead_letter_invalid_topic, topic, invalid_topics::ERROR))
         };
@@ -204,14 +201,17 @@ impl MySql {
         successors: Option<&Successors>,
     ) -> Result<Settled, StoreError> {
         let has_keys = settlements.iter().any(|settlement| settlement.has_key);
-        let updates = changes.iter().filter(|change| has_keys && change.updates_key());
-        let updates = updates
-            .map(|change| (Held { id: change.id, lease_id: change.lease_id }, KeyUpdate::of(hex(change.id.0), change)))
-            .collect();
+        let mut key_updates = HashMap::new();
+        for change in &changes {
+            if has_keys && change.updates_key() {
+                let lease = Held { id: change.id, lease_id: change.lease_id };
+                key_updates.insert(lease, KeyUpdate::of(hex(change.id.0), change));
+            }
+        }
         let held: Vec<Held> = settlements.iter().map(fence).collect();
         let (statements, effects) = (self.statements(&changes), effects.clone());
         let successors = successors.cloned();
-        self.write_if_leased(&held, Writes { statements, effects, updates, ended: lanes_with_freed_slots(settlements), successors }).await
+        self.write_if_leased(&held, Writes { statements, effects, key_updates, freed_lanes: lanes_with_freed_slots(settlements), successors }).await
     }
 
     /// Builds a settle's statements. Changes that differ only in their history entries share one.
@@ -258,18 +258,22 @@ impl MySql {
                 locks.into_iter().for_each(|lock| session.queue(lock));
                 let mut still_held = HashSet::new();
                 let mut claims = Vec::new();
-                if !writes.updates.is_empty() || writes.effects.publishes() {
+                // Key updates and new messages are not fenced by a lease ID, so they have to wait for
+                // the result of the locks.
+                let needs_locks_first = !writes.key_updates.is_empty() || writes.effects.publishes();
+                if needs_locks_first {
                     let locked: Vec<LockedMessage> = session.send().await?;
                     still_held.extend(locked.iter().filter_map(LockedMessage::lease));
                     publish(session, &writes.effects, |held| still_held.contains(held));
-                    let update_of = |message: &LockedMessage| writes.updates.get(&message.lease()?).cloned();
-                    let promoted = update_keys(session, &writes.ended, &locked, update_of).await?;
+                    let update_of = |message: &LockedMessage| writes.key_updates.get(&message.lease()?).cloned();
+                    let promoted = update_keys(session, &writes.freed_lanes, &locked, update_of).await?;
                     if let Some(successors) = &writes.successors {
                         claims = claim_successors(session, successors, &promoted, payload_max).await?;
                     }
                 }
                 writes.statements.iter().for_each(|statement| session.queue(statement.clone()));
                 session.commit();
+                // If the locks were not sent above, their rows arrive now.
                 still_held.extend(session.send().await?.iter().filter_map(LockedMessage::lease));
                 Ok((still_held, claims))
             })

@@ -17,6 +17,7 @@ use crate::{StoreError, StoreOptions};
 /// The tables, indexes and views that an outbox must have, parsed from the migrations.
 static OBJECTS: LazyLock<Vec<Object>> = LazyLock::new(|| {
     let migrations = migrations().map(|migration| (migration.version, migration.text));
+    // Each file comes with the schema version that added it.
     objects::read(
         [(5, include_str!("sql/schema/create_versions_table.sql"))]
             .into_iter()
@@ -25,6 +26,7 @@ static OBJECTS: LazyLock<Vec<Object>> = LazyLock::new(|| {
     )
 });
 
+/// Compares the catalog with [`OBJECTS`].
 pub(super) async fn compare(session: &mut Session<'_>, table: &TableName) -> Result<Comparison, StoreError> {
     let (recorded, wanted) = (read_schema_version(session, table).await?, Comparison::names_to_look_up(&OBJECTS, table));
     let list = wanted.iter().map(|name| readable_literal(name).to_string()).collect::<Vec<_>>().join(", ");
@@ -32,14 +34,20 @@ pub(super) async fn compare(session: &mut Session<'_>, table: &TableName) -> Res
     // The catalog omits tables on which the account has no privilege. Only the error of a query
     // distinguishes such a table from a missing one.
     let mut hidden = Vec::new();
-    for name in wanted.iter().filter(|name| !found.is_empty() && found.iter().all(|object| object.name.0 != **name)) {
+    let has_outbox = !found.is_empty();
+    for name in &wanted {
+        let is_in_catalog = found.iter().any(|object| object.name.0 == *name);
+        if is_in_catalog || !has_outbox {
+            continue;
+        }
         match session.execute(fill!(format!("select 1 from {} where false", table.in_mysql(name)))).await {
             Err(error) if server_error(&error).is_none() => return Err(error.into()),
             Err(error) if server_error(&error).is_some_and(|error| error.number() == MYSQL_TABLE_MISSING) => {}
             _ => hidden.push(name.as_str()),
         }
     }
-    Ok(Comparison::new(&OBJECTS, (table, &Names::mysql(table)), recorded, &found, &|name| !hidden.contains(&name)))
+    let is_visible = |name: &str| !hidden.contains(&name);
+    Ok(Comparison::new(&OBJECTS, (table, &Names::mysql(table)), recorded, &found, &is_visible))
 }
 
 /// Repairs the schema, and returns a description of what was wrong, if anything. A missing version

@@ -18,16 +18,18 @@ impl MySql {
         window: u32,
         limit: u32,
     ) -> Result<Scanned, StoreError> {
+        // These are empty unless the index by key can find all delivered matches.
         let keys = recipients.delivered_keys(search);
         let undelivered_states =
             Vec::from_iter(State::ALL.into_iter().filter(|state| *state != State::Delivered && search.takes(*state)));
-        let needs_one_scan =
-            recipients.copies == Copies::None || recipients.outbox_has_no_endpoints || !recipients.endpoints.is_empty();
-        if keys.is_empty() || undelivered_states.is_empty() || needs_one_scan {
+        // An endpoint's copy has the endpoint's ID as its key, so the index by key can't find it by
+        // its event's key. If such copies may match, undelivered messages need a scan without that index.
+        let may_match_copy_by_event_key =
+            recipients.copies != Copies::None && !recipients.outbox_has_no_endpoints && recipients.endpoints.is_empty();
+        let needs_two_scans = !keys.is_empty() && !undelivered_states.is_empty() && may_match_copy_by_event_key;
+        if !needs_two_scans {
             return self.scan_index(search, recipients, keys, window, limit).await;
         }
-        // An endpoint's copy has the endpoint's ID as its key, so the index by key can't find it by
-        // its event's key. Undelivered messages are therefore scanned without that index.
         let delivered = Search { states: vec![State::Delivered], ..search.clone() };
         let delivered = self.scan_index(&delivered, recipients, keys, window, limit).await?;
         let undelivered = Search { states: undelivered_states, ..search.clone() };
@@ -58,17 +60,21 @@ impl MySql {
         let (index, scope) = if !indexed_keys.is_empty() {
             ("waiting", fill!("s.`key` in (?1) and (?2)", list(indexed_keys), states_and_time))
         } else if search.is_wide() {
+            // The search covers most of the table, so no index would narrow it.
             ("primary", fill!("true"))
         } else {
             ("ended", states_and_time)
         };
         let matches = self.match_condition(search, recipients);
         let direction = fill!(search.direction());
+        // Besides the matches, the statement returns the window's last row and the row after it,
+        // which say where to continue.
+        let (examined_max, returned_max) = (window + 1, limit + 2);
         let scan = fill!(
             self.sql.scan,
             window,
-            window + 1,
-            limit + 2,
+            examined_max,
+            returned_max,
             fill!(index),
             scope,
             ids.start(),
@@ -81,19 +87,24 @@ impl MySql {
 
     /// Returns the condition that a message must meet to match the search.
     fn match_condition(&self, search: &Search, recipients: &RecipientSearch) -> Sql {
-        let add_header =
-            |all: Sql, (name, value)| fill!(self.sql.has_header, all, format!("$.{}", serde_json::json!(name)), value);
-        let contains = search.needle().map_or(fill!("true"), |needle| {
-            // Builds `replace(replace(…, from, to), from, to)` around the searched text.
-            let calls = fill!("replace(".repeat(needle.replacements.len()));
-            let add = |arguments: Sql, [from, to]: &[String; 2]| fill!("?1, ?2, ?3)", arguments, from, to);
-            fill!(self.sql.contains_text, needle.text, calls, needle.replacements.iter().fold(fill!(""), add))
-        });
+        let contains_text = match search.needle() {
+            None => fill!("true"),
+            Some(needle) => {
+                // The message is normalized by `replace(replace(…, from, to), from, to)` before it is
+                // compared with the searched text.
+                let opening_calls = fill!("replace(".repeat(needle.replacements.len()));
+                let mut closing_arguments = fill!("");
+                for [from, to] in &needle.replacements {
+                    closing_arguments = fill!("?1, ?2, ?3)", closing_arguments, from, to);
+                }
+                fill!(self.sql.contains_text, needle.text, opening_calls, closing_arguments)
+            }
+        };
         let has_topic = |pattern: &TopicPattern| match pattern {
             TopicPattern::Exact(topic) => fill!("m.topic = ?1", topic),
             TopicPattern::Prefix(start) => fill!("left(m.topic, length(?1)) = ?1", start),
         };
-        let of_plugin = if recipients.topics.is_empty() {
+        let has_recipient_topic = if recipients.topics.is_empty() {
             fill!("true")
         } else {
             Sql::any(recipients.topics.iter().map(has_topic))
@@ -103,10 +114,14 @@ impl MySql {
             list(&search.topics),
             list(&search.keys),
             list(recipients.states_of_copies()),
-            of_plugin,
+            has_recipient_topic,
             list(&recipients.endpoints)
         );
-        let headers = search.headers.iter().fold(fill!("true"), add_header);
+        let mut has_headers = fill!("true");
+        for (name, value) in &search.headers {
+            let json_path = format!("$.{}", serde_json::json!(name));
+            has_headers = fill!(self.sql.has_header, has_headers, json_path, value);
+        }
         let states = list(search.state_names());
         let reasons = list(search.reason_names());
         fill!(
@@ -114,8 +129,8 @@ impl MySql {
             states,
             recipient,
             reasons,
-            headers,
-            contains,
+            has_headers,
+            contains_text,
             search.id_end,
             search.failed,
             search.not_due
@@ -126,6 +141,7 @@ impl MySql {
 /// Merges two scans. Matches beyond the point where either scan stopped are dropped, since the next
 /// window continues from that point.
 fn merge_scans(scans: [Scanned; 2], oldest_first: bool, limit: usize) -> Scanned {
+    // IDs grow with time, and inverting their bits reverses that order.
     let sort_key = |id: &outboxd_core::MessageId| if oldest_first { id.0.as_u128() } else { !id.0.as_u128() };
     let mut stopped_at = scans.iter().filter_map(|scan| scan.stopped_at).min_by_key(sort_key);
     let mut ids = Vec::from_iter(scans.into_iter().flat_map(|scan| scan.ids));

@@ -2,9 +2,11 @@
 //!
 //! Prepared statements can't share a round trip, so `literal.rs` writes the values into the SQL.
 //!
-//! Each transaction lowers `wait_timeout`, and a claim to at most its lease, so that the server
-//! frees the rows of a relay that freezes during a claim. The server's `read_only` setting doesn't
-//! stop an administrator's account, so each write and each poll checks it in the same packet.
+//! Each transaction lowers `wait_timeout`, so that the server closes the connection of a relay that
+//! freezes, and frees its rows.
+//!
+//! The server's `read_only` setting doesn't stop an administrator's account. So each write and each
+//! poll checks that setting itself, in the same round trip.
 
 use std::time::Duration;
 
@@ -63,6 +65,7 @@ impl<'c> Session<'c> {
 
     /// Queues a statement for the next round trip.
     pub(super) fn queue(&mut self, statement: Sql) {
+        // Append to the last packet if it has room, or else start a new one.
         let mut packet = self.packets.pop_if(|last| last.len() < PACKET_BYTES).unwrap_or_default();
         statement.write(&mut packet);
         packet.push(';');

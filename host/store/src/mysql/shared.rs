@@ -57,25 +57,26 @@ impl Shared {
         let pool = DatabasePool::new(server, open, health, options.client_timeout());
         let sql = Arc::new(Statements::new(&Names::mysql(&options.table)));
         let poll_options = StoreOptions { lock_timeout: POLL_LOCK_TIMEOUT, ..options.clone() };
-        let group = group(&pool, &poll_options, &sql, new_id(), Class::Poll);
+        let group = borrowing_group(&pool, &poll_options, &sql, new_id(), Class::Poll);
         let polls = BatchedPoll { pool: pool.clone(), group, notify: options.notify };
         Ok(Shared { pool, sql, poller: Poller::start(polls, poll_interval) })
     }
 }
 
-fn group(pool: &Pool, options: &StoreOptions, sql: &Arc<Statements>, outbox: u64, class: Class) -> Group {
+/// Returns a group that borrows its connections from the shared pool.
+fn borrowing_group(pool: &Pool, options: &StoreOptions, sql: &Arc<Statements>, outbox_id: u64, class: Class) -> Group {
     let settings = settings(sql, options.statement_timeout, options.lock_timeout).to_string();
     let borrower =
-        Borrower::new(pool, outbox, class, settings.into(), options.connections_max, options.client_timeout());
+        Borrower::new(pool, outbox_id, class, settings.into(), options.connections_max, options.client_timeout());
     Group::with_connections(Connections::Shared(borrower), options, sql)
 }
 
 #[async_trait]
 impl SharedDatabase for Shared {
     fn store(&self, options: &StoreOptions, member: Arc<Member>) -> Result<Store, StoreError> {
-        let (id, sql) = (new_id(), Arc::new(Statements::new(&Names::mysql(&options.table))));
+        let (outbox_id, sql) = (new_id(), Arc::new(Statements::new(&Names::mysql(&options.table))));
         self.poller.add(&member, sql.batched_poll.clone());
-        let group = |options: &StoreOptions, class| group(&self.pool, options, &sql, id, class);
+        let group = |options: &StoreOptions, class| borrowing_group(&self.pool, options, &sql, outbox_id, class);
         Ok(Store::from_backend(Arc::new(MySql::assemble(options, sql.clone(), Some(member), group))))
     }
 
@@ -91,8 +92,9 @@ impl SharedDatabase for Shared {
         self.pool.responds(limit).await
     }
 
+    /// Names the server, the database and the table, whichever URL leads to them.
     async fn identity(&self, options: &StoreOptions) -> Result<String, StoreError> {
-        let group = group(&self.pool, options, &self.sql, new_id(), Class::Admin);
+        let group = borrowing_group(&self.pool, options, &self.sql, new_id(), Class::Admin);
         let mut rows: Vec<(Text, Text, bool)> =
             group.rows(fill!(self.sql.database_identity, options.table.schema())).await?;
         let (server, database, ignores_case) = rows.pop().ok_or(sqlx::Error::RowNotFound)?;
@@ -110,12 +112,14 @@ struct BatchedPoll {
 
 #[async_trait]
 impl Probe for BatchedPoll {
+    /// One outbox's `batched_poll.sql`.
     type Part = Arc<str>;
 
     fn interval(&self, outboxes: usize) -> Duration {
-        let on_server = u32::try_from(outboxes * self.pool.databases()).unwrap_or(u32::MAX);
+        // This assumes that the server's other databases have as many outboxes as this one.
+        let outboxes_on_server = u32::try_from(outboxes * self.pool.databases()).unwrap_or(u32::MAX);
         match self.notify {
-            Notify::Listen => INTERVAL_PER_OUTBOX.saturating_mul(on_server).max(POLL_INTERVAL),
+            Notify::Listen => INTERVAL_PER_OUTBOX.saturating_mul(outboxes_on_server).max(POLL_INTERVAL),
             Notify::PollOnly => Duration::MAX,
         }
     }
@@ -132,7 +136,8 @@ impl Probe for BatchedPoll {
             statements.into_iter().for_each(|statement| session.queue(statement));
             Box::pin(session.send::<(i64, i64)>())
         });
-        // Each outbox that has work returns its index and its highest `seq`, which is its mark.
+        // Each outbox that has work returns its index and its highest `seq`. That is its *mark*,
+        // a number that changes when there is new work.
         let found = polled.await?;
         let mark_of = |index: i64| found.iter().find(|(found_index, _)| *found_index == index).map(|(_, mark)| *mark);
         Ok((0_i64..).take(parts.len()).map(mark_of).collect())

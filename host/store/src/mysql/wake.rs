@@ -35,11 +35,13 @@ async fn poll(group: Arc<Group>, latest_seqs: Sql, signal: Arc<Signal>) {
             tokio::time::sleep(POLL_INTERVAL_MAX).await;
             continue;
         };
-        if known.is_none_or(|known| found.iter().any(|seq| !known.contains(seq))) {
+        // At the first poll, any message may be new.
+        let has_new_message = known.is_none_or(|known| found.iter().any(|seq| !known.contains(seq)));
+        if has_new_message {
             signal.raise();
         }
         known = Some(found);
-        // A slow server is polled less often.
+        // A slow server is polled less often, by waiting five times as long as it took to respond.
         tokio::time::sleep((5 * started.elapsed()).clamp(POLL_INTERVAL, POLL_INTERVAL_MAX)).await;
     }
 }

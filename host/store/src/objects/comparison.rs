@@ -95,58 +95,42 @@ impl Comparison {
         is_visible: &dyn Fn(&str) -> bool,
     ) -> Comparison {
         let unquoted = Names::unquoted(table);
-        let table_and_name = |object: &Object| [&object.table, &object.name].map(|slot| unquoted.render(slot));
-        let rows_of = |object: &Object| {
-            let [of_table, name] = table_and_name(object);
-            let is_same_object = |row: &&CatalogRow| {
-                row.kind.0 == object.kind.as_str()
-                    && row.name.0.eq_ignore_ascii_case(&name)
-                    && row.of_table.0.eq_ignore_ascii_case(&of_table)
-            };
-            Vec::from_iter(catalog.iter().filter(is_same_object))
-        };
-        let has_object =
-            |name: &str| catalog.iter().any(|row| row.of_table.0.is_empty() && row.name.0.eq_ignore_ascii_case(name));
-        let has_table = |slot: &str| has_object(&unquoted.render(slot));
-        // If only the messages' table exists, it is an application's table to adopt, and not yet an
-        // outbox.
-        let is_outbox = has_table("{control}") || has_table("{keys}");
-        let inferred = || {
-            let existing = objects.iter().filter(|object| object.kind.holds_data() && !rows_of(object).is_empty());
-            // Relays of every version record the schema's version. So an outbox without a record
-            // has no older relays, and every feature can be enabled.
-            existing.map(|object| object.version).max().map(|version| VersionRow { version, works_with: version })
-        };
-        let (is_recorded, applied) = (recorded.is_some(), recorded.or_else(|| is_outbox.then(inferred)?));
-        let schema = applied.map_or(Schema { version: 0, ..Schema::NEW }, |applied| Schema::of(Some(applied)));
-        // Whether the installed routines are older or newer than this binary's.
-        let revision = match schema.version.cmp(&VERSION) {
-            Ordering::Equal => catalog.iter().filter_map(|row| parse_revision(&row.body.0)).max().unwrap_or(0).cmp(&REVISION),
-            other => other,
-        };
-        let is_needed = |object: &&Object| {
-            let [of_table, name] = table_and_name(object);
-            object.version <= schema.version
-                && (object.name != "{endpoint_index}" || schema.has_endpoints)
-                && is_visible(if of_table.is_empty() { &name } else { &of_table })
-                && (!object.is_inline || has_object(&of_table))
-                // Nothing is compared on Citus, which has different objects and a single migration
-                // that creates them all.
-                && !has_object(&table.derived(CITUS_ROUTINE))
-        };
-        let damage = objects.iter().filter(is_needed).filter_map(|object| {
-            let problem = find_problem(object, &rows_of(object), revision, (table, names))?;
-            let ([of_table, name], kind) = (table_and_name(object), object.kind.as_str());
+        let applied = recorded.or_else(|| infer_version(objects, catalog, &unquoted));
+        let schema = if applied.is_some() { Schema::of(applied) } else { Schema { version: 0, ..Schema::NEW } };
+        let revision = compare_revision(schema.version, catalog);
+        // Nothing is compared on Citus, which has different objects and a single migration that
+        // creates them all.
+        let is_citus = has_object(catalog, &table.derived(CITUS_ROUTINE));
+        let mut damage = Vec::new();
+        for object in objects {
+            let of_table = unquoted.render(&object.table);
+            let name = unquoted.render(&object.name);
+            let is_enabled = object.name != "{endpoint_index}" || schema.has_endpoints;
+            let is_expected = !is_citus && object.version <= schema.version && is_enabled;
+            let is_hidden = !is_visible(if of_table.is_empty() { &name } else { &of_table });
+            let lacks_its_table = !of_table.is_empty() && !has_object(catalog, &of_table);
+            let is_repaired_with_its_table = lacks_its_table && object.is_inline;
+            if !is_expected || is_hidden || is_repaired_with_its_table {
+                continue;
+            }
+            let found = rows_of(object, catalog, &unquoted);
+            let Some(problem) = find_problem(object, &found, revision, (table, names)) else { continue };
             let label = match object.kind {
-                _ if !of_table.is_empty() && !has_object(&of_table) => None,
+                _ if lacks_its_table => None,
                 Kind::Column => Some(format!("column {of_table}.{name}")),
                 Kind::PrimaryKey => Some(format!("the primary key of {of_table}")),
-                _ => Some(format!("{kind} {name}")),
+                kind => Some(format!("{} {name}", kind.as_str())),
             };
-            Some(Damage { object, problem, label })
-        });
-        let (damage, is_newer, is_rails_database) = (damage.collect(), revision.is_gt(), has_object(RAILS_TABLE));
-        Comparison { table: table.clone(), applied, is_recorded, damage, is_newer, is_rails_database }
+            damage.push(Damage { object, problem, label });
+        }
+        Comparison {
+            table: table.clone(),
+            applied,
+            is_recorded: recorded.is_some(),
+            damage,
+            is_newer: revision.is_gt(),
+            is_rails_database: has_object(catalog, RAILS_TABLE),
+        }
     }
 
     /// Returns the versions that a starting relay would migrate from and to.
@@ -173,7 +157,9 @@ impl Comparison {
             Kind::PrimaryKey => object.table == "{endpoints}",
             _ => false,
         };
-        is_required || (!self.is_recorded && *problem == Problem::Missing && object.kind.holds_data())
+        // Without a recorded version, any missing data may mean that a restore is still running.
+        let may_be_restoring = !self.is_recorded && *problem == Problem::Missing && object.kind.holds_data();
+        is_required || may_be_restoring
     }
 
     /// Returns the damage that `outboxd migrate` repairs before it upgrades.
@@ -181,13 +167,14 @@ impl Comparison {
     /// In an outbox of an older version, only the objects that hold data are repaired first. The
     /// upgrade itself replaces the routines, and the indexes are built afterwards.
     pub(crate) fn to_repair(&self) -> Result<Vec<&Damage>, StoreError> {
+        // This fails if the schema is too new for this binary.
         plan(self.applied, &self.table)?;
-        match self.describe(|_| self.is_newer) {
-            Some(damage) => {
-                Err(StoreError::Broken(format!("{damage}; repair it with the newer outboxd that migrated it")))
-            }
-            None => Ok(self.damage.iter().filter(|damage| self.needs_repair(damage)).collect()),
+        if self.is_newer
+            && let Some(damage) = self.describe(|_| true)
+        {
+            return Err(StoreError::Broken(format!("{damage}; repair it with the newer outboxd that migrated it")));
         }
+        Ok(self.damage.iter().filter(|damage| self.needs_repair(damage)).collect())
     }
 
     pub(crate) fn describe_repair(&self) -> Option<String> {
@@ -205,8 +192,10 @@ impl Comparison {
         let is_index = |damage: &Damage| damage.object.kind == Kind::Index;
         let is_severe = |damage: &Damage| damage.object.kind.holds_data() || damage.problem == Problem::Copied;
         let version = doctor::schema(plan(self.applied, &self.table));
+        if version.verdict != Verdict::Ok {
+            return vec![version];
+        }
         let schema = match self.describe(|damage| !is_index(damage)) {
-            _ if version.verdict != Verdict::Ok => return vec![version],
             Some(found) if self.damage.iter().any(is_severe) => Finding::fail(version.check, found, ADVICE),
             Some(found) => Finding::warn(version.check, found, ADVICE),
             None => version,
@@ -241,24 +230,63 @@ impl Comparison {
     /// Describes the damage that meets a condition, grouped by problem. Returns `None` if there is
     /// none.
     fn describe(&self, applies: impl Fn(&Damage) -> bool) -> Option<String> {
-        let clause = |(problem, singular, plural): (Problem, &str, &str)| {
-            let damage = self.damage.iter().filter(|damage| damage.problem == problem && applies(damage));
-            let labels = Vec::from_iter(damage.filter_map(|damage| damage.label.as_deref()));
-            Some(match labels.len() {
-                0 => return None,
-                1 => format!("{} {singular}", labels[0]),
-                count if count <= NAMED_MAX => format!("{} {plural}", labels.join(", ")),
-                count => format!("{} and {} more {plural}", labels[..NAMED_MAX].join(", "), count - NAMED_MAX),
-            })
-        };
-        let clauses = [
+        let mut clauses = Vec::new();
+        for (problem, singular, plural) in [
             (Problem::Copied, "uses the outbox of another schema", "use the outbox of another schema"),
             (Problem::Missing, "is missing", "are missing"),
             (Problem::Changed, "was changed", "were changed"),
             (Problem::Outdated, "is outdated", "are outdated"),
-        ];
-        clauses.into_iter().filter_map(clause).reduce(|text, clause| format!("{text}; {clause}"))
+        ] {
+            let damage = self.damage.iter().filter(|damage| damage.problem == problem && applies(damage));
+            let labels = Vec::from_iter(damage.filter_map(|damage| damage.label.as_deref()));
+            clauses.push(match labels.len() {
+                0 => continue,
+                1 => format!("{} {singular}", labels[0]),
+                count if count <= NAMED_MAX => format!("{} {plural}", labels.join(", ")),
+                count => format!("{} and {} more {plural}", labels[..NAMED_MAX].join(", "), count - NAMED_MAX),
+            });
+        }
+        (!clauses.is_empty()).then(|| clauses.join("; "))
     }
+}
+
+/// Whether the catalog has an object with this name that is not a part of a table.
+fn has_object(catalog: &[CatalogRow], name: &str) -> bool {
+    catalog.iter().any(|row| row.of_table.0.is_empty() && row.name.0.eq_ignore_ascii_case(name))
+}
+
+/// Returns an object's rows in the catalog. `unquoted` fills the slots in its names.
+fn rows_of<'a>(object: &Object, catalog: &'a [CatalogRow], unquoted: &Names) -> Vec<&'a CatalogRow> {
+    let of_table = unquoted.render(&object.table);
+    let name = unquoted.render(&object.name);
+    let is_same_object = |row: &&CatalogRow| {
+        row.kind.0 == object.kind.as_str()
+            && row.name.0.eq_ignore_ascii_case(&name)
+            && row.of_table.0.eq_ignore_ascii_case(&of_table)
+    };
+    catalog.iter().filter(is_same_object).collect()
+}
+
+/// Infers the schema's version from the newest object that exists and holds data. Returns `None` if
+/// there is no outbox.
+fn infer_version(objects: &[Object], catalog: &[CatalogRow], unquoted: &Names) -> Option<VersionRow> {
+    // If only the messages' table exists, it is an application's table to adopt, and not yet an
+    // outbox.
+    let is_outbox = ["{control}", "{keys}"].iter().any(|slot| has_object(catalog, &unquoted.render(slot)));
+    if !is_outbox {
+        return None;
+    }
+    let existing = objects.iter().filter(|object| object.kind.holds_data() && !rows_of(object, catalog, unquoted).is_empty());
+    let version = existing.map(|object| object.version).max()?;
+    // Relays of every version record the schema's version. So an outbox without a record has no
+    // older relays to stay compatible with, and `works_with` can enable every feature.
+    Some(VersionRow { version, works_with: version })
+}
+
+/// Returns whether the installed routines are older (`Less`) or newer (`Greater`) than this binary's.
+fn compare_revision(schema_version: i64, catalog: &[CatalogRow]) -> Ordering {
+    let revision = catalog.iter().filter_map(|row| parse_revision(&row.body.0)).max().unwrap_or(0);
+    (schema_version, revision).cmp(&(VERSION, REVISION))
 }
 
 /// Returns what is wrong with an object, if anything. `found` are its rows in the catalog, of which
@@ -275,6 +303,7 @@ fn find_problem(
             revision.is_lt() && object.kind == Kind::Routine && object.version == REPEATABLE_VERSION;
         return Some(if is_of_later_revision { Problem::Outdated } else { Problem::Missing });
     }
+    // An object without a body only has to exist.
     let expected = names.render(object.body()?);
     let mut bodies = found.iter().map(|row| match object.kind {
         Kind::Trigger => trigger_body(&row.body.0).unwrap_or_default(),
@@ -283,10 +312,14 @@ fn find_problem(
     if bodies.clone().any(|body| normalized_body(body) == normalized_body(&expected)) {
         return None;
     }
+    // The body differs. If it doesn't name the outbox's schema although it should, it names another.
+    if refers_to_schema(&expected, table) && !bodies.any(|body| refers_to_schema(body, table)) {
+        return Some(Problem::Copied);
+    }
     match revision {
-        _ if refers_to_schema(&expected, table) && !bodies.any(|body| refers_to_schema(body, table)) => Some(Problem::Copied),
         Ordering::Less => Some(Problem::Outdated),
         Ordering::Equal => Some(Problem::Changed),
+        // This binary doesn't know the bodies of a newer one.
         Ordering::Greater => None,
     }
 }
@@ -298,13 +331,13 @@ pub(crate) fn normalized_body(mut body: &str) -> String {
     while let Some(first) = body.chars().next() {
         // Consume one comment, one quoted string or name, or one character. Quoted text is consumed
         // whole, because it may contain what looks like a comment.
-        let (start, end, is_code) = match body.as_bytes() {
+        let (opening_len, closing, is_code) = match body.as_bytes() {
             [b'-', b'-', ..] => (2, "\n", false),
             [b'/', b'*', ..] => (2, "*/", false),
             [b'\'' | b'"' | b'`', ..] => (1, &body[..1], true),
             _ => (first.len_utf8(), "", true),
         };
-        let length = body[start..].find(end).map_or(body.len(), |at| start + at + end.len());
+        let length = body[opening_len..].find(closing).map_or(body.len(), |at| opening_len + at + closing.len());
         if is_code {
             code.extend(body[..length].chars().filter(|character| !character.is_whitespace() && *character != '"'));
         }
@@ -322,5 +355,6 @@ fn refers_to_schema(body: &str, table: &TableName) -> bool {
 }
 
 fn parse_revision(body: &str) -> Option<u32> {
-    body.split_once(REVISION_MARK)?.1.split(' ').next()?.parse().ok()
+    let (_, after_mark) = body.split_once(REVISION_MARK)?;
+    after_mark.split(' ').next()?.parse().ok()
 }

@@ -66,11 +66,18 @@ pub(crate) struct Object {
 }
 
 impl Object {
+    fn new(kind: Kind, name: &str, table: &str, version: i64, definition: String) -> Self {
+        // The slots `{keys}` and `{keys_unqualified}` name the same object.
+        let [name, table] = [name, table].map(|name| name.trim_matches('`').replace("_unqualified", ""));
+        Object { kind, name, table, version, definition, is_inline: false }
+    }
+
     /// Returns the part of the definition that the catalog stores verbatim: the body of a routine,
     /// or of an SQLite trigger.
     fn body(&self) -> Option<&str> {
         match self.kind {
             Kind::Routine => self.definition.split(BODY_QUOTE).nth(1),
+            // Only SQLite's triggers have a body, between `begin` and `end`.
             Kind::Trigger if self.definition.ends_with("\nend") => trigger_body(&self.definition),
             _ => None,
         }
@@ -100,24 +107,27 @@ pub(crate) fn read<'a>(files: impl IntoIterator<Item = (i64, &'a str)>) -> Vec<O
 
 /// Returns the statements that begin a line with `create` or `alter table`, without their last semicolon.
 fn statements(text: &str) -> Vec<String> {
+    let starts_statement = |line: &&str| line.trim().starts_with("create ") || line.trim().starts_with("alter table ");
     let (mut statements, mut lines) = (Vec::new(), text.lines());
-    while let Some(first) =
-        lines.find(|line| ["create ", "alter table "].iter().any(|word| line.trim().starts_with(word)))
-    {
+    while let Some(first) = lines.find(starts_statement) {
         let mut statement = first.trim().to_owned();
         // The bodies of triggers and routines contain semicolons that don't end the statement.
         let is_complete = |statement: &str| {
             if first.starts_with("create trigger") {
                 statement.ends_with("\nend;")
             } else {
-                statement.ends_with(';') && statement.matches(BODY_QUOTE).count() != 1
+                let is_body_open = statement.matches(BODY_QUOTE).count() == 1;
+                statement.ends_with(';') && !is_body_open
             }
         };
         while !is_complete(&statement)
             && let Some(line) = lines.next()
         {
-            // A routine's comments are kept for those who read it in the database.
-            if !line.trim().starts_with("--") || statement.contains(BODY_QUOTE) {
+            // Comments are dropped, except in a routine, where they serve those who read it in the
+            // database.
+            let is_comment = line.trim().starts_with("--");
+            let is_in_routine = statement.contains(BODY_QUOTE);
+            if !is_comment || is_in_routine {
                 statement = statement + "\n" + line;
             }
         }
@@ -129,33 +139,57 @@ fn statements(text: &str) -> Vec<String> {
 /// Returns the objects that a statement creates. For a table, that includes its columns, its
 /// primary key and its inline indexes.
 fn defined_by(statement: &str, version: i64) -> Vec<Object> {
-    let object = |kind, name: &str, table: &str, definition: String, is_inline| {
-        let [name, table] = [name, table].map(|name| name.trim_matches('`').replace("_unqualified", ""));
-        Object { kind, name, table, version, definition, is_inline }
-    };
     let words = words(statement);
     if let ["alter", "table", table, ..] = words[..] {
-        let changes = split_list(statement.split_once(table).map_or("", |(_, changes)| changes));
-        let added = changes.into_iter().filter_map(|change| {
-            let ["add", kind, name, ..] = self::words(change)[..] else { return None };
-            let kind = [Kind::Column, Kind::Constraint].into_iter().find(|known| known.as_str() == kind)?;
-            Some(object(kind, name, table, format!("alter table {table} {change}"), false))
-        });
-        return added.collect();
+        return added_to_table(table, statement, version);
     }
-    // In a `create` statement, the kind is among the first few words, and the name follows it.
+    // In a `create` statement, the kind is among the first eight words, and the name follows it.
     let kinds = [Kind::Table, Kind::Sequence, Kind::Index, Kind::Routine, Kind::View, Kind::Trigger];
-    let kind_at = |at: usize| Some((kinds.into_iter().find(|kind| kind.as_str() == words[at])?, words[at + 1]));
-    let Some((kind, name)) = (0..words.len().min(8)).find_map(kind_at) else { return Vec::new() };
-    let on_table = words.windows(2).find(|pair| pair[0] == "on" && matches!(kind, Kind::Index | Kind::Trigger));
-    let mut objects = vec![object(kind, name, on_table.map_or("", |pair| pair[1]), statement.into(), false)];
-    let parts = statement.split_once('(').filter(|_| kind == Kind::Table).map(|(_, parts)| split_list(parts));
-    for part in parts.unwrap_or_default() {
-        let inline =
-            |kind, part_name: &str, added: &str| object(kind, part_name, name, format!("alter table {name} add {added}"), true);
-        match self::words(part)[..] {
+    let kind_and_name_at = |at: usize| {
+        let kind = kinds.into_iter().find(|kind| kind.as_str() == words[at])?;
+        Some((kind, words[at + 1]))
+    };
+    let Some((kind, name)) = (0..words.len().min(8)).find_map(kind_and_name_at) else { return Vec::new() };
+    let of_table = match kind {
+        Kind::Index | Kind::Trigger => words.windows(2).find(|pair| pair[0] == "on").map_or("", |pair| pair[1]),
+        _ => "",
+    };
+    let mut objects = vec![Object::new(kind, name, of_table, version, statement.into())];
+    if kind == Kind::Table
+        && let Some((_, parts)) = statement.split_once('(')
+    {
+        objects.extend(created_with_table(name, parts, version));
+    }
+    objects
+}
+
+/// Returns the columns and constraints that an `alter table` statement adds.
+fn added_to_table(table: &str, statement: &str, version: i64) -> Vec<Object> {
+    let changes = statement.split_once(table).map_or("", |(_, changes)| changes);
+    let mut objects = Vec::new();
+    for change in split_list(changes) {
+        let (kind, name) = match words(change)[..] {
+            ["add", "column", name, ..] => (Kind::Column, name),
+            ["add", "constraint", name, ..] => (Kind::Constraint, name),
+            _ => continue,
+        };
+        objects.push(Object::new(kind, name, table, version, format!("alter table {table} {change}")));
+    }
+    objects
+}
+
+/// Returns the columns, the primary key and the indexes in the list of a `create table` statement.
+/// The definition of each is the statement that would add it to the existing table.
+fn created_with_table(table: &str, parts: &str, version: i64) -> Vec<Object> {
+    let inline = |kind: Kind, name: &str, added: &str| {
+        let definition = format!("alter table {table} add {added}");
+        Object { is_inline: true, ..Object::new(kind, name, table, version, definition) }
+    };
+    let mut objects = Vec::new();
+    for part in split_list(parts) {
+        match words(part)[..] {
             ["primary", "key", ..] => objects.push(inline(Kind::PrimaryKey, "", part)),
-            ["index", part_name, ..] | ["unique", "index", part_name, ..] => objects.push(inline(Kind::Index, part_name, part)),
+            ["index", name, ..] | ["unique", "index", name, ..] => objects.push(inline(Kind::Index, name, part)),
             ["unique" | "constraint", ..] | [] => {}
             [column, ..] => {
                 objects.push(inline(Kind::Column, column, &format!("column {part}")));

@@ -57,6 +57,7 @@ impl Database for Postgres {
         Ok(self.checkpoints.run(move |connection| Box::pin(query.execute(connection))).await?.rows_affected())
     }
 
+    /// Runs `then` only if `first` has matched a row, in one transaction. Returns whether it has.
     async fn execute_if(&self, first: Query, then: Query) -> Result<bool, StoreError> {
         let (first, then) = (self.bind_parameters(first), self.bind_parameters(then));
         let written = self.admin.transact(move |connection| {
@@ -101,13 +102,13 @@ impl Database for Postgres {
     async fn discard_ids(&self, ids: &[MessageId], states: &[State], limit: u32) -> Result<u64, StoreError> {
         let states = Vec::from_iter(states.iter().map(State::to_string));
         let discard = self.bind_parameters(query!(self.sql.discard, ids, states, limit));
-        let free_keys = self.bind_parameters(query!(self.sql.free_discarded_slots));
+        let free_slots = self.bind_parameters(query!(self.sql.free_discarded_slots));
         let discarded = self.admin.transact(move |connection| {
             Box::pin(async move {
                 let rows = discard.fetch_all(&mut *connection).await?;
-                let ids: Vec<Uuid> = rows.iter().map(|row| row.try_get(0)).collect::<Result<_, _>>()?;
-                if !ids.is_empty() {
-                    free_keys.bind(ids).execute(&mut *connection).await?;
+                let discarded_ids: Vec<Uuid> = rows.iter().map(|row| row.try_get(0)).collect::<Result<_, _>>()?;
+                if !discarded_ids.is_empty() {
+                    free_slots.bind(discarded_ids).execute(&mut *connection).await?;
                 }
                 Ok(rows.len() as u64)
             })
@@ -143,19 +144,18 @@ impl Database for Postgres {
         window: u32,
         limit: u32,
     ) -> Result<Option<(Scanned, Vec<Listed>)>, StoreError> {
-        let scan = self
-            .scan_query(&self.sql.scan_failures, search, recipients, window, limit)
-            .await?
-            .bind(Extent::CAUSES.error_chars);
+        let scan = self.scan_query(&self.sql.scan_failures, search, recipients, window, limit).await?;
+        // One more parameter says how many characters of each error are needed to tell its cause.
+        let scan = scan.bind(Extent::CAUSES.error_chars);
         let rows: Vec<FailureRow> = self.fetch(Reader::Operator, scan).await?;
-        let scanned = read_scan(rows.iter().map(|row| row.scanned), window, limit);
-        let matches =
-            rows.into_iter().filter_map(|FailureRow { scanned: (.., matches), listed }| matches.then_some(listed));
-        let listed = matches.take(scanned.ids.len()).collect();
+        let scanned = read_scan(rows.iter().map(|row| (row.id, row.position, row.is_match)), window, limit);
+        // `read_scan` stops at the limit or at the window's end, so leave out the later matches too.
+        let listed = rows.into_iter().filter(|row| row.is_match).take(scanned.ids.len()).map(|row| row.listed).collect();
         Ok(Some((scanned, listed)))
     }
 
     async fn set_payload_statement(&self) -> Result<Arc<str>, StoreError> {
+        // An adopted table may store its payloads as bytes.
         let is_bytea = self.rows::<(bool,)>(query!(self.sql.payload_is_bytea)).await? == [(true,)];
         let value = if is_bytea { "convert_to($2, 'UTF8')" } else { "$2::json" };
         Ok(self.sql.set_payload.with([("new_payload", value.into())]))
@@ -176,7 +176,7 @@ impl Database for Postgres {
     async fn confirm_no_endpoints(&self) -> Result<(), StoreError> {
         let problem = match self.rows_for(Reader::Attempt, query!(self.sql.endpoints_hidden)).await?.pop() {
             None => return Ok(()),
-            // The column says whether row level security is the cause.
+            // A row means that endpoints may exist unseen. It says whether row level security is the cause.
             Some((true,)) => "row level security hides all endpoints from this role; \"outboxd doctor\" names the fix",
             Some((false,)) => {
                 "the endpoints table has no primary key; let a restore finish, or run \"outboxd migrate\""
@@ -191,11 +191,11 @@ impl Database for Postgres {
 
     async fn role_that_lacks(&self, need: &Need) -> Result<Option<String>, StoreError> {
         let schema = self.privileges.table.schema_or_default();
-        let name = |suffix| format!("{}.{}", quoted(schema), quoted(&self.privileges.name(suffix)));
+        let qualified = |suffix| format!("{}.{}", quoted(schema), quoted(&self.privileges.name(suffix)));
         let (kind, name) = match need.object {
-            Object::Table { name: suffix, .. } => ("table", name(suffix)),
-            Object::Sequence(suffix) => ("sequence", name(suffix)),
-            Object::Function(suffix) => ("function", name(suffix)),
+            Object::Table { name: suffix, .. } => ("table", qualified(suffix)),
+            Object::Sequence(suffix) => ("sequence", qualified(suffix)),
+            Object::Function(suffix) => ("function", qualified(suffix)),
             Object::Schema => ("schema", quoted(schema)),
             Object::Procedure(_) | Object::Server => return Ok(None),
         };
@@ -247,34 +247,55 @@ impl Postgres {
         window: u32,
         limit: u32,
     ) -> Result<BoundQuery, StoreError> {
+        // The index by key is optional. `finds_keys` asks whether it exists.
         let keys = recipients.delivered_keys(search);
-        let by_key = !keys.is_empty() && self.finds_keys().await?;
+        let uses_key_index = !keys.is_empty() && self.finds_keys().await?;
+        let examines_all_states = search.is_wide() && !uses_key_index;
+        // The replacements normalize a message for the text search. They are bound as the array $17.
         let (sql, replacements) = search.statement(scan, |index| format!("($17::text[])[{}]", index + 1));
-        let query = self.bind_parameters(query!(sql, window, limit)).bind(search.is_wide() && !by_key);
-        let query = query.bind(search.state_names()).bind(search.ids.start()).bind(search.ids.end());
-        let time_ms = Some(&search.time_ms).filter(|time_ms| **time_ms != Search::ALWAYS);
-        let query = query.bind(time_ms.map(|time_ms| time_ms.start)).bind(search.time_ms.end);
-        let query = query.bind(&search.topics).bind(&search.keys).bind(search.reason_names());
-        let query = query.bind(search.headers_json()).bind(search.needle().map(|needle| needle.text));
-        let query = query.bind(&search.id_end).bind(search.failed).bind(search.not_due).bind(replacements);
-        let query = query.bind(by_key).bind(keys.to_vec());
-        Ok(query.bind(recipients.states_of_copies()).bind(recipients.patterns()).bind(&recipients.endpoints))
+        let start_ms = if search.time_ms == Search::ALWAYS { None } else { Some(search.time_ms.start) };
+        let searched_text = search.needle().map(|needle| needle.text);
+        Ok(self
+            .bind_parameters(query!(sql, window, limit))
+            .bind(examines_all_states)
+            .bind(search.state_names())
+            .bind(search.ids.start())
+            .bind(search.ids.end())
+            .bind(start_ms)
+            .bind(search.time_ms.end)
+            .bind(&search.topics)
+            .bind(&search.keys)
+            .bind(search.reason_names())
+            .bind(search.headers_json())
+            .bind(searched_text)
+            .bind(&search.id_end)
+            .bind(search.failed)
+            .bind(search.not_due)
+            .bind(replacements)
+            .bind(uses_key_index)
+            .bind(keys.to_vec())
+            .bind(recipients.states_of_copies())
+            .bind(recipients.patterns())
+            .bind(&recipients.endpoints))
     }
 }
 
 /// A row of `scan_failures.sql`.
 struct FailureRow {
-    /// The message's ID, its position in the window, and whether it matches the search.
-    scanned: (Uuid, i64, bool),
+    id: Uuid,
+    /// The message's position in the window of rows that the scan examines.
+    position: i64,
+    is_match: bool,
+    /// The message's summary and its last history entry.
     listed: Listed,
 }
 
 impl FromRow<'_, PgRow> for FailureRow {
     fn from_row(row: &PgRow) -> sqlx::Result<Self> {
         let text = |column: usize| row.try_get::<Option<Text>, _>(column).map(|text| text.map(String::from));
-        let scanned: (Uuid, i64, bool) = FromRow::from_row(row)?;
+        let (id, position, is_match): (Uuid, i64, bool) = FromRow::from_row(row)?;
         let summary = MessageSummary {
-            id: scanned.0.to_string(),
+            id: id.to_string(),
             topic: text(3)?.unwrap_or_default(),
             state: text(4)?.unwrap_or_default(),
             attempts: count(row.try_get(5)?),
@@ -289,6 +310,6 @@ impl FromRow<'_, PgRow> for FailureRow {
             unanswered: row.try_get::<Option<bool>, _>(11)? == Some(true),
             ..HistoryEntry::default()
         };
-        Ok(FailureRow { scanned, listed: Listed { summary, last: Some(last), payload_start: String::new() } })
+        Ok(FailureRow { id, position, is_match, listed: Listed { summary, last: Some(last), payload_start: String::new() } })
     }
 }

@@ -82,58 +82,58 @@ const CHARS_MIN: [(&str, i32); 3] = [("state", 10), ("reason", 11), ("last_error
 
 /// Compares the columns of the outbox table with [`EXPECTED_COLUMNS`], and ignores all others.
 fn find_problems(columns: &[Column]) -> Vec<ColumnProblem> {
-    let problems = columns.iter().filter_map(|column| {
-        let (_, types, default) = EXPECTED_COLUMNS.iter().find(|(name, ..)| *name == column.name)?;
-        let name = &column.name;
-        if let Some(expected) = types.first().filter(|_| !types.contains(&column.kind.as_str())) {
-            return Some(wrong_type(column, expected, *default));
-        }
-        if let Some(chars_max) = column.chars_max
-            && CHARS_MIN.iter().any(|(listed, chars_min)| listed == name && chars_max < *chars_min)
-        {
-            return Some(ColumnProblem {
-                found: format!("{name} takes {chars_max} characters, too few for the values that a relay writes there"),
-                fix: format!("alter table {{table}} alter column {name} type text"),
-                fixed_by: FixedBy::Migration,
-            });
-        }
-        match (&column.default_value, default) {
-            // With another default, producers' messages would be inserted as delivered, or in an unknown state.
-            (Some(actual), Some(expected)) if name == "state" && !actual.starts_with(expected) => Some(ColumnProblem {
-                found: format!(
-                    "the default of state is {actual}, so a message that is inserted without a state is never delivered"
-                ),
-                fix: format!("alter table {{table}} alter column state set default {expected}"),
-                fixed_by: FixedBy::Operator,
-            }),
-            (None, Some(expected)) => Some(ColumnProblem {
-                found: format!("{name} has no default, and a message that lacks it is not delivered"),
-                fix: format!("alter table {{table}} alter column {name} set default {expected}"),
-                fixed_by: FixedBy::Migration,
-            }),
-            _ => None,
-        }
-    });
-    problems.collect()
+    columns.iter().filter_map(find_problem).collect()
+}
+
+fn find_problem(column: &Column) -> Option<ColumnProblem> {
+    let (_, types, default) = EXPECTED_COLUMNS.iter().find(|(name, ..)| *name == column.name)?;
+    let name = &column.name;
+    if let Some(preferred_type) = types.first()
+        && !types.contains(&column.kind.as_str())
+    {
+        return Some(wrong_type(column, preferred_type, *default));
+    }
+    if let Some(chars_max) = column.chars_max
+        && CHARS_MIN.iter().any(|(listed, chars_min)| listed == name && chars_max < *chars_min)
+    {
+        return Some(ColumnProblem {
+            found: format!("{name} takes {chars_max} characters, too few for the values that a relay writes there"),
+            fix: format!("alter table {{table}} alter column {name} type text"),
+            fixed_by: FixedBy::Migration,
+        });
+    }
+    match (&column.default_value, default) {
+        // With another default, producers' messages would be inserted as delivered, or in an unknown state.
+        (Some(actual), Some(expected)) if name == "state" && !actual.starts_with(expected) => Some(ColumnProblem {
+            found: format!(
+                "the default of state is {actual}, so a message that is inserted without a state is never delivered"
+            ),
+            fix: format!("alter table {{table}} alter column state set default {expected}"),
+            fixed_by: FixedBy::Operator,
+        }),
+        (None, Some(expected)) => Some(ColumnProblem {
+            found: format!("{name} has no default, and a message that lacks it is not delivered"),
+            fix: format!("alter table {{table}} alter column {name} set default {expected}"),
+            fixed_by: FixedBy::Migration,
+        }),
+        _ => None,
+    }
 }
 
 fn wrong_type(column: &Column, expected: &str, default: Option<&str>) -> ColumnProblem {
     let Column { name, kind, .. } = column;
-    let (why, using) = match kind.as_str() {
-        "timestamp without time zone" => (
-            ", which means a different instant in each time zone",
-            // UTC is only a guess, since only the application knows the right time zone.
-            format!("{name} at time zone 'UTC'"),
-        ),
-        _ => ("", format!("{name}::{expected}")),
-    };
+    let lacks_time_zone = kind == "timestamp without time zone";
+    let why = if lacks_time_zone { ", which means a different instant in each time zone" } else { "" };
+    let zone = if lacks_time_zone { " (with the time zone that your application writes in)" } else { "" };
+    // UTC is only a guess, since only the application knows the right time zone.
+    let using = if lacks_time_zone { format!("{name} at time zone 'UTC'") } else { format!("{name}::{expected}") };
+    // The old default may not convert to the new type, so it is dropped first.
     let (drop_default, set_default) = match default {
         Some(default) => {
             (format!("alter column {name} drop default, "), format!(", alter column {name} set default {default}"))
         }
-        None => Default::default(),
+        None => (String::new(), String::new()),
     };
-    let zone = if why.is_empty() { "" } else { " (with the time zone that your application writes in)" };
     ColumnProblem {
         found: format!("{name} is of type {kind}{why}, not {expected}{zone}"),
         fix: format!("alter table {{table}} {drop_default}alter column {name} type {expected} using {using}{set_default}"),
@@ -152,13 +152,12 @@ const OWN_TABLES: [(&str, &[&str]); 4] = [
 /// Fails if an application's table has the name of one of [`OWN_TABLES`].
 pub(super) async fn reject_foreign_tables(connection: &mut PgConnection, names: &Names) -> Result<(), StoreError> {
     let own_tables = OWN_TABLES.map(|(slot, needed)| (names.render(slot).to_string(), needed));
-    let existing = read_columns(connection, names, own_tables.iter().map(|(table, _)| table.clone()).collect()).await?;
+    let columns = read_columns(connection, names, own_tables.iter().map(|(table, _)| table.clone()).collect()).await?;
     for (table, needed) in own_tables {
         let existing: Vec<&str> =
-            existing.iter().filter(|column| column.of_table == table).map(|column| column.name.as_str()).collect();
-        // A table that doesn't exist has no columns.
-        let missing = needed.iter().find(|needed| !existing.is_empty() && !existing.contains(needed));
-        if let Some(missing) = missing {
+            columns.iter().filter(|column| column.of_table == table).map(|column| column.name.as_str()).collect();
+        let table_exists = !existing.is_empty();
+        if table_exists && let Some(missing) = needed.iter().find(|column| !existing.contains(column)) {
             return Err(StoreError::Broken(crate::schema::foreign_table_error(&table, missing)));
         }
     }
@@ -178,6 +177,8 @@ pub(super) async fn reject_unsuitable_table(
     if let Some(missing) = ["topic", "id", "payload"].into_iter().find(|name| !has(name)) {
         return refuse(format!("column {missing:?} does not exist; {ADVICE}"));
     }
+    // With change data capture, producers delete each row right after inserting it. The signs are a
+    // table without a state, whose rows were all deleted.
     let was_emptied = sqlx::query_scalar(AssertSqlSafe(Statements::new(names).was_emptied.clone())).persistent(false);
     if !has("state") && was_emptied.fetch_one(connection).await? {
         let fix = names.render("alter table {table} add column state text not null default 'pending'");

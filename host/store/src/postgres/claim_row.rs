@@ -27,20 +27,20 @@ pub(super) fn decode(row: &PgRow) -> Result<ClaimedMessage, Error> {
         key: text(&row.try_get_raw(2)?)?.map(Cow::into_owned),
         payload: match headers_json {
             Some(_) => payload(&row.try_get_raw(3)?, row.try_get(4)?)?,
+            // The claim returns null for headers that are too large, and such a message is not delivered.
             None => Payload::HEADERS_TOO_LARGE,
         },
         headers: parse_headers(&headers_json.unwrap_or_default()),
         created_at_ms: bytes(&row.try_get_raw(6)?)?.map_or(Ok(0), timestamp_ms)?,
     };
-    let time =
-        |column| bytes(&row.try_get_raw(column)?)?.map(|time| timestamp_ms(time).map(|ms| ms as i64)).transpose();
-    let last_entry = text(&row.try_get_raw(13)?)?;
+    let last_history_entry = text(&row.try_get_raw(13)?)?;
     let times = MessageTimes {
         created_at_ms: message.created_at_ms as i64,
-        expires_at_ms: time(14)?,
-        now_ms: time(15)?.unwrap_or_default(),
+        expires_at_ms: optional_time_ms(row, 14)?,
+        now_ms: optional_time_ms(row, 15)?.unwrap_or_default(),
     };
-    let past = decode_previous(row.try_get(12)?, last_entry.as_deref(), times);
+    let is_first_attempt = row.try_get(12)?;
+    let previous = decode_previous(is_first_attempt, last_history_entry.as_deref(), times);
     let claim = Claim {
         message,
         lease_id: LeaseId(row.try_get(7)?),
@@ -53,16 +53,23 @@ pub(super) fn decode(row: &PgRow) -> Result<ClaimedMessage, Error> {
         // by key.
         key_failures: if row.len() > 16 { count(row.try_get(16)?) } else { 0 },
     };
-    Ok((claim, past))
+    Ok((claim, previous))
+}
+
+fn optional_time_ms(row: &PgRow, column: usize) -> Result<Option<i64>, Error> {
+    let value = row.try_get_raw(column)?;
+    let Some(timestamp) = bytes(&value)? else { return Ok(None) };
+    Ok(Some(timestamp_ms(timestamp)? as i64))
 }
 
 /// Returns the payload's stored bytes. The claim leaves out a payload that is too large, and
 /// returns only its `size`.
 fn payload(value: &PgValueRef<'_>, size: Option<i64>) -> Result<Payload, Error> {
-    let size = size.map(|bytes| u64::try_from(bytes).unwrap_or(0).saturating_sub(prefix_len(value) as u64));
+    // The server has measured the wire format, whose prefix is not a part of the payload.
+    let size = size.map(|wire_size| u64::try_from(wire_size).unwrap_or(0).saturating_sub(prefix_len(value) as u64));
     Ok(match (bytes(value)?, size) {
         (Some(bytes), _) => Payload::Bytes(bytes.to_vec()),
-        (None, Some(bytes)) => Payload::TooLarge { bytes },
+        (None, Some(size)) => Payload::TooLarge { bytes: size },
         // An adopted table may allow null.
         (None, None) => Payload::Bytes(Vec::new()),
     })

@@ -30,6 +30,7 @@ pub(super) fn listen_connector(options: &StoreOptions) -> Result<PgConnector, St
     }
 }
 
+/// Returns the step that adds a short-lived password before each connection, if one is configured.
 fn authorize(options: &StoreOptions) -> Option<Authorize<PgConnection>> {
     let source = options.password_source.clone()?;
     Some(Box::new(move |server| Box::pin(with_password(server, source.clone()))))
@@ -43,6 +44,7 @@ async fn with_password(
 ) -> Result<Server<PgConnection>, StoreError> {
     let Server { url, options, .. } = without_password;
     let password = source.password(options.get_host(), options.get_port(), options.get_username()).await?;
+    // Percent-encode it for the URL.
     let password: String = password.bytes().map(|byte| format!("%{byte:02X}")).collect();
     let is_tls_optional = matches!(options.get_ssl_mode(), PgSslMode::Disable | PgSslMode::Allow | PgSslMode::Prefer);
     let (separator, tls) =
@@ -54,7 +56,8 @@ async fn with_password(
 pub(super) fn direct_connector(options: &StoreOptions) -> Result<Option<PgConnector>, StoreError> {
     match options.pooler {
         Pooler::None => connector(options).map(Some),
-        Pooler::Transaction => options.listen_url.is_some().then(|| listen_connector(options)).transpose(),
+        Pooler::Transaction if options.listen_url.is_some() => listen_connector(options).map(Some),
+        Pooler::Transaction => Ok(None),
     }
 }
 
@@ -118,14 +121,16 @@ impl DatabaseConnection for PgConnection {
 /// The options contain nothing that a pooler would reject in the startup message.
 fn server(url: String) -> Result<Server<PgConnection>, StoreError> {
     let options = PgConnectOptions::from_str(&url).map_err(StoreError::invalid_url)?;
+    // As in libpq, `hostaddr` or else `PGHOSTADDR` overrides the host. The colons of an IPv6
+    // address are percent-encoded in the URL.
     let address = url.split(['?', '&']).find_map(|parameter| parameter.strip_prefix("hostaddr="));
     let address = address.map(|address| address.replace("%3A", ":")).or_else(|| std::env::var("PGHOSTADDR").ok());
     let host = address.filter(|address| !address.is_empty()).unwrap_or_else(|| options.get_host().to_owned());
     let is_socket = options.get_socket().is_some() || host.starts_with('/');
-    let host = (!is_socket).then(|| (host, options.get_port()));
+    let host_and_port = (!is_socket).then(|| (host, options.get_port()));
     // The driver would log the whole text of each slow statement.
     let options = options.application_name(application_name()).extra_float_digits(None).disable_statement_logging();
-    Ok(Server { url, options, host })
+    Ok(Server { url, options, host: host_and_port })
 }
 
 pub(super) fn application_name() -> &'static str {

@@ -40,25 +40,27 @@ impl Postgres {
         transaction.await
     }
 
+    /// Returns one query for each kind of effect that the settle has.
     fn effect_queries(&self, effects: &Effects) -> Vec<Query> {
-        let Effects { copies, drafts, checkpoints } = effects;
-        let copy = self.fenced(&self.sql.publish_copies, copies.iter().map(|(held, _)| held)).map(|query| {
+        let Effects { copies, drafts: follow_ups, checkpoints } = effects;
+        let publish_copies = self.fenced(&self.sql.publish_copies, copies.iter().map(|(held, _)| held)).map(|query| {
             query
                 .bind(column(copies, |copy| copy.topic.as_str()))
                 .bind(column(copies, |copy| copy.key.as_deref()))
                 .bind(column(copies, |copy| json!(copy.headers).to_string()))
                 .bind(column(copies, |copy| copy.dedup_scope.as_str()))
         });
-        let publish = self.fenced(&self.sql.publish_follow_ups, drafts.iter().map(|(held, _)| held)).map(|query| {
+        let leases = follow_ups.iter().map(|(held, _)| held);
+        let publish_follow_ups = self.fenced(&self.sql.publish_follow_ups, leases).map(|query| {
             query
-                .bind(column(drafts, |draft| draft.topic.as_str()))
-                .bind(column(drafts, |draft| draft.key.as_deref()))
-                .bind(column(drafts, |draft| draft.payload.as_str()))
-                .bind(column(drafts, |draft| json!(draft.headers).to_string()))
-                .bind(column(drafts, |draft| milliseconds(draft.delay)))
+                .bind(column(follow_ups, |follow_up| follow_up.topic.as_str()))
+                .bind(column(follow_ups, |follow_up| follow_up.key.as_deref()))
+                .bind(column(follow_ups, |follow_up| follow_up.payload.as_str()))
+                .bind(column(follow_ups, |follow_up| json!(follow_up.headers).to_string()))
+                .bind(column(follow_ups, |follow_up| milliseconds(follow_up.delay)))
         });
         let clear_checkpoints = self.fenced(&self.sql.clear_checkpoints, checkpoints.iter());
-        [copy, publish, clear_checkpoints].into_iter().flatten().collect()
+        [publish_copies, publish_follow_ups, clear_checkpoints].into_iter().flatten().collect()
     }
 
     /// Binds the message IDs and lease IDs as the first two parameters. Returns `None` if there are no leases.

@@ -29,10 +29,14 @@ pub(super) enum Scope {
     ExceptAdoptedTable,
 }
 
+/// Fills the slots of `exposed_privileges.sql`, which looks up the objects in `scope` by name.
 fn names(table: &TableName, scope: Scope) -> Names {
     let mut names = Names::postgres_schema(table);
-    let objects =
-        OBJECTS.iter().filter(|object| object.table.is_empty() && (scope == Scope::All || object.name != "{table}"));
+    let objects = OBJECTS.iter().filter(|object| {
+        let is_part_of_table = !object.table.is_empty();
+        let is_in_scope = scope == Scope::All || object.name != "{table}";
+        is_in_scope && !is_part_of_table
+    });
     let objects = Vec::from_iter(objects.map(|object| literal(&names.render(&object.name))));
     names.set("object_names", objects.join(",\n        "));
     names.set_fragment("exposed_privileges", include_str!("sql/fragments/exposed_privileges.sql"));
@@ -41,8 +45,10 @@ fn names(table: &TableName, scope: Scope) -> Names {
 
 async fn find(connection: &mut PgConnection, table: &TableName, scope: Scope) -> Result<Option<ExposedPrivileges>, StoreError> {
     let query = sqlx::query_as(AssertSqlSafe(names(table, scope).render("{exposed_privileges}"))).persistent(false);
+    // Each row has some roles, and a statement that revokes their privileges.
     let (roles, fixes): (Vec<Vec<String>>, Vec<String>) = query.fetch_all(connection).await?.into_iter().unzip();
-    let roles = Vec::from_iter(BTreeSet::from_iter(roles.concat())).join(", ");
+    let distinct_roles = BTreeSet::from_iter(roles.concat());
+    let roles = Vec::from_iter(distinct_roles).join(", ");
     Ok((!fixes.is_empty()).then(|| ExposedPrivileges { roles, fix: fixes.join("; ") }))
 }
 

@@ -34,14 +34,18 @@ impl Postgres {
         starts: &Starts,
     ) -> Result<u64, StoreError> {
         let mut rows = self.read_key_slots(lanes, mode, pick, starts).await?;
+        // The statement also inserts new keys. Those that it gave a head have changed already.
         let added = rows.iter().filter(|row| row.is_new() && row.head.is_some()).count() as u64;
-        if rows.iter().any(|row| row.is_new() && row.head.is_none()) {
-            // The statement has inserted keys that have no head yet. It can't see its own inserts,
-            // so read again to arrange them.
+        let has_unarranged_new_keys = rows.iter().any(|row| row.is_new() && row.head.is_none());
+        if has_unarranged_new_keys {
+            // The statement can't see its own inserts, so read again to arrange them.
             rows = self.read_key_slots(lanes, mode, pick, starts).await?;
         }
-        rows.extend(self.read_held_first_attempts(keys_with_hidden_first_attempts(&rows, lanes), per_key_max(lanes)).await?);
-        let changes = arrange(rows, lanes, mode, pick, &HashMap::new());
+        // Only each key's oldest held messages were read. Add the first attempts that wait behind them.
+        let keys = keys_with_hidden_first_attempts(&rows, lanes);
+        rows.extend(self.read_held_first_attempts(keys, per_key_max(lanes)).await?);
+        let no_updates = HashMap::new();
+        let changes = arrange(rows, lanes, mode, pick, &no_updates);
         if changes.is_empty() {
             return Ok(added);
         }
@@ -54,6 +58,7 @@ impl Postgres {
         Ok(added + written.max(0) as u64)
     }
 
+    /// Reads the keys that have due messages or a free slot, each joined with its first messages.
     async fn read_key_slots(
         &self,
         lanes: &[Lane],
@@ -61,17 +66,18 @@ impl Postgres {
         pick: Pick,
         starts: &Starts,
     ) -> Result<Vec<KeyRow>, StoreError> {
+        // Due messages are read from `starts` on, and free keys from the store's own bounds.
         let (topics, due_us, ids) = start_columns(lanes.iter().map(|lane| &lane.topic), starts);
-        let (_, free_us, _) = start_columns(lanes.iter().map(|lane| &lane.topic), &self.claim_state.bounds_of(lanes));
-        let (window, keys, per_key) = (window_size(lanes, mode), keys_max(lanes), per_key_max(lanes));
+        let (_, free_from_us, _) = start_columns(lanes.iter().map(|lane| &lane.topic), &self.claim_state.bounds_of(lanes));
+        let (due_max, free_keys_max, per_key) = (window_size(lanes, mode), keys_max(lanes), per_key_max(lanes));
         let are_ordered = are_ordered(lanes);
         let sql = AssertSqlSafe(self.sql.read_key_slots.clone());
         self.claims
             .run(move |connection| {
-                let query = sqlx::query_as(sql).bind(topics).bind(window).bind(keys);
+                let query = sqlx::query_as(sql).bind(topics).bind(due_max).bind(free_keys_max);
                 let query = query.bind(mode == ArrangeMode::Idle).bind(per_key);
                 let query = query.bind(pick == Pick::FirstAttempts).bind(due_us).bind(ids);
-                Box::pin(query.bind(free_us).bind(are_ordered).fetch_all(connection))
+                Box::pin(query.bind(free_from_us).bind(are_ordered).fetch_all(connection))
             })
             .await
     }
@@ -82,6 +88,7 @@ impl Postgres {
         if keys.is_empty() {
             return Ok(keys);
         }
+        // A key whose circuit breaker is open needs only its newest first attempt, as a probe.
         let (places, are_probed): (Vec<_>, Vec<_>) =
             keys.iter().map(|key| (key.place.clone(), key.is_circuit_open())).unzip();
         let query = sqlx::query_as(AssertSqlSafe(self.sql.held_first_attempts.clone()));

@@ -43,23 +43,23 @@ pub(super) const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a registration is valid, and therefore how long producers keep notifying a dead relay.
 const REGISTRATION_VALID_FOR: Duration = Duration::from_secs(15);
 
-/// The delays between extra polls after the relay registers as idle.
+/// The delays between *rechecks*, which are extra polls after the relay registers as idle.
 ///
-/// A producer that read the registrations just before this one was written, and commits just after,
-/// sends no notification. The delays double, so such a message waits no longer than its transaction
-/// took, or 4 ms. The regular poll finds later commits.
+/// A producer that read the registrations just before this one was written sends no notification,
+/// although it commits later. The rechecks find its message. They are frequent at first, since most
+/// transactions are short. The regular poll finds what is committed after the last one.
 pub(super) const RECHECK_DELAYS_MS: [u64; 8] = [4, 8, 16, 32, 64, 128, 256, 512];
 
-/// A shorter wait doesn't count as idle, since the relay polls again soon anyway.
-const IDLE_WAIT_MIN: Duration = Duration::from_millis(25);
+/// A relay doesn't register as idle for a shorter wait, since it polls again soon anyway.
+const WAIT_TO_REGISTER_MIN: Duration = Duration::from_millis(25);
 
 /// The longest wait between claims that still counts as continuous work.
-const BUSY_WAIT_MAX: Duration = Duration::from_millis(5);
+const GAP_IN_BUSY_PERIOD_MAX: Duration = Duration::from_millis(5);
 
 /// After claiming continuously for this long, a relay unregisters so that producers stop notifying
 /// it. A less busy relay stays registered, because two writes per message would cost more than the
 /// notifications, and a publish between those writes would notify nobody.
-const BUSY_AFTER: Duration = Duration::from_millis(50);
+const BUSY_PERIOD_TO_UNREGISTER: Duration = Duration::from_millis(50);
 
 /// A relay that gets this many notifications in a second without claiming anything is being woken
 /// for other relays' messages. Each notification slows a producer's commit, so the relay *mutes*
@@ -78,8 +78,9 @@ pub(crate) struct Listener {
     /// Tells the task whether the relay is idle.
     idle: watch::Sender<bool>,
     tracker: Mutex<BusyTracker>,
-    /// The number of notifications since the last claim.
-    notifications: Arc<AtomicU32>,
+    /// Counts notifications for the task, which mutes the relay if there are too many. Each claim
+    /// resets it.
+    useless_notifications: Arc<AtomicU32>,
     state: watch::Receiver<Listening>,
     task: JoinHandle<()>,
 }
@@ -94,12 +95,25 @@ impl Listener {
             age_max: options.connection_age_max,
         };
         let sql = Statements::new(&Names::postgres(&options.table));
-        let (relay, notifications) = (Uuid::new_v4(), Arc::<AtomicU32>::default());
+        let useless_notifications = Arc::<AtomicU32>::default();
         let new_task = |idle| {
-            ListenTask { source, sql, relay, signal, idle, state_sender, notifications: notifications.clone(), muted_polls: 0 }.listen()
+            let task = ListenTask {
+                source,
+                sql,
+                relay: Uuid::new_v4(),
+                signal,
+                idle,
+                state_sender,
+                useless_notifications: useless_notifications.clone(),
+                counting_since: Instant::now(),
+                muted_polls_left: 0,
+                muted_poll_at: Instant::now(),
+            };
+            task.listen()
         };
         let mut listener = Self::with_task(state, new_task);
-        listener.notifications = notifications;
+        // `with_task` has made a counter that no task reads. Use the one of this task instead.
+        listener.useless_notifications = useless_notifications;
         Ok(listener)
     }
 
@@ -115,7 +129,7 @@ impl Listener {
         Listener {
             idle,
             tracker: Mutex::default(),
-            notifications: Arc::default(),
+            useless_notifications: Arc::default(),
             state,
             task: tokio::spawn(task(idle_receiver)),
         }
@@ -127,10 +141,11 @@ impl Listener {
 
     /// Records that the relay found no work, and is about to wait for `at_most`.
     pub(crate) fn on_wait(&self, at_most: Duration) {
-        if at_most >= IDLE_WAIT_MIN {
+        if at_most >= WAIT_TO_REGISTER_MIN {
             self.tracker().record_wait(Instant::now());
-            if self.set_idle(true) {
-                // The relay must now be busy for `BUSY_AFTER` again before it unregisters. That
+            let has_become_idle = self.set_idle(true);
+            if has_become_idle {
+                // The relay must now be busy for `BUSY_PERIOD_TO_UNREGISTER` again before it unregisters. That
                 // limits how often the registration is written, even if its waits are short.
                 self.tracker().busy_since = None;
             }
@@ -139,8 +154,9 @@ impl Listener {
 
     /// Records that the relay has claimed messages, and will poll again before it waits.
     pub(crate) fn on_claim(&self) {
-        self.notifications.store(0, Relaxed);
-        if self.tracker().record_claim(Instant::now()) >= BUSY_AFTER {
+        self.useless_notifications.store(0, Relaxed);
+        let busy_for = self.tracker().record_claim(Instant::now());
+        if busy_for >= BUSY_PERIOD_TO_UNREGISTER {
             self.set_idle(false);
         }
     }
@@ -171,7 +187,7 @@ impl BusyTracker {
 
     /// Counts a claim, and returns how long the relay has been claiming continuously.
     fn record_claim(&mut self, now: Instant) -> Duration {
-        if self.waiting_since.take().is_some_and(|since| now.saturating_duration_since(since) > BUSY_WAIT_MAX) {
+        if self.waiting_since.take().is_some_and(|since| now.saturating_duration_since(since) > GAP_IN_BUSY_PERIOD_MAX) {
             self.busy_since = None;
         }
         now.saturating_duration_since(*self.busy_since.get_or_insert(now))
@@ -219,9 +235,13 @@ struct ListenTask {
     signal: Arc<Signal>,
     idle: watch::Receiver<bool>,
     state_sender: watch::Sender<Listening>,
-    notifications: Arc<AtomicU32>,
+    useless_notifications: Arc<AtomicU32>,
+    /// The start of the second in which `useless_notifications` are being counted.
+    counting_since: Instant,
     /// The number of polls until a muted relay registers again. It is 0 unless the relay is muted.
-    muted_polls: u32,
+    muted_polls_left: u32,
+    /// The time of the next of those polls.
+    muted_poll_at: Instant,
 }
 
 impl ListenTask {
@@ -273,71 +293,85 @@ impl ListenTask {
     /// replacement connection when it is ready, or an error when this connection is lost.
     async fn receive(&mut self, listener: &mut PgListener) -> Result<Subscription, StoreError> {
         let mut replacement = AbortOnDropHandle::new(tokio::spawn(self.source.clone().replacement()));
-        // Write the registration again on the new connection.
-        self.idle.mark_changed();
-        let mut recheck_delays = [].iter();
-        let mut recheck_at = None;
+        self.request_registration_write();
         let now = Instant::now();
+        self.counting_since = now;
+        self.muted_poll_at = now;
         let mut written_at = now;
-        let mut muted_poll_at = now;
-        let mut counting_since = now;
+        let mut rechecks_left = 0;
+        // Both `raise` and `nudge` make the relay poll, but only `raise` counts as a notification.
         loop {
-            // The heartbeat counts from the last write, not from the last notification. Otherwise a
-            // relay that gets many notifications would never renew its registration, and producers
-            // would stop notifying it.
-            let timer_at = recheck_at.unwrap_or(written_at + HEARTBEAT_INTERVAL);
             tokio::select! {
                 // This is safe to cancel, since it never consumes part of a notification.
                 received = listener.try_recv() => match received {
                     Ok(Some(_)) => {
                         self.signal.raise();
-                        if counting_since.elapsed() > Duration::from_secs(1) {
-                            counting_since = Instant::now();
-                            self.notifications.store(0, Relaxed);
-                        }
-                        if self.muted_polls == 0 && self.notifications.fetch_add(1, Relaxed) >= USELESS_NOTIFICATIONS_MAX {
-                            (self.muted_polls, muted_poll_at) = (MUTED_POLLS, Instant::now() + MUTED_POLL_INTERVAL);
-                            self.idle.mark_changed();
-                        }
+                        self.count_notification();
                     }
                     Ok(None) => return Err(StoreError::Unavailable("the connection was closed".into())),
                     Err(error) => return Err(error.into()),
                 },
                 opened = &mut replacement => return opened.map_err(StoreError::aborted),
+                // The relay has become idle or busy, or `request_registration_write` was called.
                 changed = self.idle.changed() => {
                     if changed.is_err() {
                         return Err(StoreError::Unavailable("the store is gone".into()));
                     }
                     self.write_registration(listener).await?;
                     written_at = Instant::now();
-                    recheck_delays = if *self.idle.borrow() { RECHECK_DELAYS_MS.iter() } else { [].iter() };
-                    recheck_at = recheck_delays.next().map(|after| written_at + Duration::from_millis(*after));
+                    rechecks_left = if *self.idle.borrow() { RECHECK_DELAYS_MS.len() } else { 0 };
                 }
-                () = sleep_until(muted_poll_at), if self.muted_polls > 0 => {
+                () = sleep_until(self.muted_poll_at), if self.muted_polls_left > 0 => {
                     self.signal.nudge();
-                    (self.muted_polls, muted_poll_at) = (self.muted_polls - 1, Instant::now() + MUTED_POLL_INTERVAL);
-                    if self.muted_polls == 0 {
-                        self.notifications.store(0, Relaxed);
-                        self.idle.mark_changed();
-                    }
+                    self.count_muted_poll();
                 }
-                () = sleep_until(timer_at) => match recheck_at {
-                    Some(last_recheck_at) => {
-                        self.signal.nudge();
-                        recheck_at = recheck_delays.next().map(|after| last_recheck_at + Duration::from_millis(*after));
-                    }
-                    None => {
-                        self.write_registration(listener).await?;
-                        written_at = Instant::now();
-                    }
-                },
+                () = sleep_until(next_recheck_at(written_at, rechecks_left)), if rechecks_left > 0 => {
+                    self.signal.nudge();
+                    rechecks_left -= 1;
+                }
+                // The heartbeat counts from the last write, not from the last notification.
+                // Otherwise a relay that gets many notifications would never renew its
+                // registration, and producers would stop notifying it.
+                () = sleep_until(written_at + HEARTBEAT_INTERVAL), if rechecks_left == 0 => {
+                    self.write_registration(listener).await?;
+                    written_at = Instant::now();
+                }
             }
         }
     }
 
+    /// Mutes the relay if it has had too many notifications within a second, and no claim.
+    fn count_notification(&mut self) {
+        if self.counting_since.elapsed() > Duration::from_secs(1) {
+            self.counting_since = Instant::now();
+            self.useless_notifications.store(0, Relaxed);
+        }
+        if self.muted_polls_left == 0 && self.useless_notifications.fetch_add(1, Relaxed) >= USELESS_NOTIFICATIONS_MAX {
+            self.muted_polls_left = MUTED_POLLS;
+            self.muted_poll_at = Instant::now() + MUTED_POLL_INTERVAL;
+            self.request_registration_write();
+        }
+    }
+
+    /// Schedules a muted relay's next poll, or unmutes it after the last one.
+    fn count_muted_poll(&mut self) {
+        self.muted_polls_left -= 1;
+        self.muted_poll_at = Instant::now() + MUTED_POLL_INTERVAL;
+        if self.muted_polls_left == 0 {
+            self.useless_notifications.store(0, Relaxed);
+            self.request_registration_write();
+        }
+    }
+
+    /// Makes [`Self::receive`] write the registration again, as if the relay had become idle or busy.
+    fn request_registration_write(&mut self) {
+        self.idle.mark_changed();
+    }
+
     /// Registers or unregisters the relay, which also tests whether the connection is alive.
     async fn write_registration(&self, listener: &mut PgListener) -> Result<(), StoreError> {
-        let query = if *self.idle.borrow() && self.muted_polls == 0 {
+        let wants_notifications = *self.idle.borrow() && self.muted_polls_left == 0;
+        let query = if wants_notifications {
             sqlx::query(AssertSqlSafe(self.sql.register_idle_relay.clone()))
                 .bind(self.relay)
                 .bind(milliseconds(REGISTRATION_VALID_FOR))
@@ -348,6 +382,13 @@ impl ListenTask {
         let writing = query.persistent(false).execute(listener);
         with_timeout(HEARTBEAT_TIMEOUT, async { Ok(writing.await.map(drop)?) }).await
     }
+}
+
+/// Adds up the delays from the registration to the next recheck.
+fn next_recheck_at(registered_at: Instant, rechecks_left: usize) -> Instant {
+    let rechecks_done = RECHECK_DELAYS_MS.len() - rechecks_left;
+    let after_ms: u64 = RECHECK_DELAYS_MS.iter().take(rechecks_done + 1).sum();
+    registered_at + Duration::from_millis(after_ms)
 }
 
 #[cfg(test)]

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use outboxd_core::TableName;
 use sqlx::postgres::{PgConnection, PgTransaction};
-use sqlx::{AssertSqlSafe, Connection};
+use sqlx::{AssertSqlSafe, Connection, Row as _};
 use tokio::time::sleep;
 
 use super::adopt::{ColumnProblem, FixedBy};
@@ -48,7 +48,8 @@ pub(crate) async fn migrate(options: &StoreOptions) -> Result<Migrated, StoreErr
 
 pub(super) async fn open(options: &StoreOptions) -> Result<PgConnection, StoreError> {
     let connection = connector(options)?.open().await?.connection;
-    require_supported_server(connection.server_version_num()).map(|()| connection)
+    require_supported_server(connection.server_version_num())?;
+    Ok(connection)
 }
 
 /// Sleeps and returns true if a try timed out on a lock, and there is time for another try.
@@ -80,32 +81,37 @@ async fn apply(connection: &mut PgConnection, options: &StoreOptions) -> Result<
         transaction.commit().await?;
         return Ok(plan);
     }
-    let is_new = !table_exists(&mut transaction, &names, "{table}").await?;
-    if plan.from == 0 && !options.adopts && !is_new {
-        return Err(crate::schema::not_adopted(table));
-    }
-    let is_adopted = plan.from == 0 && !is_new;
+
+    // If there is no outbox yet but a table with its name, the migration *adopts* that table of the
+    // application, provided that it is suitable.
+    let has_table = table_exists(&mut transaction, &names, "{table}").await?;
+    let creates_outbox = plan.from == 0;
+    let is_adopted = creates_outbox && has_table;
     if is_adopted {
+        if !options.adopts {
+            return Err(crate::schema::not_adopted(table));
+        }
         adopt::reject_unsuitable_table(&mut transaction, &names, table).await?;
     }
-    let problems = match plan.from {
-        0 => adopt::column_problems(&mut transaction, &names).await?,
-        _ => Vec::new(),
-    };
+    let problems = if creates_outbox { adopt::column_problems(&mut transaction, &names).await? } else { Vec::new() };
     reject_if_operator_must_fix(&problems, &names, table)?;
+
     execute(&mut transaction, sql.create_versions_table.clone()).await?;
     for migration in MIGRATIONS.iter().filter(|migration| migration.version > plan.from) {
         execute(&mut transaction, names.render(migration.text)).await?;
     }
-    record_versions(&mut transaction, &names, plan.from + 1..=plan.to, !comparison.is_recorded).await?;
+    // An outbox without a recorded version has no older relays, so it gets the features of a new one.
+    let is_new = !comparison.is_recorded;
+    record_versions(&mut transaction, &names, plan.from + 1..=plan.to, is_new).await?;
     install_routines(&mut transaction, table).await?;
     for problem in problems {
         execute(&mut transaction, names.render(&problem.fix)).await?;
     }
-    if plan.from == 0 {
+    if creates_outbox {
+        // An adopted table may have rows that violate the new check constraint.
         execute(&mut transaction, sql.repair_rows.clone()).await?;
         comparison.log_creation();
-        let scope = if is_new { exposure::Scope::All } else { exposure::Scope::ExceptAdoptedTable };
+        let scope = if is_adopted { exposure::Scope::ExceptAdoptedTable } else { exposure::Scope::All };
         exposure::revoke_default_privileges(&mut transaction, table, scope).await?;
     }
     transaction.commit().await?;
@@ -169,6 +175,7 @@ fn reject_if_operator_must_fix(problems: &[ColumnProblem], names: &Names, table:
 pub(super) const SERVER_MIN: u32 = 15;
 
 /// Fails if the server is too old. The error is `Broken`, because retrying won't help.
+/// `version` is a number such as 150004 for 15.4.
 pub(super) fn require_supported_server(version: Option<u32>) -> Result<(), StoreError> {
     match version {
         Some(version) if version < SERVER_MIN * 10_000 => Err(StoreError::Broken(format!(
@@ -186,14 +193,15 @@ pub(crate) async fn enable_features(options: &StoreOptions, is_enabled: bool) ->
     let names = Names::postgres(&options.table);
     let (sql, _lock) = (Statements::new(&names), lock_index_builds(options).await?);
     let mut connection = connector(options)?.open().await?.connection;
-    // `None` means that the index is missing.
-    let is_invalid: Option<(bool,)> = super::session::fetch_in_transaction(&mut connection, sql.endpoint_index_invalid.clone()).await?;
+    let index: Option<(bool,)> = super::session::fetch_in_transaction(&mut connection, sql.endpoint_index_invalid.clone()).await?;
+    let is_missing = index.is_none();
+    let is_invalid = index == Some((true,));
     // A concurrent build that was interrupted leaves an invalid index behind.
-    if is_invalid == Some((true,)) {
+    if is_invalid {
         let drop = names.render("drop index concurrently if exists {schema}.{endpoint_index}");
         sqlx::raw_sql(AssertSqlSafe(drop)).execute(&mut connection).await?;
     }
-    if is_invalid != Some((false,)) {
+    if is_missing || is_invalid {
         sqlx::raw_sql(AssertSqlSafe(sql.create_endpoint_index.clone())).execute(&mut connection).await?;
     }
     if !is_enabled {
@@ -215,17 +223,22 @@ async fn lock_index_builds(options: &StoreOptions) -> Result<PgConnection, Store
         crate::table::literal(&format!("outboxd index {}", options.table))
     );
     execute(&mut connection, "begin isolation level read committed").await?;
-    while !sqlx::Row::get::<bool, _>(&sqlx::raw_sql(AssertSqlSafe(lock.clone())).fetch_one(&mut connection).await?, 0) {
-        tokio::time::sleep(std::time::Duration::from_millis(200)).await;
+    loop {
+        let row = sqlx::raw_sql(AssertSqlSafe(lock.clone())).fetch_one(&mut connection).await?;
+        let has_lock: bool = row.get(0);
+        if has_lock {
+            return Ok(connection);
+        }
+        sleep(Duration::from_millis(200)).await;
     }
-    Ok(connection)
 }
 
 /// Builds the optional index by key, if it is missing or invalid.
 pub(crate) async fn index_keys(options: &StoreOptions) -> Result<(), StoreError> {
     let (names, _lock) = (Names::postgres(&options.table), lock_index_builds(options).await?);
     let (sql, mut connection) = (Statements::new(&names), connector(options)?.open().await?.connection);
-    if super::session::fetch_in_transaction(&mut connection, sql.has_key_index.clone()).await? == Some((0_i64,)) {
+    let valid_indexes: Option<(i64,)> = super::session::fetch_in_transaction(&mut connection, sql.has_key_index.clone()).await?;
+    if valid_indexes == Some((0,)) {
         // A concurrent build that was interrupted leaves an invalid index behind.
         execute(&mut connection, names.render("drop index concurrently if exists {schema}.{key_index}")).await?;
         execute(&mut connection, sql.create_key_index.clone()).await?;
@@ -237,8 +250,11 @@ pub(crate) async fn index_keys(options: &StoreOptions) -> Result<(), StoreError>
 /// Reads the schema version and runs the startup checks, without migrating.
 pub(crate) async fn check_version(options: &StoreOptions) -> Result<Migrated, StoreError> {
     let mut connection = connector(options)?.open().await?.connection;
-    let version =
-        inspect_schema(&mut connection, &options.table).await.and_then(|found| found.plan().inspect(|_| found.log()));
+    let version = inspect_schema(&mut connection, &options.table).await.and_then(|comparison| {
+        let plan = comparison.plan()?;
+        comparison.log();
+        Ok(plan)
+    });
     if version.is_ok() {
         startup_checks::run_and_log(&mut connection, options).await;
     }

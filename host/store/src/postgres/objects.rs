@@ -38,12 +38,12 @@ pub(super) const REPEATABLE: &str = concat!(
 
 /// The tables, indexes and other objects that an outbox must have, parsed from the migrations.
 pub(super) static OBJECTS: LazyLock<Vec<Object>> = LazyLock::new(|| {
+    // Each SQL file is paired with the schema version from which its objects must exist.
+    let versions_table = (1, include_str!("sql/schema/create_versions_table.sql"));
     let migrations = MIGRATIONS.iter().map(|migration| (migration.version, migration.text));
-    let latest =
+    let repeatable =
         [REPEATABLE, include_str!("sql/schema/create_endpoint_index.sql")].map(|text| (REPEATABLE_VERSION, text));
-    let mut objects = objects::read(
-        [(1, include_str!("sql/schema/create_versions_table.sql"))].into_iter().chain(migrations).chain(latest),
-    );
+    let mut objects = objects::read([versions_table].into_iter().chain(migrations).chain(repeatable));
     // An adopted table may have a different primary key. `schema_defects.sql` reports a table that
     // has none.
     objects.retain(|object| (object.kind, &*object.table) != (Kind::PrimaryKey, "{table}"));

@@ -1,5 +1,11 @@
 //! Implements [`DeliveryStore`] and [`ClaimOperations`] for PostgreSQL. These are the operations that a
 //! relay uses to poll, claim, renew and settle.
+//!
+//! A *lane* is one topic's part of a claim, and `starts` has the position from which each topic is
+//! read. A *successor* is the next message of an ordered key, which a settle may claim.
+//!
+//! Each update or delete leaves an obsolete version of its row, which PostgreSQL calls a
+//! *dead row*. The operations count those, so that `vacuum.rs` knows when to run.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -76,6 +82,8 @@ impl DeliveryStore for Postgres {
         if let Some(listener) = &self.listener {
             listener.on_wait(at_most);
         }
+        // If the process has many outboxes, this one is a member of a poll that they share. It
+        // leaves that poll while it would slow it down for the others.
         if let Some(member) = &self.member {
             if self.claim_state.bounds.lock().needs_own_poll() {
                 member.poll_alone();
@@ -85,6 +93,7 @@ impl DeliveryStore for Postgres {
         self.signal.wait(at_most).await
     }
 
+    /// Only the shared poll looks for work in the background.
     fn watches(&self) -> bool {
         self.member.is_some()
     }
@@ -98,6 +107,7 @@ impl DeliveryStore for Postgres {
     }
 
     async fn claim(&self, lanes: &[Lane], terms: ClaimTerms) -> Result<Claimed, StoreError> {
+        // If the lease is unusually long, record that in the database before the first claim.
         self.long_lease.announce(terms.lease, async { self.execute(query!(self.sql.record_long_lease)).await }).await?;
         claim(self, lanes, terms).await
     }
@@ -112,6 +122,8 @@ impl DeliveryStore for Postgres {
         notes: &Notes,
         successors: Option<&Successors>,
     ) -> Result<Settled, StoreError> {
+        // Effects are the messages to publish and the checkpoints to delete with these results.
+        // A binary follow-up is rejected unless the outbox has enabled that feature.
         let effects = Effects::of(settlements, notes);
         self.binary_gate.check(&effects, self).await?;
         let effects = effects.with_stable_ids(self).await?;
@@ -121,20 +133,25 @@ impl DeliveryStore for Postgres {
             let changes = Change::for_settle(settlements, self.on_delivered, notes)?;
             self.settle_any(settlements, changes, &effects, successors).await
         };
-        // If the table rejects a result, retry with changes that any table accepts.
+        // If the table rejects a result, retry with changes that any table accepts. A settle that
+        // claims successors just fails, since the relay then repeats it without them.
         let written = match written {
             Err(StoreError::Refused(error)) if successors.is_none() => {
                 let changes = self.simplify_changes(Change::for_settle(settlements, OnDelivered::Keep, notes)?, &error).await?;
                 self.settle_any(settlements, changes, &effects, None).await?
             }
+            // A permanent error, such as a missing insert privilege, becomes `Refused` if the
+            // results publish messages. The relay then writes the other results without them.
             written => written.map_err(|error| effects.refusal(error))?,
         };
         self.count_dead_rows(written.held.len() as u64);
+        let successor_lanes: &[Lane] = successors.map_or(&[], |successors| &successors.lanes);
         let settled = Settled {
             statuses: lease_statuses(settlements.iter().map(fence), written.held)?,
-            successors: self.read_claims(&written.successors, successors.map_or(&[], |successors| &successors.lanes)),
+            successors: self.read_claims(&written.successors, successor_lanes),
         };
         self.claim_state.count_successors(&settled.successors);
+        // Wake the relay if a claim may now find more messages.
         if settled.leaves_free_slots(settlements) || effects.publishes() {
             self.signal.raise();
         }
@@ -144,15 +161,20 @@ impl DeliveryStore for Postgres {
     async fn release(&self, released: &[Settlement], notes: &Notes) -> Result<Vec<LeaseStatus>, StoreError> {
         let changes = Change::for_release(released, notes)?;
         let updates_keys = changes.iter().any(Change::updates_key);
-        let release = async |changes| match updates_keys {
-            true => self.settle_any(released, changes, &Effects::default(), None).await.map(|written| written.held),
-            false => self.release_all(changes).await,
-        };
-        let rows = match release(changes).await {
-            Err(StoreError::Refused(error)) => {
-                release(self.simplify_changes(Change::for_release(released, notes)?, &error).await?).await?
+        let write = async |changes| {
+            if updates_keys {
+                // Only the settle's statement can update keys.
+                self.settle_any(released, changes, &Effects::default(), None).await.map(|written| written.held)
+            } else {
+                self.release_all(changes).await
             }
-            released => released?,
+        };
+        let rows = match write(changes).await {
+            Err(StoreError::Refused(error)) => {
+                let simplified = self.simplify_changes(Change::for_release(released, notes)?, &error).await?;
+                write(simplified).await?
+            }
+            written => written?,
         };
         self.count_dead_rows(rows.len() as u64);
         lease_statuses(released.iter().map(fence), rows)
@@ -162,9 +184,11 @@ impl DeliveryStore for Postgres {
         let query = sqlx::query_as(AssertSqlSafe(self.sql.delayed_messages.clone()));
         let query = query.bind(page.topic.to_owned()).bind(page.start().due_us).bind(page.start().id.0);
         let query = query.bind(milliseconds(page.within)).bind(i64::from(page.limit)).bind(kind.reason());
-        kind.page(self.admin.run(move |connection| Box::pin(query.fetch_all(connection))).await?, page.limit)
+        let rows = self.admin.run(move |connection| Box::pin(query.fetch_all(connection))).await?;
+        kind.page(rows, page.limit)
     }
 
+    /// Makes delayed messages due now.
     async fn wake(&self, _: &str, messages: &[Position]) -> Result<u64, StoreError> {
         let (ids, due_us): (Vec<Uuid>, Vec<i64>) = messages.iter().map(|message| (message.id.0, message.due_us)).unzip();
         let query = sqlx::query(AssertSqlSafe(self.sql.make_delayed_due.clone()));
@@ -191,12 +215,15 @@ impl ClaimOperations for Postgres {
                 Err(_) => break,
             }
         }
-        if let Some(listener) = self.listener.as_ref().filter(|_| !rows.is_empty()) {
+        if !rows.is_empty()
+            && let Some(listener) = &self.listener
+        {
             listener.on_claim();
         }
         Ok(self.read_claims(&rows, lanes))
     }
 
+    /// Gives the free slots of keys to waiting messages, and holds the other due messages.
     async fn arrange(&self, lanes: &[Lane], mode: ArrangeMode, pick: Pick, starts: &Starts) -> Result<u64, StoreError> {
         let changed = self.with_repair(|| self.arrange_keys(lanes, mode, pick, starts)).await;
         let changed = self.refusals.ignore_refusal(changed)?;
@@ -219,15 +246,17 @@ impl ClaimOperations for Postgres {
 }
 
 impl Postgres {
-    /// Runs `due_topics.sql`, and returns each topic's due time and name.
+    /// Runs `due_topics.sql`, and returns how many milliseconds each topic has been due, and its
+    /// name.
     async fn poll(&self, poll: &Poll) -> Result<Vec<(i64, String)>, StoreError> {
         let (topics, due_us, ids) = start_columns(poll.starts.0.keys(), &poll.starts);
         let query = sqlx::query_as(AssertSqlSafe(self.sql.due_topics.clone()));
         let query = query.bind(topics).bind(due_us).bind(ids);
-        let group = if poll.is_long() { &self.long_sweeps } else { &self.claims };
-        let rows = group.run(move |connection| Box::pin(query.fetch_all(connection)));
-        let topics = polling::run(&self.claim_state.bounds, poll, rows).await?;
-        Ok(topics.into_iter().map(|(topic, due_ms)| (due_ms, String::from_utf8_lossy(&topic).into())).collect())
+        // A long poll needs the connections that have a longer statement timeout.
+        let connections = if poll.is_long() { &self.long_sweeps } else { &self.claims };
+        let statement = connections.run(move |connection| Box::pin(query.fetch_all(connection)));
+        let due = polling::run(&self.claim_state.bounds, poll, statement).await?;
+        Ok(due.into_iter().map(|(topic, due_ms)| (due_ms, String::from_utf8_lossy(&topic).into())).collect())
     }
 
     /// Claims with `sql`, which is `claim_by_key.sql` if the lanes are ordered or limited by key,
@@ -241,7 +270,8 @@ impl Postgres {
     ) -> Result<Vec<PgRow>, StoreError> {
         let (topics, due_us, ids) = start_columns(lanes.iter().map(|lane| &lane.topic), starts);
         let slots: Vec<i64> = lanes.iter().map(|lane| i64::from(lane.slots)).collect();
-        let by_key = lanes.iter().any(|lane| lane.order != Order::None).then(|| are_ordered(lanes));
+        let is_by_key = lanes.iter().any(|lane| lane.order != Order::None);
+        let ordered_flags = is_by_key.then(|| are_ordered(lanes));
         let (sql, lease_ms, payload_max) = (AssertSqlSafe(sql.clone()), lease_ms(terms.lease), self.payload_max);
         let window = window_size(lanes, ArrangeMode::Idle);
         self.claims
@@ -252,9 +282,10 @@ impl Postgres {
                     .bind(lease_ms)
                     .bind(payload_max)
                     .bind(i64::from(terms.lapses_max));
-                let query = match by_key {
+                let query = match ordered_flags {
                     None => query,
-                    Some(are_ordered) => query.bind(window).bind(i64::from(KEY_FAILURES_MAX)).bind(are_ordered),
+                    // `claim_by_key.sql` has three more parameters.
+                    Some(flags) => query.bind(window).bind(i64::from(KEY_FAILURES_MAX)).bind(flags),
                 };
                 Box::pin(query.bind(terms.only_first()).bind(due_us).bind(ids).fetch_all(connection))
             })

@@ -25,7 +25,9 @@ pub(super) async fn compare(connection: &mut PgConnection, table: &TableName) ->
     let recorded = read_schema_version(connection, &names).await?;
     let catalog = sqlx::query_as(AssertSqlSafe(Statements::new(&names).catalog.clone())).persistent(false);
     let catalog = catalog.bind(table.schema_or_default()).bind(Comparison::names_to_look_up(&OBJECTS, table));
-    Ok(Comparison::new(&OBJECTS, (table, &names), recorded, &catalog.fetch_all(connection).await?, &|_| true))
+    let rows = catalog.fetch_all(connection).await?;
+    let is_visible = |_table: &str| true;
+    Ok(Comparison::new(&OBJECTS, (table, &names), recorded, &rows, &is_visible))
 }
 
 from_row! {
@@ -46,24 +48,27 @@ pub(super) async fn schema_defects(connection: &mut PgConnection, names: &Names)
 /// grants are kept, and so are the settings that their owner added.
 pub(super) async fn install_routines(connection: &mut PgConnection, table: &TableName) -> Result<(), StoreError> {
     let names = Names::postgres_schema(table);
-    let settings =
-        sqlx::query_scalar(AssertSqlSafe(Statements::new(&names).routine_settings.clone())).persistent(false);
-    let settings = settings.bind(table.schema_or_default()).bind(Comparison::names_to_look_up(&OBJECTS, table));
-    let settings: Vec<String> = settings.fetch_all(&mut *connection).await?;
-    let routines =
+    // Replacing a routine resets its settings, so first read the statements that restore them.
+    let query = sqlx::query_scalar(AssertSqlSafe(Statements::new(&names).routine_settings.clone())).persistent(false);
+    let query = query.bind(table.schema_or_default()).bind(Comparison::names_to_look_up(&OBJECTS, table));
+    let restore_settings: Vec<String> = query.fetch_all(&mut *connection).await?;
+    // Most routines are in `REPEATABLE`. The others come from the numbered migrations.
+    let others =
         OBJECTS.iter().filter(|object| object.kind == Kind::Routine && !REPEATABLE.contains(&object.definition));
-    let routines = String::from_iter(routines.map(|routine| format!("{};\n", routine.definition)));
-    execute(connection, format!("{}{}", names.render(&(routines + REPEATABLE)), settings.join(";\n"))).await
+    let routines = String::from_iter(others.map(|routine| format!("{};\n", routine.definition))) + REPEATABLE;
+    execute(connection, format!("{}{}", names.render(&routines), restore_settings.join(";\n"))).await
 }
 
 /// Repairs the schema, and returns a description of what was wrong, if anything.
 pub(crate) async fn repair(options: &StoreOptions) -> Result<Option<String>, StoreError> {
     let (table, names) = (&options.table, Names::postgres_schema(&options.table));
     let (mut connection, started) = (within_a_minute(open(options)).await?, Instant::now());
-    let (repaired, after) = loop {
-        let repaired = within_a_minute(repair_in_transaction(&mut connection, table, &names)).await;
-        if !wait_to_retry(&repaired, started).await {
-            break repaired?;
+    // Try again for a while if a table is locked.
+    let (description, after) = loop {
+        let result = within_a_minute(repair_in_transaction(&mut connection, table, &names)).await;
+        let should_retry = wait_to_retry(&result, started).await;
+        if !should_retry {
+            break result?;
         }
     };
     // Building an index reads the whole table, so it runs concurrently and producers continue. An
@@ -78,7 +83,7 @@ pub(crate) async fn repair(options: &StoreOptions) -> Result<Option<String>, Sto
         execute(&mut connection, names.render(&create)).await?;
     }
     let _ = connection.close().await;
-    Ok(repaired)
+    Ok(description)
 }
 
 /// Repairs everything except the indexes. Returns what was wrong, and a new comparison.
@@ -90,52 +95,87 @@ async fn repair_in_transaction(
     let mut transaction = begin_migration(connection, table).await?;
     let before = compare(&mut transaction, table).await?;
     let damage = Vec::from_iter(before.to_repair()?.into_iter().filter(|damage| damage.object.kind != Kind::Index));
-    let missing = || damage.iter().filter(|damage| damage.problem == Problem::Missing).map(|damage| damage.object);
-    // A missing table is recreated by running its migration again. That is safe, and also restores
-    // its grants and defaults.
-    let needs_migration = |object: &Object| object.kind.holds_data() && !object.is_inline && object.name != "{versions}";
-    let versions = BTreeSet::from_iter(missing().filter(|object| needs_migration(object)).map(|object| object.version));
-    let definitions =
-        missing().filter(|object| object.kind.holds_data() && !needs_migration(object)).map(|object| &*object.definition);
-    let migrations = MIGRATIONS.iter().filter(|migration| versions.contains(&migration.version));
-    for statement in definitions.chain(migrations.map(|migration| migration.text)) {
-        execute(&mut transaction, names.render(statement)).await?;
+    let missing: Vec<&Object> =
+        damage.iter().filter(|damage| damage.problem == Problem::Missing).map(|damage| damage.object).collect();
+    recreate_data_objects(&mut transaction, names, &missing).await?;
+    // If the versions table was empty, the version was inferred from the objects. No older relay
+    // uses such an outbox, so it is recorded like a new one, with its features enabled.
+    if !before.is_recorded
+        && let Some(inferred) = before.applied
+    {
+        let is_new = true;
+        record_versions(&mut transaction, names, 1..=inferred.version, is_new).await?;
     }
-    if missing().any(|object| object.name == "{seq}") {
-        execute(
-            &mut transaction,
-            names.render("select setval({seq_literal}, max(seq)) from {table} where seq > 0"),
-        )
-        .await?;
-    }
-    if let Some(applied) = before.applied.filter(|_| !before.is_recorded) {
-        record_versions(&mut transaction, names, 1..=applied.version, true).await?;
-    }
-    let mut found = Vec::from_iter(before.describe_repair());
+    let mut descriptions = Vec::from_iter(before.describe_repair());
+    // The remaining repairs assume the current schema. An older one is upgraded after this.
     if before.applied.is_some_and(|applied| applied.version == VERSION) {
         if !damage.is_empty() {
             install_routines(&mut transaction, table).await?;
         }
-        for Object { kind, name, table, definition, .. } in missing() {
-            let drop = match kind {
-                Kind::Trigger => format!("drop trigger if exists {name} on {table}"),
-                Kind::Constraint => format!("alter table {table} drop constraint if exists {name}"),
-                _ => continue,
-            };
-            execute(&mut transaction, names.render(&format!("{drop}; {definition}"))).await?;
-        }
-        // If a function was dropped, so were the column defaults that call it.
+        recreate_triggers_and_constraints(&mut transaction, names, &missing).await?;
+        // Restore the columns' defaults, since dropping a function also drops those that call it.
         let problems = adopt::column_problems(&mut transaction, names).await?;
         for problem in problems.into_iter().filter(|problem| problem.fixed_by == adopt::FixedBy::Migration) {
             execute(&mut transaction, names.render(&problem.fix)).await?;
-            found.push(problem.found);
+            descriptions.push(problem.found);
         }
         for defect in schema_defects(&mut transaction, names).await? {
             execute(&mut transaction, defect.fix).await?;
-            found.push(defect.found);
+            descriptions.push(defect.found);
         }
     }
     let after = compare(&mut transaction, table).await?;
     transaction.commit().await?;
-    Ok((found.into_iter().reduce(|all, next| format!("{all}; {next}")), after))
+    let description = (!descriptions.is_empty()).then(|| descriptions.join("; "));
+    Ok((description, after))
+}
+
+/// Recreates the tables, sequences, columns and primary keys among the `missing` objects.
+async fn recreate_data_objects(
+    connection: &mut PgConnection,
+    names: &Names,
+    missing: &[&Object],
+) -> Result<(), StoreError> {
+    // Most are recreated by running their migration again. That is safe, and also restores their
+    // grants and defaults. But it would not add a part of `create table` to a table that exists,
+    // and no numbered migration creates the versions table.
+    let mut versions_to_rerun = BTreeSet::new();
+    for object in missing {
+        if !object.kind.holds_data() {
+            continue;
+        }
+        if object.is_inline || object.name == "{versions}" {
+            execute(connection, names.render(&object.definition)).await?;
+        } else {
+            versions_to_rerun.insert(object.version);
+        }
+    }
+    for migration in MIGRATIONS {
+        if versions_to_rerun.contains(&migration.version) {
+            execute(connection, names.render(migration.text)).await?;
+        }
+    }
+    // A recreated sequence starts at 1, so new messages would overtake older ones of their key.
+    if missing.iter().any(|object| object.name == "{seq}") {
+        execute(connection, names.render("select setval({seq_literal}, max(seq)) from {table} where seq > 0")).await?;
+    }
+    Ok(())
+}
+
+/// Recreates the triggers and constraints among the `missing` objects.
+async fn recreate_triggers_and_constraints(
+    connection: &mut PgConnection,
+    names: &Names,
+    missing: &[&Object],
+) -> Result<(), StoreError> {
+    for Object { kind, name, table, definition, .. } in missing {
+        // A migration that ran again may have created it already.
+        let drop = match kind {
+            Kind::Trigger => format!("drop trigger if exists {name} on {table}"),
+            Kind::Constraint => format!("alter table {table} drop constraint if exists {name}"),
+            _ => continue,
+        };
+        execute(connection, names.render(&format!("{drop}; {definition}"))).await?;
+    }
+    Ok(())
 }

@@ -5,6 +5,9 @@
 //! settings and named prepared statements only if it is proven to be *direct*, which means that its
 //! backend was started for it. On any other connection, each statement runs in a transaction that
 //! has the settings.
+//!
+//! LISTEN can't work that way. Before it is used, [`Session::is_shared`] looks for signs of such a
+//! pooler. If it finds none, that proves nothing, but a wrong guess only loses notifications.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -35,8 +38,9 @@ pub(crate) struct Session {
 
 impl Session {
     /// Opens a connection that the server lists as `name`.
-    async fn open(connector: &PgConnector, pooler: Pooler, name: &str) -> Result<Session, StoreError> {
-        if pooler == Pooler::None {
+    async fn open(connector: &PgConnector, configured: Pooler, name: &str) -> Result<Session, StoreError> {
+        // There may be a pooler even if none is configured.
+        if configured == Pooler::None {
             let (session, _) = Session::probe(connector, name).await?;
             if session.is_direct {
                 return Ok(session);
@@ -59,12 +63,15 @@ impl Session {
         let marker = format!("outboxd connecting {}", Uuid::new_v4().simple());
         let marked = |options: PgConnectOptions| options.application_name(&marker);
         let Opened { mut connection, server } = connector.open_with(&marked).await?;
+        // Setting the name to null in the `where` clause is the reset. Only if the marker survives
+        // it does the query return a row, and give the connection its real name.
         let rename_if_direct = format!(
             "select set_config('application_name', {}, false) where set_config('application_name', null, true) = '{marker}'",
             literal(name)
         );
         let renamed = sqlx::raw_sql(AssertSqlSafe(rename_if_direct)).fetch_all(&mut connection).await?;
-        Ok((Session { connection, is_direct: !renamed.is_empty() }, server.options.application_name(name)))
+        let is_direct = !renamed.is_empty();
+        Ok((Session { connection, is_direct }, server.options.application_name(name)))
     }
 
     /// Returns true if a pooler is seen lending this connection's backend to another client, or
@@ -74,25 +81,27 @@ impl Session {
             return Ok(false);
         }
         let own_pid = backend_pid(&mut self.connection).await?;
-        let mut other = timeout(SECOND_CLIENT_TIMEOUT, options.connect()).await.ok().and_then(Result::ok);
+        let mut second_client = timeout(SECOND_CLIENT_TIMEOUT, options.connect()).await.ok().and_then(Result::ok);
         let mut is_shared = false;
         for _ in 0..COMPARISONS {
             // Most poolers lend the backend that was released last, so the second client gets ours.
             // If a pool in session mode is full, the second client gets none and times out.
-            if let Some(connection) = &mut other {
+            if let Some(connection) = &mut second_client {
                 match timeout(SECOND_CLIENT_TIMEOUT, backend_pid(connection)).await {
                     Ok(Ok(other_pid)) => is_shared = other_pid == own_pid,
-                    _ => other = None,
+                    _ => second_client = None,
                 }
             }
-            // Checking twice in a row detects poolers that rotate their backends.
+            // Other poolers rotate their backends, which shows if this connection asks twice in a row.
             is_shared =
                 is_shared || backend_pid(&mut self.connection).await? != own_pid || backend_pid(&mut self.connection).await? != own_pid;
             if is_shared {
                 break;
             }
         }
-        other.into_iter().for_each(DatabaseConnection::close_without_waiting);
+        if let Some(connection) = second_client {
+            DatabaseConnection::close_without_waiting(connection);
+        }
         Ok(is_shared)
     }
 

@@ -42,6 +42,7 @@ pub(super) fn session_sql(options: &StoreOptions, purpose: Purpose) -> Arc<str> 
 
 /// Returns the SQL that begins a transaction and applies the settings only to it.
 pub(super) fn begin_sql(options: &StoreOptions, purpose: Purpose) -> Arc<str> {
+    // A default isolation level only affects later transactions, so `begin` names the level instead.
     let mut begin = String::from("begin isolation level read committed");
     for (name, value) in settings(options, purpose).iter().filter(|(name, _)| *name != "default_transaction_isolation")
     {
@@ -55,12 +56,17 @@ pub(super) fn begin_sql(options: &StoreOptions, purpose: Purpose) -> Arc<str> {
 /// client, such as its encoding.
 pub(super) fn switch_sql(options: &StoreOptions, purpose: Purpose) -> Arc<str> {
     let own = settings(options, purpose);
-    let all = Purpose::ALL.into_iter().flat_map(|other| settings(options, other)).map(|(name, _)| name);
-    let others: BTreeSet<&str> = all.filter(|name| own.iter().all(|(own_name, _)| own_name != name)).collect();
-    others.into_iter().fold(session_sql(options, purpose).to_string(), |text, name| text + "; reset " + name).into()
+    let all_names = Purpose::ALL.into_iter().flat_map(|other| settings(options, other)).map(|(name, _)| name);
+    let to_reset: BTreeSet<&str> = all_names.filter(|name| !own.iter().any(|(own_name, _)| own_name == name)).collect();
+    let mut sql = session_sql(options, purpose).to_string();
+    for name in to_reset {
+        sql += &format!("; reset {name}");
+    }
+    sql.into()
 }
 
 fn settings(options: &StoreOptions, purpose: Purpose) -> Vec<(&'static str, String)> {
+    // PostgreSQL reads 0 as no timeout, and accepts only 32 bits.
     let milliseconds = |duration: Duration| duration.as_millis().clamp(1, i32::MAX as u128).to_string();
     let lock_timeout = match purpose {
         Purpose::Settles => options.lock_timeout.min(SETTLE_LOCK_TIMEOUT),

@@ -48,7 +48,8 @@ impl Postgres {
     ) -> Result<SettleRows, StoreError> {
         let only_updates = changes.iter().all(|change| change.state != DELETED);
         let changes = Columns::from(changes);
-        let query = if only_updates && settlements.iter().all(|settlement| !settlement.has_key) {
+        let is_keyless = settlements.iter().all(|settlement| !settlement.has_key);
+        let query = if only_updates && is_keyless {
             self.fenced_by(&self.sql.settle_update_keyless, changes.ids, changes.lease_ids)
                 .bind(changes.states)
                 .bind(changes.after_ms)
@@ -80,6 +81,7 @@ impl Postgres {
         successors: Option<&Successors>,
     ) -> Result<SettleRows, StoreError> {
         let mut settlements: Vec<&Settlement> = settlements.iter().collect();
+        // Settles, releases and renewals lock messages in the order of their IDs, so that they don't deadlock.
         settlements.sort_unstable_by_key(|settlement| settlement.id);
         let (ids, lease_ids) = settlements.iter().map(|settlement| (settlement.id.0, settlement.lease_id.0)).unzip();
         let query = if settlements.iter().any(|settlement| settlement.has_key) {
@@ -96,7 +98,8 @@ impl Postgres {
         sqlx::query(AssertSqlSafe(sql.clone())).bind(ids).bind(lease_ids)
     }
 
-    /// Binds the parameters of `pass_slot.sql`.
+    /// Binds the parameters of `pass_slot.sql`, the part of a settle that claims successors.
+    /// Without `successors` its list of topics is empty, so it claims nothing.
     fn bind_successors(&self, query: Query, successors: Option<&Successors>) -> Query {
         query
             .bind(successors.map_or(0, |successors| milliseconds(successors.lease)))
@@ -128,10 +131,12 @@ struct Columns {
     after_ms: Vec<i64>,
     reasons: Vec<Option<&'static str>>,
     errors: Vec<Option<String>>,
+    /// The JSON to add to each message's history.
     entries: Vec<String>,
     frees_key: Vec<bool>,
     /// How long to pause each key.
     pause_ms: Vec<i64>,
+    /// Why each key is paused.
     causes: Vec<Option<&'static str>>,
     key_failures: Vec<Option<i64>>,
     is_ordered: Vec<bool>,

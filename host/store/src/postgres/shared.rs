@@ -55,7 +55,9 @@ impl Shared {
         poll_interval: Duration,
     ) -> Result<Self, StoreError> {
         let new_pool = |server: Arc<ServerPool<Session>>, connector: PgConnector, pooler| {
-            let open = opener(connector, pooler, application_name(), "".into());
+            // A connection gets its settings when it is borrowed for a purpose.
+            let no_settings = "".into();
+            let open = opener(connector, pooler, application_name(), no_settings);
             let health = ConnectionHealth::for_server(options.connection_age_max, Instant::now());
             DatabasePool::new(server, open, health, options.client_timeout())
         };
@@ -66,17 +68,26 @@ impl Shared {
         };
         let direct = match options.pooler {
             Pooler::None => Some(pool.clone()),
-            Pooler::Transaction => options.listen_url.is_some().then(|| listen_pool.clone()),
+            // The URL for LISTEN has to bypass the pooler.
+            Pooler::Transaction if options.listen_url.is_some() => Some(listen_pool.clone()),
+            Pooler::Transaction => None,
         };
         // Polls prefer direct connections. Behind a pooler every poll is planned again, which takes
         // ten times as long as running it.
-        let (poll_pool, pooler) = direct.clone().map_or((pool.clone(), Pooler::Transaction), |pool| (pool, Pooler::None));
+        let (poll_pool, pooler) = match &direct {
+            Some(direct) => (direct.clone(), Pooler::None),
+            None => (pool.clone(), Pooler::Transaction),
+        };
         let polls = BatchedPoll {
             group: group(&poll_pool, &StoreOptions { pooler, ..options.clone() }, new_id(), Purpose::Polls),
             pool: poll_pool,
         };
-        let listen = || SharedListener::new(options, listen_pool, group(&pool, options, new_id(), Purpose::IdleRegistrations));
-        let listener = options.listens().then(listen).transpose()?;
+        let listener = if options.listens() {
+            let registrations = group(&pool, options, new_id(), Purpose::IdleRegistrations);
+            Some(SharedListener::new(options, listen_pool, registrations)?)
+        } else {
+            None
+        };
         Ok(Shared { pool, direct, poller: Poller::start(polls, poll_interval), listener })
     }
 
@@ -87,12 +98,14 @@ impl Shared {
     }
 }
 
-fn group(pool: &Pool, options: &StoreOptions, outbox: u64, purpose: Purpose) -> Group {
-    Group::with_connections(borrow(pool, options, outbox, purpose), options, purpose)
+/// Like [`borrow`], but returns a [`Group`], which also applies the settings behind a pooler.
+fn group(pool: &Pool, options: &StoreOptions, outbox_id: u64, purpose: Purpose) -> Group {
+    Group::with_connections(borrow(pool, options, outbox_id, purpose), options, purpose)
 }
 
-/// Returns connections that `outbox` borrows from the shared pool, with the settings for `purpose`.
-fn borrow(pool: &Pool, options: &StoreOptions, outbox: u64, purpose: Purpose) -> Connections<Session> {
+/// Returns connections that an outbox borrows from the shared pool, with the settings for `purpose`.
+/// The pool limits each ID's share, so work that belongs to no outbox uses a new ID.
+fn borrow(pool: &Pool, options: &StoreOptions, outbox_id: u64, purpose: Purpose) -> Connections<Session> {
     let class = match purpose {
         Purpose::Claims => Class::Claim,
         Purpose::Settles => Class::Settle,
@@ -101,10 +114,11 @@ fn borrow(pool: &Pool, options: &StoreOptions, outbox: u64, purpose: Purpose) ->
         Purpose::Polls => Class::Poll,
         Purpose::Vacuum => Class::Slow,
     };
+    // Behind a pooler, each transaction has the settings instead of the session.
     let settings = if options.pooler == Pooler::None { switch_sql(options, purpose) } else { "".into() };
     Connections::Shared(Borrower::new(
         pool,
-        outbox,
+        outbox_id,
         class,
         settings,
         purpose.connections_max(options),
@@ -115,10 +129,11 @@ fn borrow(pool: &Pool, options: &StoreOptions, outbox: u64, purpose: Purpose) ->
 #[async_trait]
 impl SharedDatabase for Shared {
     fn store(&self, options: &StoreOptions, member: Arc<Member>) -> Result<Store, StoreError> {
-        let (id, sql) = (new_id(), Statements::of(options));
+        let (outbox_id, sql) = (new_id(), Statements::of(options));
         self.poller.add(&member, sql.batched_poll.clone());
+        // A vacuum can't run in a transaction, so it needs a direct connection.
         let unpooled = StoreOptions { pooler: Pooler::None, ..options.clone() };
-        let vacuum_group = self.direct.as_ref().map(|pool| group(pool, &unpooled, id, Purpose::Vacuum));
+        let vacuum_group = self.direct.as_ref().map(|pool| group(pool, &unpooled, outbox_id, Purpose::Vacuum));
         let parts = Parts {
             listener: self.listener.as_ref().map(|shared| shared.add(options, &sql, member.signal.clone())),
             vacuum: vacuum_group.map(|group| Vacuum::with_group(group, &sql)),
@@ -126,7 +141,7 @@ impl SharedDatabase for Shared {
             member: Some(member),
             sql,
         };
-        let store = Postgres::assemble(options, parts, |options, purpose| group(&self.pool, options, id, purpose));
+        let store = Postgres::assemble(options, parts, |options, purpose| group(&self.pool, options, outbox_id, purpose));
         Ok(Store::from_backend(Arc::new(store)))
     }
 
@@ -155,7 +170,7 @@ impl SharedDatabase for Shared {
         let (connections, options) = (self.startup_connections(options), options.clone());
         // The warnings are logged in the statement's task, and must name the outbox.
         let span = Span::current();
-        let read = connections.run(move |Session { connection, .. }| {
+        let checked = connections.run(move |Session { connection, .. }| {
             Box::pin(async move {
                 let version = version_if_up_to_date(&mut *connection, &options, prepare).instrument(span).await;
                 // sqlx only queues the rollback of a failed transaction, and this sends it.
@@ -163,7 +178,8 @@ impl SharedDatabase for Shared {
                 Ok(version)
             })
         });
-        read.await?
+        // The outer error is the connection's, and the inner one is the check's.
+        checked.await?
     }
 }
 
@@ -177,17 +193,19 @@ async fn version_if_up_to_date(
     let mut transaction = connection.begin().await?;
     let limit = format!("set local lock_timeout = {}", milliseconds(options.lock_timeout));
     sqlx::raw_sql(AssertSqlSafe(limit)).execute(&mut *transaction).await?;
+    // The block keeps an error from skipping the rollback.
     let inspected = async {
         let comparison = inspect_schema(&mut transaction, &options.table).await?;
-        let (version, names) = (comparison.plan()?, Names::postgres(&options.table));
+        let (plan, names) = (comparison.plan()?, Names::postgres(&options.table));
+        let is_behind = plan.from < plan.to;
         let needs_migration =
-            prepare == Prepare::Migrate && (version.from < version.to || are_routines_outdated(&mut transaction, &names).await?);
-        Ok::<_, StoreError>((!needs_migration).then_some((version, comparison)))
+            prepare == Prepare::Migrate && (is_behind || are_routines_outdated(&mut transaction, &names).await?);
+        Ok::<_, StoreError>(if needs_migration { None } else { Some((plan, comparison)) })
     }
     .await;
     transaction.rollback().await?;
-    let Some((version, comparison)) = inspected? else { return Ok(None) };
-    let version = require_version_min(version, options)?;
+    let Some((plan, comparison)) = inspected? else { return Ok(None) };
+    let version = require_version_min(plan, options)?;
     comparison.log();
     startup_checks::run_and_log(connection, options).await;
     Ok(Some(version))
@@ -201,6 +219,7 @@ struct BatchedPoll {
 
 #[async_trait]
 impl Probe for BatchedPoll {
+    /// An SQL expression for whether one outbox has work.
     type Part = Arc<str>;
 
     async fn wait_before_round(&self) {
@@ -220,13 +239,16 @@ impl Probe for BatchedPoll {
             Box::pin(async move {
                 let query = sqlx::query_scalar(AssertSqlSafe(sql)).bind(milliseconds(horizon));
                 let mut found: Vec<bool> = query.fetch_one(connection).await?;
-                match found.pop() {
+                let is_writable = found.pop();
+                match is_writable {
                     Some(true) => Ok(found),
                     // This error also closes the idle connections, since the URL may lead to a new primary by now.
                     _ => Err(sqlx::Error::Io(std::io::Error::other(READ_ONLY))),
                 }
             })
         });
+        // The poll expects a number that changes with new work. This statement can't tell new work
+        // from old, so the number is always 0.
         Ok(polled.await?.into_iter().map(|is_due| is_due.then_some(0)).collect())
     }
 }

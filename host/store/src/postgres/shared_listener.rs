@@ -1,7 +1,9 @@
 //! Listens for the notifications of all outboxes in a database, on one connection.
 //!
-//! `listener.rs` does this for a single outbox, and explains how a relay *registers* as idle. This
-//! listener differs in two ways:
+//! Producers send notifications only while a relay is *registered* as idle, so each outbox has a
+//! task that keeps its registration up to date.
+//!
+//! `listener.rs` does the same for a single outbox. This listener differs in two ways:
 //!
 //! - It writes the registrations on other connections, because one locked outbox would otherwise
 //!   delay the notifications of all.
@@ -36,26 +38,27 @@ use crate::servers::pool::DatabasePool;
 use crate::wake::Signal;
 use crate::{Listening, StoreError, StoreOptions};
 
-/// The time between two renewals of registrations, across all outboxes of the database.
+/// Each outbox lengthens the interval between renewals by this much, so that the database gets
+/// about ten renewals per second in all.
 const RENEWAL_INTERVAL_PER_OUTBOX: Duration = Duration::from_millis(100);
 
 /// The longest interval between two renewals of one registration. A registration lasts three
 /// intervals, so producers may notify a dead relay for that long.
-const RENEW_AFTER_MAX: Duration = Duration::from_secs(100);
+const RENEWAL_INTERVAL_MAX: Duration = Duration::from_secs(100);
 
 /// The listening task, which ends when this is dropped.
 pub(super) struct SharedListener {
-    channels: Arc<Channels>,
+    shared: Arc<SharedState>,
     _task: AbortOnDropHandle<()>,
 }
 
 /// The state that the listening task shares with the outboxes' tasks.
-struct Channels {
+struct SharedState {
     /// The signals to raise for each notification channel.
     signals: Mutex<HashMap<String, Vec<Weak<Signal>>>>,
     /// Wakes the listening task when an outbox has added its channel.
-    added: Notify,
-    state: watch::Sender<Listening>,
+    channel_added: Notify,
+    listening: watch::Sender<Listening>,
     /// The connections that write the registrations, one at a time.
     registrations: tokio::sync::Mutex<Group>,
     connector: PgConnector,
@@ -76,47 +79,52 @@ impl SharedListener {
         let url = options.listen_url.as_ref().unwrap_or(&options.url);
         let server = PgConnection::servers(url)?.swap_remove(0).options;
         let database = server.get_database().unwrap_or(server.get_username());
-        let channels = Arc::new(Channels {
+        let shared = Arc::new(SharedState {
             description: format!("database {database:?} on {}", server_name::<PgConnection>(url)?),
             signals: Mutex::default(),
-            added: Notify::new(),
-            state: watch::Sender::new(Listening::Never),
+            channel_added: Notify::new(),
+            listening: watch::Sender::new(Listening::Never),
             registrations: tokio::sync::Mutex::new(registrations),
             connector: listen_connector(options)?,
             client_timeout: options.client_timeout(),
             age_max: options.connection_age_max,
         });
-        let task = AbortOnDropHandle::new(tokio::spawn(channels.clone().listen(pool)));
-        Ok(SharedListener { channels, _task: task })
+        let task = AbortOnDropHandle::new(tokio::spawn(shared.clone().listen(pool)));
+        Ok(SharedListener { shared, _task: task })
     }
 
     /// Adds an outbox, and starts the task that keeps its registration up to date.
     pub(super) fn add(&self, options: &StoreOptions, sql: &Statements, signal: Arc<Signal>) -> Listener {
         let registration = Registration {
-            channels: self.channels.clone(),
+            shared: self.shared.clone(),
             channel: options.table.channel(),
             signal,
             relay: Uuid::new_v4(),
             register: sql.register_idle_relay.clone(),
             unregister: sql.unregister_idle_relay.clone(),
         };
-        Listener::with_task(self.channels.state.subscribe(), |idle| registration.keep_updated(idle))
+        Listener::with_task(self.shared.listening.subscribe(), |idle| registration.keep_updated(idle))
     }
 }
 
-impl Channels {
+impl SharedState {
+    /// Listens from the moment that the first channel is added, and reconnects after errors.
     async fn listen(self: Arc<Self>, pool: Arc<DatabasePool<Session>>) {
-        self.added.notified().await;
+        self.channel_added.notified().await;
         let mut backoff = BACKOFF_MIN;
         loop {
-            let permits = (pool.budget().listeners.acquire().await, pool.reserve_slot(Class::Listen).await);
+            let listener_permit = pool.budget().listeners.acquire().await;
+            let connection_slot = pool.reserve_slot(Class::Listen).await;
+            // A connection that reaches its maximum age is replaced at once.
             let error = loop {
                 if let Err(error) = self.listen_until_max_age(&pool.budget().spare).await {
                     break error;
                 }
             };
-            drop(permits);
-            if self.state.send_replace(Listening::Lost) != Listening::Lost {
+            drop(listener_permit);
+            drop(connection_slot);
+            let is_new_outage = self.listening.send_replace(Listening::Lost) != Listening::Lost;
+            if is_new_outage {
                 warn!("not listening to {}: {error}; falling back to polling", self.description);
                 backoff = BACKOFF_MIN;
             }
@@ -126,13 +134,15 @@ impl Channels {
     }
 
     /// Listens on one connection until it reaches its maximum age. The next connection doesn't
-    /// subscribe to the channels of outboxes that were removed.
+    /// subscribe to the channels of outboxes that were removed. `spare` is the lock for the second
+    /// connection that connecting may briefly need.
     async fn listen_until_max_age(&self, spare: &tokio::sync::Mutex<()>) -> Result<(), StoreError> {
         let opening = Subscription::connect(&self.connector, "outboxd listener", spare);
         let mut subscription = with_timeout(self.client_timeout, opening).await?;
         let mut subscribed = HashSet::new();
         self.subscribe(&mut subscription.listener, &mut subscribed).await?;
-        if self.state.send_replace(Listening::Yes) == Listening::Lost {
+        let was_lost = self.listening.send_replace(Listening::Yes) == Listening::Lost;
+        if was_lost {
             info!("listening to {} again", self.description);
         }
         let (expires_at, mut heartbeat_at) = (Instant::now() + self.age_max, Instant::now() + HEARTBEAT_INTERVAL);
@@ -140,10 +150,10 @@ impl Channels {
             tokio::select! {
                 // This is safe to cancel, since it never consumes part of a notification.
                 received = subscription.listener.try_recv() => match received? {
-                    Some(notification) => self.raise(notification.channel()),
+                    Some(notification) => self.wake_outboxes(notification.channel()),
                     None => return Err(StoreError::Unavailable("the connection was closed".into())),
                 },
-                () = self.added.notified() => self.subscribe(&mut subscription.listener, &mut subscribed).await?,
+                () = self.channel_added.notified() => self.subscribe(&mut subscription.listener, &mut subscribed).await?,
                 // A half-open connection reports no error until it is written to.
                 () = sleep_until(heartbeat_at) => {
                     let heartbeat = sqlx::query("select 1").persistent(false).execute(&mut subscription.listener);
@@ -170,28 +180,31 @@ impl Channels {
         };
         if !new.is_empty() {
             let channels: Vec<&str> = new.iter().map(String::as_str).collect();
-            let listening = timeout(self.client_timeout, listener.listen_all(channels)).await;
-            listening.map_err(|_| StoreError::timed_out(self.client_timeout))??;
+            let result = timeout(self.client_timeout, listener.listen_all(channels)).await;
+            result.map_err(|_| StoreError::timed_out(self.client_timeout))??;
         }
         subscribed.extend(new);
         Ok(())
     }
 
-    fn raise(&self, channel: &str) {
+    fn wake_outboxes(&self, channel: &str) {
         let all = self.signals.lock();
-        all.get(channel).into_iter().flatten().filter_map(Weak::upgrade).for_each(|signal| signal.raise());
+        let Some(signals) = all.get(channel) else { return };
+        for signal in signals.iter().filter_map(Weak::upgrade) {
+            signal.raise();
+        }
     }
 
     /// Returns how often each outbox renews its registration. The interval grows with their number.
-    fn renew_after(&self) -> Duration {
+    fn renewal_interval(&self) -> Duration {
         let outboxes = u32::try_from(self.signals.lock().len()).unwrap_or(u32::MAX);
-        RENEWAL_INTERVAL_PER_OUTBOX.saturating_mul(outboxes).clamp(HEARTBEAT_INTERVAL, RENEW_AFTER_MAX)
+        RENEWAL_INTERVAL_PER_OUTBOX.saturating_mul(outboxes).clamp(HEARTBEAT_INTERVAL, RENEWAL_INTERVAL_MAX)
     }
 }
 
 /// The relay's registration in one outbox, which tells producers whether to send notifications.
 struct Registration {
-    channels: Arc<Channels>,
+    shared: Arc<SharedState>,
     channel: String,
     signal: Arc<Signal>,
     relay: Uuid,
@@ -206,26 +219,33 @@ impl Registration {
         if idle.changed().await.is_err() {
             return;
         }
-        self.channels.signals.lock().entry(self.channel.clone()).or_default().push(Arc::downgrade(&self.signal));
-        self.channels.added.notify_one();
-        let (mut state, mut was_busy) = (self.channels.state.subscribe(), false);
-        while state.wait_for(|state| *state == Listening::Yes).await.is_ok() {
-            let group = self.channels.registrations.lock().await;
-            let (is_idle, renew_after) = (*idle.borrow_and_update(), self.channels.renew_after());
-            if let Err(error) = self.write(&group, is_idle, 3 * renew_after).await {
+        // Have the listening task subscribe to this outbox's channel.
+        self.shared.signals.lock().entry(self.channel.clone()).or_default().push(Arc::downgrade(&self.signal));
+        self.shared.channel_added.notify_one();
+        let (mut listening, mut was_busy) = (self.shared.listening.subscribe(), false);
+        // Notifications are useless without a listener, so each write waits until there is one.
+        while listening.wait_for(|state| *state == Listening::Yes).await.is_ok() {
+            let connections = self.shared.registrations.lock().await;
+            let (is_idle, renewal_interval) = (*idle.borrow_and_update(), self.shared.renewal_interval());
+            let valid_for = 3 * renewal_interval;
+            if let Err(error) = self.write(&connections, is_idle, valid_for).await {
                 debug!("cannot tell the producers of {} whether to notify: {error}", self.channel);
             }
-            drop(group);
+            drop(connections);
             let became_idle = was_busy && is_idle;
             was_busy = !is_idle;
+            // Write again when the relay becomes idle or busy, or when the registration needs renewing.
             let until_renewal = async {
+                // A producer that saw no registration just now may still commit without notifying.
+                // So make the relay poll a few more times.
                 if became_idle {
                     for after_ms in RECHECK_DELAYS_MS {
                         sleep(Duration::from_millis(after_ms)).await;
                         self.signal.nudge();
                     }
                 }
-                if is_idle { sleep(renew_after).await } else { pending().await }
+                // A busy relay has no registration to renew.
+                if is_idle { sleep(renewal_interval).await } else { pending().await }
             };
             tokio::select! {
                 changed = idle.changed() => if changed.is_err() {
@@ -236,12 +256,13 @@ impl Registration {
         }
     }
 
-    async fn write(&self, group: &Group, is_idle: bool, valid_for: Duration) -> Result<(), StoreError> {
+    /// Registers an idle relay for `valid_for`, or unregisters a busy one.
+    async fn write(&self, connections: &Group, is_idle: bool, valid_for: Duration) -> Result<(), StoreError> {
         let query = if is_idle {
             sqlx::query(AssertSqlSafe(self.register.clone())).bind(self.relay).bind(milliseconds(valid_for))
         } else {
             sqlx::query(AssertSqlSafe(self.unregister.clone())).bind(self.relay)
         };
-        group.run(move |connection| Box::pin(query.persistent(false).execute(connection))).await.map(drop)
+        connections.run(move |connection| Box::pin(query.persistent(false).execute(connection))).await.map(drop)
     }
 }

@@ -34,31 +34,32 @@ pub(super) async fn run(connection: &mut PgConnection, options: &StoreOptions) -
     let mut transaction = connection.begin().await?;
     let hidden_rows = row_security(&mut transaction, &names).await?;
     let column_problems = adopt::column_problems(&mut transaction, &names).await?;
-    let defects = repair::schema_defects(&mut transaction, &Names::postgres_schema(&options.table)).await?.into_iter();
-    let defects = defects.map(|defect| defect.found).reduce(|all, next| format!("{all}; {next}"));
-    let defects = defects.map(|found| Finding::warn("schema details", found, "run \"outboxd migrate\""));
-    let schema: Option<String> =
+    let defects = repair::schema_defects(&mut transaction, &Names::postgres_schema(&options.table)).await?;
+    let current_schema: Option<String> =
         sqlx::query_scalar("select current_schema()::text").persistent(false).fetch_one(&mut *transaction).await?;
-    let citus = citus::doctor::examine(&mut transaction, options).await?;
-    let exposed = exposure::examine(&mut transaction, &options.table).await?;
+    let citus_finding = citus::doctor::examine(&mut transaction, options).await?;
+    let exposure_finding = exposure::examine(&mut transaction, &options.table).await?;
     let unpublished = unpublished_columns(&mut transaction, &names).await?;
     transaction.rollback().await?;
     let url = PostgresUrl::parse(&options.url).map_err(StoreError::invalid_url)?;
     let server = PgConnection::servers(&options.url)?.swap_remove(0);
-    let always = [
+    let first_schema = url.schema.as_deref().or(current_schema.as_deref());
+    let mut findings = vec![
         hidden_rows.unwrap_or_else(|| Finding::ok(ROW_SECURITY, "hides nothing from this role")),
         columns(&column_problems, &names),
-        search_path(options, url.schema.as_deref().or(schema.as_deref())),
+        search_path(options, first_schema),
         encryption(&server.url, &server.options.get_ssl_mode()),
     ];
-    Ok(always
-        .into_iter()
-        .chain(defects)
-        .chain(citus)
-        .chain(exposed)
-        .chain(unpublished)
-        .chain(ignored_url_parameters(&url))
-        .collect())
+    // The remaining checks may have nothing to report.
+    if !defects.is_empty() {
+        let found: Vec<String> = defects.into_iter().map(|defect| defect.found).collect();
+        findings.push(Finding::warn("schema details", found.join("; "), "run \"outboxd migrate\""));
+    }
+    findings.extend(citus_finding);
+    findings.extend(exposure_finding);
+    findings.extend(unpublished);
+    findings.extend(ignored_url_parameters(&url));
+    Ok(findings)
 }
 
 /// Reports tables whose updates fail because of how they are published for logical replication.
@@ -103,35 +104,31 @@ pub(super) async fn row_security(connection: &mut PgConnection, names: &Names) -
     Ok(row_security_finding(&secured))
 }
 
+/// Fails if a table has no policy for this role, and otherwise warns that a policy may hide rows.
 fn row_security_finding(secured: &[SecuredTable]) -> Option<Finding> {
     let role = &secured.first()?.role;
-    let names = |is_shown: bool| {
-        let names = secured.iter().filter(|table| table.is_shown == is_shown).map(|table| table.name.as_str());
-        names.collect::<Vec<_>>()
-    };
-    let policies = |tables: &[&str]| {
-        let each = tables.iter().map(|table| format!("create policy outboxd on {table} to {role} using (true)"));
-        format!("let it see all rows: {}; or \"alter role {role} bypassrls\"", each.collect::<Vec<_>>().join("; "))
-    };
-    let (fully_hidden, filtered) = (names(false), names(true));
-    Some(match fully_hidden.is_empty() {
-        false => Finding::fail(
-            ROW_SECURITY,
-            format!(
-                "row level security hides all rows of {} from role {role}, so messages are not delivered",
-                fully_hidden.join(", ")
-            ),
-            policies(&fully_hidden),
-        ),
-        true => Finding::warn(
+    let fully_hidden: Vec<&str> = secured.iter().filter(|table| !table.is_shown).map(|table| &*table.name).collect();
+    if fully_hidden.is_empty() {
+        let filtered: Vec<&str> = secured.iter().map(|table| &*table.name).collect();
+        return Some(Finding::warn(
             ROW_SECURITY,
             format!(
                 "policies choose which rows of {} role {role} sees; a message or an endpoint that it does not see is skipped",
                 filtered.join(", ")
             ),
             "make sure that a policy shows it all rows, with \"using (true)\"",
+        ));
+    }
+    let policies: Vec<String> =
+        fully_hidden.iter().map(|table| format!("create policy outboxd on {table} to {role} using (true)")).collect();
+    Some(Finding::fail(
+        ROW_SECURITY,
+        format!(
+            "row level security hides all rows of {} from role {role}, so messages are not delivered",
+            fully_hidden.join(", ")
         ),
-    })
+        format!("let it see all rows: {}; or \"alter role {role} bypassrls\"", policies.join("; ")),
+    ))
 }
 
 /// Reports problems with the outbox table's columns. A table that was adopted before this check

@@ -21,6 +21,7 @@ pub(super) struct Subscription {
 
 impl Subscription {
     pub(super) async fn open(connector: &PgConnector, name: &str, channel: &str) -> Result<Self, StoreError> {
+        // A single outbox has no connection budget, so nobody else needs the lock.
         let mut subscription = Self::connect(connector, name, &Mutex::default()).await?;
         subscription.listener.listen(channel).await?;
         Ok(subscription)

@@ -1,4 +1,6 @@
 //! Vacuums the outbox table and the keys table once this process has left enough dead rows in them.
+//! A *dead row* is the obsolete version that an update or delete leaves, and not a dead letter.
+//!
 //! By default autovacuum checks only once a minute, and a busy queue would bloat in the meantime.
 
 use std::sync::Arc;
@@ -112,7 +114,7 @@ impl Vacuum {
             };
             sleep(cooldown).await;
             drop(permit);
-            // Rows that died during the vacuum may be enough for another one.
+            // Check the count again, since rows that died meanwhile may be enough for another vacuum.
             this.record_dead_rows(0);
         });
     }
@@ -127,24 +129,26 @@ impl Vacuum {
         let dead = self.dead.load(Relaxed);
         let vacuuming = async {
             let query = sqlx::query_as(AssertSqlSafe(self.pages_sql.clone())).persistent(false);
-            let (pages, allowed): (i64, bool) =
+            let (pages, may_vacuum): (i64, bool) =
                 self.group.run(|connection| Box::pin(query.fetch_one(connection))).await?;
             let threshold = dead_rows_for_vacuum(pages.unsigned_abs());
-            if dead >= threshold && allowed {
+            if dead >= threshold && may_vacuum {
                 self.group.execute_outside_transaction(self.vacuum_sql.clone()).await?;
             }
-            Ok((threshold, allowed))
+            Ok((threshold, may_vacuum))
         };
         let result = vacuuming.await;
-        if let Ok((threshold, allowed)) = result {
+        if let Ok((threshold, may_vacuum)) = result {
             self.threshold.store(threshold, Relaxed);
-            let was_logged = self.logged_missing_privilege.swap(!allowed, Relaxed);
-            if !allowed && !was_logged {
+            let was_logged = self.logged_missing_privilege.swap(!may_vacuum, Relaxed);
+            if !may_vacuum && !was_logged {
                 info!("vacuuming the outbox is left to autovacuum: this role may not vacuum the table");
             }
         }
-        // Rows that have died since the start of the vacuum stay in the count.
-        if result.as_ref().map_or(true, |(threshold, _)| dead >= *threshold) {
+        // If the table turned out to need more dead rows, keep counting. Otherwise start over with
+        // the rows that have died since this function started.
+        let needs_more = matches!(result, Ok((threshold, _)) if dead < threshold);
+        if !needs_more {
             self.dead.fetch_sub(dead, Relaxed);
         }
         result.map(drop)

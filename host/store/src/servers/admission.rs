@@ -47,7 +47,7 @@ fn unreserved(slots: usize) -> usize {
     slots - slots.div_ceil(4)
 }
 
-/// How many of `slots` connections may listen.
+/// How many of `slots` connections may listen: a third of the unreserved ones.
 pub(crate) fn listeners_max(slots: usize) -> usize {
     unreserved(slots) / 3
 }
@@ -72,8 +72,13 @@ pub(crate) fn admits(slots: usize, active: &[Request], request: Request) -> bool
         }
     }
     if is_settle {
-        return same_database < slots.div_ceil(2) && same_outbox < (slots / 6).max(1);
+        // Settles may use any free slot, but one database gets at most half, and one outbox a sixth.
+        let database_max = slots.div_ceil(2);
+        let outbox_max = (slots / 6).max(1);
+        return same_database < database_max && same_outbox < outbox_max;
     }
+    // The other statements share the unreserved slots that no listener holds. Only claims may fill
+    // them all. One database gets at most three quarters of them, and one outbox half.
     let available = unreserved(slots).saturating_sub(listeners);
     let class_max = match request.class {
         Class::Claim => available,

@@ -44,6 +44,7 @@ pub(crate) struct Slot {
 
 impl Budget {
     pub(super) fn new(connections_max: usize) -> Arc<Self> {
+        // One connection is kept as the spare.
         let slots = connections_max - 1;
         Arc::new(Budget {
             slots,
@@ -78,12 +79,15 @@ impl Budget {
 impl Queue {
     /// Moves the requests that can be admitted now to `active`, settles first, and returns them.
     fn admit(&mut self, slots: usize) -> Vec<(Request, oneshot::Sender<Slot>)> {
+        // Forget the requests that were cancelled.
         self.waiting.retain(|(_, sender)| !sender.is_closed());
         let mut admitted = Vec::new();
-        for settles in [true, false] {
+        // The first pass admits the settles, and the second everything else.
+        for is_settle_pass in [true, false] {
             let mut index = 0;
             while let Some(request) = self.waiting.get(index).map(|(request, _)| *request) {
-                if (request.class == Class::Settle) == settles && admits(slots, &self.active, request) {
+                let is_settle = request.class == Class::Settle;
+                if is_settle == is_settle_pass && admits(slots, &self.active, request) {
                     self.active.push(request);
                     admitted.extend(self.waiting.remove(index));
                 } else {
@@ -104,12 +108,12 @@ impl Slot {
     /// freed.
     pub(super) fn is_wanted(&self) -> bool {
         let queue = self.budget.queue.lock();
-        let mut active = queue.active.clone();
-        if let Some(index) = active.iter().position(|request| *request == self.request) {
-            active.swap_remove(index);
+        let mut other_active = queue.active.clone();
+        if let Some(index) = other_active.iter().position(|request| *request == self.request) {
+            other_active.swap_remove(index);
         }
         queue.waiting.iter().any(|(other, sender)| {
-            other.database != self.request.database && !sender.is_closed() && admits(self.budget.slots, &active, *other)
+            other.database != self.request.database && !sender.is_closed() && admits(self.budget.slots, &other_active, *other)
         })
     }
 }

@@ -85,22 +85,30 @@ struct Registry {
     sqlite: WeakCache<sqlite::Files>,
     databases: WeakCache<DatabaseEntry>,
     /// The outbox of each table that is open, by the table's identity.
-    owners: Mutex<HashMap<String, Arc<TableOwner>>>,
+    by_identity: Mutex<HashMap<String, Arc<NamedOutbox>>>,
     /// For each name that was rejected as a duplicate, the outbox that already had its table.
-    rejected: Mutex<HashMap<String, Arc<TableOwner>>>,
+    duplicate_of: Mutex<HashMap<String, Arc<NamedOutbox>>>,
 }
 
 /// An outbox that was opened by name.
-struct TableOwner {
+struct NamedOutbox {
     name: String,
     options: StoreOptions,
     entry: Weak<DatabaseEntry>,
     member: Weak<Member>,
 }
 
+impl NamedOutbox {
+    /// The outbox's store keeps its membership in the poll, so that ends when the store is dropped.
+    fn is_open(&self) -> bool {
+        self.member.strong_count() > 0
+    }
+}
+
 /// What the outboxes of one database share.
 #[async_trait]
 pub(crate) trait SharedDatabase: Send + Sync {
+    /// Creates an outbox's store, and adds the outbox to the shared poll as `member`.
     fn store(&self, options: &StoreOptions, member: Arc<Member>) -> Result<Store, StoreError>;
 
     fn budget(&self) -> &Budget;
@@ -114,7 +122,7 @@ pub(crate) trait SharedDatabase: Send + Sync {
         Ok(())
     }
 
-    /// The option that limits a wait for a lock.
+    /// Returns the field of `options` that limits a wait for a lock on this kind of database.
     fn lock_timeout<'a>(&self, options: &'a mut StoreOptions) -> &'a mut Duration {
         &mut options.lock_timeout
     }
@@ -129,10 +137,11 @@ pub(crate) trait SharedDatabase: Send + Sync {
         let _slot = self.reserve_slot(Class::Admin).await;
         match crate::check_version(options).await {
             checked if prepare == Prepare::Check => checked.map(Some),
-            // This only installs MySQL's missing procedures.
+            // The version is current, so this at most installs MySQL's missing procedures.
             Ok(version) if version.from == version.to => crate::migrate(options).await.map(Some),
             // Queueing this outbox for a migration would only hold up the migrations of others.
             Err(error @ (StoreError::Locked(_) | StoreError::Unavailable(_))) => Err(error),
+            // The schema is old, missing or incomplete.
             _ => Ok(None),
         }
     }
@@ -153,7 +162,7 @@ impl<T> WeakCache<T> {
         WeakCache(Mutex::default())
     }
 
-    fn get(&self, name: String, new: impl FnOnce() -> Result<T, StoreError>) -> Result<Arc<T>, StoreError> {
+    fn get_or_create(&self, name: String, new: impl FnOnce() -> Result<T, StoreError>) -> Result<Arc<T>, StoreError> {
         let mut all = self.0.lock();
         if let Some(found) = all.get(&name).and_then(Weak::upgrade) {
             return Ok(found);
@@ -174,14 +183,15 @@ impl Servers {
             mysql: WeakCache::new(),
             sqlite: WeakCache::new(),
             databases: WeakCache::new(),
-            owners: Mutex::default(),
-            rejected: Mutex::default(),
+            by_identity: Mutex::default(),
+            duplicate_of: Mutex::default(),
         }))
     }
 
     /// Like [`Store::connect`], it opens no connection yet.
     pub async fn connect(&self, options: &StoreOptions) -> Result<Store, StoreError> {
-        Ok(self.add_outbox(&self.entry(options)?, options).await?.0)
+        let (store, _member) = self.add_outbox(&self.entry(options)?, options).await?;
+        Ok(store)
     }
 
     /// Checks that the outbox's database responds within about `limit`, not counting the wait for a
@@ -223,21 +233,23 @@ impl Servers {
         let mut permit = entry.database.budget().opens.acquire().await;
         // Each try uses a short lock timeout, and goes to the back of the queue if that expires.
         // The tries together may take the configured lock timeout.
-        let (mut short_timeout, started) = (options.clone(), Instant::now());
-        let lock_timeout = std::mem::replace(entry.database.lock_timeout(&mut short_timeout), OPEN_LOCK_TIMEOUT);
+        let (mut options_per_try, started) = (options.clone(), Instant::now());
+        let configured_timeout = std::mem::replace(entry.database.lock_timeout(&mut options_per_try), OPEN_LOCK_TIMEOUT);
         loop {
             let tried_at = Instant::now();
-            match entry.database.prepare_without_migration(&short_timeout, prepare).await {
+            match entry.database.prepare_without_migration(&options_per_try, prepare).await {
                 Ok(Some(migrated)) => return Ok(migrated),
                 Ok(None) => break,
-                // SQLite reports a lock as `Unavailable`.
+                // Try again after a lock timeout. SQLite reports that as `Unavailable`, so only the
+                // try's duration tells it from other errors.
                 Err(StoreError::Locked(_) | StoreError::Unavailable(_))
-                    if tried_at.elapsed() >= OPEN_LOCK_TIMEOUT && started.elapsed() < lock_timeout => {}
+                    if tried_at.elapsed() >= OPEN_LOCK_TIMEOUT && started.elapsed() < configured_timeout => {}
                 Err(error) => return Err(error),
             }
             drop(permit);
             permit = entry.database.budget().opens.acquire().await;
         }
+        // A migration is needed, and those have their own queue.
         drop(permit);
         let _permit = entry.database.budget().migrations.acquire().await;
         let _slot = entry.database.reserve_slot(Class::Migrate).await;
@@ -255,26 +267,29 @@ impl Servers {
     /// Like `add_outbox`, but fails if another outbox already has the same table.
     async fn add_named_outbox(&self, name: &str, entry: &Arc<DatabaseEntry>, options: &StoreOptions) -> Result<Store, StoreError> {
         let identity = entry.database.identity(options).await?;
-        // A restart or a failover changes identities. So if this name was rejected before, read the
-        // identity of the other outbox again.
-        let earlier_owner = self.0.rejected.lock().get(name).cloned().filter(|owner| owner.member.strong_count() > 0);
-        if let Some((entry, earlier_owner)) = earlier_owner.and_then(|owner| Some((owner.entry.upgrade()?, owner))) {
-            let identity = entry.database.identity(&earlier_owner.options).await?;
-            self.0.owners.lock().insert(identity, earlier_owner);
+        // A restart or a failover changes identities, so a duplicate would no longer match the stored
+        // one. If this name was rejected before, read the identity of the other outbox again.
+        let duplicated = self.0.duplicate_of.lock().get(name).cloned();
+        if let Some(other) = duplicated
+            && other.is_open()
+            && let Some(other_entry) = other.entry.upgrade()
+        {
+            let other_identity = other_entry.database.identity(&other.options).await?;
+            self.0.by_identity.lock().insert(other_identity, other);
         }
         let (store, member) = self.add_outbox(entry, options).await?;
-        let mut owners = self.0.owners.lock();
-        owners.retain(|_, owner| owner.member.strong_count() > 0);
-        if let Some(other) = owners.get(&identity).filter(|other| other.name != name) {
-            self.0.rejected.lock().insert(name.to_owned(), other.clone());
+        let mut by_identity = self.0.by_identity.lock();
+        by_identity.retain(|_, outbox| outbox.is_open());
+        if let Some(other) = by_identity.get(&identity).filter(|other| other.name != name) {
+            self.0.duplicate_of.lock().insert(name.to_owned(), other.clone());
             return Err(StoreError::Broken(format!(
                 "table {} is the same table as that of outbox {:?}; remove one of the two outboxes",
                 options.table, other.name
             )));
         }
-        self.0.rejected.lock().remove(name);
+        self.0.duplicate_of.lock().remove(name);
         let (entry, member) = (Arc::downgrade(entry), Arc::downgrade(&member));
-        owners.insert(identity, Arc::new(TableOwner { name: name.to_owned(), options: options.clone(), entry, member }));
+        by_identity.insert(identity, Arc::new(NamedOutbox { name: name.to_owned(), options: options.clone(), entry, member }));
         Ok(store)
     }
 
@@ -284,15 +299,15 @@ impl Servers {
         let Registry { options: ServerOptions { poll_interval, .. }, databases, .. } = &*self.0;
         let location = (&options.url, &options.listen_url, &options.url_files, options.password_source.is_some());
         let settings = (options.pooler, options.notify, options.sqlite_synchronous, options.statement_timeout);
-        databases.get(format!("{location:?} {settings:?}"), || {
+        databases.get_or_create(format!("{location:?} {settings:?}"), || {
             let database: Box<dyn SharedDatabase> = match connect::kind(&options.url)? {
                 DatabaseKind::Postgres => {
                     let server = self.server::<PgConnection, _>(&self.0.postgres, &options.url)?;
-                    let direct = self.server::<PgConnection, _>(
+                    let listen_server = self.server::<PgConnection, _>(
                         &self.0.postgres,
                         options.listen_url.as_ref().unwrap_or(&options.url),
                     )?;
-                    Box::new(postgres::Shared::new(options, server, direct, *poll_interval)?)
+                    Box::new(postgres::Shared::new(options, server, listen_server, *poll_interval)?)
                 }
                 DatabaseKind::MySql => Box::new(mysql::Shared::new(
                     options,
@@ -300,7 +315,8 @@ impl Servers {
                     *poll_interval,
                 )?),
                 DatabaseKind::Sqlite => {
-                    let files = self.0.sqlite.get(String::new(), || Ok(sqlite::Files::new(*poll_interval)))?;
+                    // All files count as one server, which has no name.
+                    let files = self.0.sqlite.get_or_create(String::new(), || Ok(sqlite::Files::new(*poll_interval)))?;
                     Box::new(sqlite::Shared::new(options, files)?)
                 }
             };
@@ -308,11 +324,12 @@ impl Servers {
         })
     }
 
+    /// Finds or adds the pool of the server that `url` names.
     fn server<D: Driver, C: DatabaseConnection>(
         &self,
         all: &WeakCache<ServerPool<C>>,
         url: &str,
     ) -> Result<Arc<ServerPool<C>>, StoreError> {
-        all.get(server_name::<D>(url)?, || Ok(ServerPool::new(self.0.options.connections_max)))
+        all.get_or_create(server_name::<D>(url)?, || Ok(ServerPool::new(self.0.options.connections_max)))
     }
 }

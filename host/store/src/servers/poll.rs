@@ -88,7 +88,9 @@ impl Member {
         Arc::new(Member { signal: Arc::default(), poll_interval, state: Mutex::default(), _database: database })
     }
 
-    /// Implements [`crate::delivery::DeliveryStore::wait_for_work`].
+    /// Implements [`crate::delivery::DeliveryStore::wait_for_work`]. The outbox joins the shared
+    /// poll, unless it is excluded. An excluded outbox has to poll by itself, so it waits for at most
+    /// one poll interval.
     pub(crate) async fn wait(&self, at_most: Duration) -> Wake {
         let is_polled = {
             let mut state = self.state.lock();
@@ -101,15 +103,21 @@ impl Member {
     /// Keeps the outbox out of the shared poll for its next wait.
     pub(crate) fn poll_alone(&self) {
         let mut state = self.state.lock();
-        state.excluded_until = state.excluded_until.max(Some(Instant::now() + self.poll_interval));
+        let until = Instant::now() + self.poll_interval;
+        // A longer exclusion stays.
+        state.excluded_until = state.excluded_until.max(Some(until));
     }
 
     fn wake_if_work(&self, mark: Option<i64>) {
-        if mark.is_some_and(|mark| self.state.lock().should_wake(mark, Instant::now(), self.poll_interval)) {
+        let Some(mark) = mark else { return };
+        let should_wake = self.state.lock().should_wake(mark, Instant::now(), self.poll_interval);
+        if should_wake {
             self.signal.nudge();
         }
     }
 
+    /// Takes the outbox out of the shared poll, and wakes it so that it polls by itself. It rejoins
+    /// with its first wait after `duration`.
     fn exclude(&self, duration: Duration) {
         *self.state.lock() = PollState { excluded_until: Some(Instant::now() + duration), ..PollState::default() };
         self.signal.nudge();
@@ -129,7 +137,7 @@ pub(crate) struct Poller<P: Probe> {
 impl<P: Probe> Poller<P> {
     pub(crate) fn start(probe: P, poll_interval: Duration) -> Self {
         let members: Arc<Members<P::Part>> = Arc::default();
-        let task = tokio::spawn(poll(probe, members.clone(), poll_interval));
+        let task = tokio::spawn(poll_forever(probe, members.clone(), poll_interval));
         Poller { members, _task: AbortOnDropHandle::new(task) }
     }
 
@@ -143,34 +151,55 @@ impl<P: Probe> Poller<P> {
     }
 }
 
-async fn poll<P: Probe>(probe: P, members: Arc<Members<P::Part>>, poll_interval: Duration) {
+/// Runs rounds, each of which polls all batches.
+async fn poll_forever<P: Probe>(probe: P, members: Arc<Members<P::Part>>, poll_interval: Duration) {
     loop {
         let (started, count) = (Instant::now(), members.lock().len());
         let interval = probe.interval(count).min(poll_interval);
-        if (0..count).step_by(BATCH_SIZE).any(|first| !batch(&members, first).0.is_empty()) {
+        let batch_starts = (0..count).step_by(BATCH_SIZE);
+        let has_outboxes = batch_starts.clone().any(|first| !batch(&members, first).members.is_empty());
+        if has_outboxes {
             probe.wait_before_round().await;
         }
         let probed_from = Instant::now();
-        for first in (0..count).step_by(BATCH_SIZE) {
-            if let Err(error) = poll_batch(&probe, batch(&members, first), interval).await {
+        // Look for the work that becomes due before the next round.
+        let horizon = interval;
+        for first in batch_starts.clone() {
+            if let Err(error) = poll_batch(&probe, batch(&members, first), horizon).await {
                 debug!("the shared poll failed, so each outbox polls by itself: {error}");
-                let all = (0..count).step_by(BATCH_SIZE).flat_map(|first| batch(&members, first).0);
+                // No outbox is to blame, so each may rejoin with its next wait.
+                let all = batch_starts.clone().flat_map(|first| batch(&members, first).members);
                 all.for_each(|member| member.exclude(Duration::ZERO));
                 break;
             }
         }
-        // After a slow round, pause anyway, so that polling doesn't keep the server busy all the
-        // time.
+        // Sleep for the rest of the interval. After a slow round, pause anyway, so that polling
+        // doesn't keep the server busy all the time.
         let pause_min = probed_from.elapsed().min(poll_interval / 2);
-        sleep(interval.saturating_sub(started.elapsed()).max(pause_min)).await;
+        let rest_of_interval = interval.saturating_sub(started.elapsed());
+        sleep(rest_of_interval.max(pause_min)).await;
     }
 }
 
-/// The polled outboxes of the batch that starts at index `first`.
-fn batch<Part: Clone>(members: &Members<Part>, first: usize) -> (Vec<Arc<Member>>, Vec<Part>) {
-    let members = members.lock();
-    let alive = members.iter().skip(first).take(BATCH_SIZE).filter_map(|(member, part)| Some((member.upgrade()?, part)));
-    alive.filter(|(member, _)| member.state.lock().is_polled).map(|(member, part)| (member, part.clone())).unzip()
+/// The outboxes that are probed together, and their parts in the same order.
+struct Batch<Part> {
+    members: Vec<Arc<Member>>,
+    parts: Vec<Part>,
+}
+
+/// Returns the batch that starts at index `first`, without the outboxes that are not polled now.
+fn batch<Part: Clone>(all: &Members<Part>, first: usize) -> Batch<Part> {
+    let all = all.lock();
+    let mut batch = Batch { members: Vec::new(), parts: Vec::new() };
+    for (member, part) in all.iter().skip(first).take(BATCH_SIZE) {
+        let Some(member) = member.upgrade() else { continue };
+        let is_polled = member.state.lock().is_polled;
+        if is_polled {
+            batch.members.push(member);
+            batch.parts.push(part.clone());
+        }
+    }
+    batch
 }
 
 /// Polls one batch. If that fails, it polls each outbox separately, and excludes those that fail.
@@ -178,7 +207,7 @@ fn batch<Part: Clone>(members: &Members<Part>, first: usize) -> (Vec<Arc<Member>
 /// itself is the cause.
 async fn poll_batch<P: Probe>(
     probe: &P,
-    (members, parts): (Vec<Arc<Member>>, Vec<P::Part>),
+    Batch { members, parts }: Batch<P::Part>,
     horizon: Duration,
 ) -> Result<(), StoreError> {
     if members.is_empty() {
@@ -193,6 +222,7 @@ async fn poll_batch<P: Probe>(
         match probe.probe(&parts[index..=index], horizon).await {
             Ok(mut marks) => member.wake_if_work(marks.pop().flatten()),
             Err(_) => {
+                // Blame the outbox only if the database still works.
                 probe.probe(&[], horizon).await?;
                 member.exclude(EXCLUDED_FOR);
             }

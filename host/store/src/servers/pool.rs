@@ -3,9 +3,9 @@
 //! A [`ServerPool`] owns all idle connections. A [`DatabasePool`] opens the connections to one
 //! database, and a [`Borrower`] runs one outbox's statements on them.
 //!
-//! A statement first gets a slot from the server's budget, and then an idle connection to its
-//! database or a new one. Before a new connection is opened, idle ones are closed until it fits
-//! into the budget.
+//! A statement first gets a *slot*, the right to use one connection, from the server's budget. It
+//! then takes an idle connection to its database, or opens a new one. Before a new connection is
+//! opened, idle ones are closed until it fits into the budget.
 
 mod check;
 
@@ -46,7 +46,7 @@ pub(crate) struct ServerPool<C: DatabaseConnection> {
     /// Serializes the polls that have to close another database's connection in order to open their
     /// own.
     reconnects: tokio::sync::Mutex<()>,
-    databases: AtomicUsize,
+    database_count: AtomicUsize,
     /// The state of the health checks. It is `None` for SQLite files, which are not checked.
     checks: Option<Mutex<Checks>>,
 }
@@ -57,7 +57,7 @@ struct Pooled<C> {
     /// The `set` statements that were last run on it.
     settings: Arc<str>,
     /// Whether its last statement was a shared poll.
-    has_polled: bool,
+    last_ran_poll: bool,
     times: ConnectionTimes,
 }
 
@@ -67,11 +67,12 @@ impl<C: DatabaseConnection> ServerPool<C> {
             budget: Budget::new(connections_max),
             idle: Mutex::default(),
             reconnects: tokio::sync::Mutex::default(),
-            databases: AtomicUsize::new(0),
+            database_count: AtomicUsize::new(0),
             checks: Some(Mutex::default()),
         }
     }
 
+    /// Creates the pool of all SQLite files.
     pub(crate) fn for_files(connections_max: usize) -> Self {
         ServerPool { checks: None, ..ServerPool::new(connections_max) }
     }
@@ -80,10 +81,10 @@ impl<C: DatabaseConnection> ServerPool<C> {
     fn make_room(&self) {
         let mut idle = self.idle.lock();
         while !idle.is_empty() && idle.len() + self.budget.in_use() > self.budget.slots {
-            // Polls visit the databases in rotation, so the one that was polled last is needed
-            // again last. Closing the oldest connection instead would also let polls evict the
-            // connections of busy databases.
-            let index = idle.iter().rposition(|pooled| pooled.has_polled).unwrap_or(0);
+            // Close the connection of the latest poll, or else the least recently used one. Polls
+            // visit the databases in turn, so the one that was polled last is needed again last.
+            // Always closing the oldest would let polls evict the connections of busy databases.
+            let index = idle.iter().rposition(|pooled| pooled.last_ran_poll).unwrap_or(0);
             idle.remove(index).connection.close_without_waiting();
         }
     }
@@ -94,10 +95,12 @@ pub(crate) struct DatabasePool<C: DatabaseConnection> {
     id: u64,
     server: Arc<ServerPool<C>>,
     open: Opener<C>,
+    /// Decides which idle connections are still usable, and when to replace old ones.
     health: ConnectionHealth,
     client_timeout: Duration,
     /// The last failed connection attempt.
-    failure: Mutex<Option<(Instant, StoreError)>>,
+    connect_failure: Mutex<Option<(Instant, StoreError)>>,
+    /// Whether the database has responded lately, which decides if it needs a health check.
     responses: Mutex<Responses>,
     /// Locked while a new or unresponsive database is checked. It contains the check's error, for
     /// the callers that waited for the lock.
@@ -106,14 +109,14 @@ pub(crate) struct DatabasePool<C: DatabaseConnection> {
 
 impl<C: DatabaseConnection> DatabasePool<C> {
     pub(crate) fn new(server: Arc<ServerPool<C>>, open: Opener<C>, health: ConnectionHealth, client_timeout: Duration) -> Arc<Self> {
-        server.databases.fetch_add(1, Relaxed);
+        server.database_count.fetch_add(1, Relaxed);
         Arc::new(DatabasePool {
             id: new_id(),
             server,
             open,
             health,
             client_timeout,
-            failure: Mutex::default(),
+            connect_failure: Mutex::default(),
             responses: Mutex::default(),
             checking: tokio::sync::Mutex::default(),
         })
@@ -125,7 +128,7 @@ impl<C: DatabaseConnection> DatabasePool<C> {
 
     /// How many databases share the server, including this one.
     pub(crate) fn databases(&self) -> usize {
-        self.server.databases.load(Relaxed)
+        self.server.database_count.load(Relaxed)
     }
 
     /// Waits for a slot for a connection that the caller opens and closes itself.
@@ -138,12 +141,12 @@ impl<C: DatabaseConnection> DatabasePool<C> {
     /// Delays a poll that would have to close another database's connection and open its own. So
     /// the server gets at most one such new connection per `pause`.
     pub(crate) async fn throttle_poll_reconnect(&self, pause: Duration) {
-        let is_free = {
+        let must_close_another = {
             let idle = self.server.idle.lock();
-            idle.iter().any(|pooled| pooled.database == self.id)
-                || idle.len() + self.server.budget.in_use() < self.server.budget.slots
+            let has_own = idle.iter().any(|pooled| pooled.database == self.id);
+            !has_own && idle.len() + self.server.budget.in_use() >= self.server.budget.slots
         };
-        if !is_free {
+        if must_close_another {
             let _turn = self.server.reconnects.lock().await;
             sleep(pause).await;
         }
@@ -157,30 +160,30 @@ impl<C: DatabaseConnection> DatabasePool<C> {
 
     /// Returns an idle connection, preferably one that already has these settings. It first closes
     /// the idle connections that are no longer usable.
-    fn take(&self, settings: &str, now: Instant) -> Option<Pooled<C>> {
+    fn take_idle(&self, settings: &str, now: Instant) -> Option<Pooled<C>> {
         let mut idle = self.server.idle.lock();
         let is_ours = |pooled: &Pooled<C>| pooled.database == self.id;
         idle.extract_if(.., |pooled| is_ours(pooled) && !self.health.is_usable(pooled.times, now))
             .for_each(|pooled| pooled.connection.close_without_waiting());
-        // A connection that changes its purpose has to plan other statements. So one is switched
-        // only if over half of the budget is open. A poll's connection has a plan for every outbox,
-        // so it is switched only if the budget has no room for a new one.
-        let (used, slots) = (idle.len() + self.server.budget.in_use(), self.server.budget.slots);
+        // A connection that switches to other settings has to plan other statements, so opening a
+        // new one is better until half of the budget is open. A poll's connection has a plan for
+        // every outbox, so it is switched only if the budget has no room for a new one.
+        let (open_count, slots) = (idle.len() + self.server.budget.in_use(), self.server.budget.slots);
         let may_switch = |pooled: &Pooled<C>| {
-            let threshold = if pooled.has_polled { slots } else { slots / 2 };
-            used > threshold
+            let threshold = if pooled.last_ran_poll { slots } else { slots / 2 };
+            open_count > threshold
         };
         let same_settings = idle.iter().rposition(|pooled| is_ours(pooled) && *pooled.settings == *settings);
         let without_settings = || idle.iter().rposition(|pooled| is_ours(pooled) && pooled.settings.is_empty());
-        let index =
-            same_settings.or_else(without_settings).or_else(|| idle.iter().rposition(|pooled| is_ours(pooled) && may_switch(pooled)));
-        index.map(|index| idle.remove(index))
+        let switchable = || idle.iter().rposition(|pooled| is_ours(pooled) && may_switch(pooled));
+        let index = same_settings.or_else(without_settings).or_else(switchable)?;
+        Some(idle.remove(index))
     }
 
     /// Opens a connection. The caller holds a slot.
     async fn connect(&self, deadline: Instant) -> Result<Pooled<C>, StoreError> {
-        let failure = self.failure.lock().clone();
-        if let Some((_, error)) = failure.filter(|(at, _)| at.elapsed() < FAILURE_CACHED_FOR) {
+        let connect_failure = self.connect_failure.lock().clone();
+        if let Some((_, error)) = connect_failure.filter(|(at, _)| at.elapsed() < FAILURE_CACHED_FOR) {
             return Err(error);
         }
         self.server.make_room();
@@ -194,7 +197,7 @@ impl<C: DatabaseConnection> DatabasePool<C> {
                 Ok(self.new_pooled(connection, opened_at))
             }
             Err(error) => {
-                *self.failure.lock() = Some((Instant::now(), error.clone()));
+                *self.connect_failure.lock() = Some((Instant::now(), error.clone()));
                 Err(error)
             }
         }
@@ -202,7 +205,7 @@ impl<C: DatabaseConnection> DatabasePool<C> {
 
     fn new_pooled(&self, connection: C, opened_at: Instant) -> Pooled<C> {
         let times = ConnectionTimes { opened_at, responded_at: opened_at };
-        Pooled { connection, database: self.id, settings: "".into(), has_polled: false, times }
+        Pooled { connection, database: self.id, settings: "".into(), last_ran_poll: false, times }
     }
 
     fn put_back(&self, mut pooled: Pooled<C>) {
@@ -211,6 +214,7 @@ impl<C: DatabaseConnection> DatabasePool<C> {
         self.server.idle.lock().push(pooled);
     }
 
+    /// Opens a new connection. If that succeeds, the old ones expire.
     async fn rotate(self: Arc<Self>) {
         let _slot = self.reserve_slot(Class::Claim).await;
         let add_to_pool = |connection, opened_at| self.put_back(self.new_pooled(connection, opened_at));
@@ -220,7 +224,7 @@ impl<C: DatabaseConnection> DatabasePool<C> {
 
 impl<C: DatabaseConnection> Drop for DatabasePool<C> {
     fn drop(&mut self) {
-        self.server.databases.fetch_sub(1, Relaxed);
+        self.server.database_count.fetch_sub(1, Relaxed);
         self.close();
     }
 }
@@ -228,10 +232,12 @@ impl<C: DatabaseConnection> Drop for DatabasePool<C> {
 /// One outbox's use of a database's connections, for one purpose.
 pub(crate) struct Borrower<C: DatabaseConnection> {
     pub(crate) pool: Arc<DatabasePool<C>>,
-    request: Request,
+    /// What each statement asks the budget for, unless the previous one was slow.
+    usual_request: Request,
     /// The `set` statements for this purpose. They override those of any other purpose. Empty if
     /// there are none.
     settings: Arc<str>,
+    /// Limits how many of this borrower's statements run at once.
     permits: Arc<Semaphore>,
     /// The timeout of one statement.
     client_timeout: Duration,
@@ -249,7 +255,7 @@ impl<C: DatabaseConnection> Borrower<C> {
     ) -> Arc<Self> {
         Arc::new(Borrower {
             pool: pool.clone(),
-            request: Request { class, database: pool.id, outbox },
+            usual_request: Request { class, database: pool.id, outbox },
             settings,
             permits: Arc::new(Semaphore::new(connections_max.max(1))),
             client_timeout,
@@ -259,7 +265,7 @@ impl<C: DatabaseConnection> Borrower<C> {
 
     /// Runs `work` in a task that owns its connection.
     pub(crate) async fn run(self: &Arc<Self>, work: Job<C>) -> Result<Output, StoreError> {
-        let (pool, class) = (&self.pool, self.request.class);
+        let (pool, class) = (&self.pool, self.usual_request.class);
         // Get a slot, and pass a health check if one is needed. Start over if the database stops
         // responding during the wait, or if the check has to give up its slot.
         let (reservation, checked) = loop {
@@ -271,14 +277,16 @@ impl<C: DatabaseConnection> Borrower<C> {
             if !pool.needs_check(class) {
                 break (reservation, None);
             }
-            if let Some(checked) = pool.check(&reservation.0, pool.take(&self.settings, Instant::now())).await? {
-                break (reservation, Some(checked));
+            let (slot, _permit) = &reservation;
+            let idle = pool.take_idle(&self.settings, Instant::now());
+            if let Some(connection) = pool.check(slot, idle).await? {
+                break (reservation, Some(connection));
             }
         };
         let this = self.clone();
         let task = tokio::spawn(async move {
             let started = Instant::now();
-            let result = this.run_now(work, checked, started).await;
+            let result = this.run_in_slot(work, checked, started).await;
             this.was_slow.store(started.elapsed() >= SLOW, Relaxed);
             drop(reservation);
             result
@@ -286,12 +294,13 @@ impl<C: DatabaseConnection> Borrower<C> {
         task.await.map_err(StoreError::aborted)?
     }
 
-    /// Waits for a slot. This has a time limit of its own, so that a long queue is not mistaken for a frozen server.
+    /// Waits for one of this borrower's permits, and then for a slot. This has a time limit of its
+    /// own, so that a long queue is not mistaken for a frozen server.
     async fn wait_for_slot(&self) -> Result<(Slot, Option<OwnedSemaphorePermit>), StoreError> {
         let limit = self.pool.client_timeout;
         let queued = async {
             let permit = self.permits.clone().acquire_owned().await.ok();
-            (self.pool.server.budget.acquire(self.request()).await, permit)
+            (self.pool.server.budget.acquire(self.next_request()).await, permit)
         };
         timeout(limit, queued).await.map_err(|_| {
             // The outbox may have recovered. If it stayed in the slow class, it might never get a
@@ -304,19 +313,22 @@ impl<C: DatabaseConnection> Borrower<C> {
         })
     }
 
-    fn request(&self) -> Request {
-        match self.request.class {
+    fn next_request(&self) -> Request {
+        match self.usual_request.class {
             Class::Claim | Class::Checkpoint | Class::Admin if self.was_slow.load(Relaxed) => {
-                Request { class: Class::Slow, ..self.request }
+                Request { class: Class::Slow, ..self.usual_request }
             }
-            _ => self.request,
+            _ => self.usual_request,
         }
     }
 
-    async fn run_now(&self, work: Job<C>, checked: Option<Pooled<C>>, now: Instant) -> Result<Output, StoreError> {
+    /// Runs `work` while the caller holds a slot. `checked` is the connection that has just passed a
+    /// health check, if one was needed.
+    async fn run_in_slot(&self, work: Job<C>, checked: Option<Pooled<C>>, now: Instant) -> Result<Output, StoreError> {
         let pool = &self.pool;
-        let mut pooled = match checked.or_else(|| pool.take(&self.settings, now)) {
+        let mut pooled = match checked.or_else(|| pool.take_idle(&self.settings, now)) {
             Some(idle) => {
+                // If the connections have reached their maximum age, replace them in the background.
                 if pool.health.starts_rotation(now) {
                     tokio::spawn(pool.clone().rotate());
                 }
@@ -324,10 +336,10 @@ impl<C: DatabaseConnection> Borrower<C> {
             }
             None => pool.connect(now + pool.client_timeout).await?,
         };
-        let settings = (pooled.settings != self.settings).then(|| self.settings.clone());
+        let new_settings = (pooled.settings != self.settings).then(|| self.settings.clone());
         let connection = &mut pooled.connection;
         let statement = async move {
-            if let Some(settings) = settings {
+            if let Some(settings) = new_settings {
                 connection.set_up(settings).await?;
             }
             work(connection).await
@@ -336,7 +348,7 @@ impl<C: DatabaseConnection> Borrower<C> {
         match result {
             Ok(Ok(output)) => {
                 pooled.settings = self.settings.clone();
-                pooled.has_polled = self.request.class == Class::Poll;
+                pooled.last_ran_poll = self.usual_request.class == Class::Poll;
                 pool.put_back(pooled);
                 Ok(output)
             }
@@ -344,7 +356,8 @@ impl<C: DatabaseConnection> Borrower<C> {
                 close_after_error(&pool.health, pooled.connection, &error);
                 Err(error.into())
             }
-            Err(_) => {
+            Err(_timeout) => {
+                // The database may hang. Counting that makes later statements wait for a health check.
                 pool.record_miss(now);
                 Err(StoreError::timed_out(self.client_timeout))
             }

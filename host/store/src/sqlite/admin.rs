@@ -59,7 +59,8 @@ impl Database for Sqlite {
     }
 
     async fn execute_if(&self, first: Query, then: Query) -> Result<bool, StoreError> {
-        Ok(self.execute_both(first, |changed| changed > 0, then).await?.0 > 0)
+        let (changed_by_first, _) = self.execute_both(first, |changed| changed > 0, then).await?;
+        Ok(changed_by_first > 0)
     }
 
     fn wake_relay(&self) {
@@ -76,11 +77,14 @@ impl Database for Sqlite {
         let has_few_matches = match state {
             Some(State::Delivered) => false,
             Some(State::Dead | State::Held) => true,
-            // Delivered messages have no reason.
+            // Delivered messages have no reason, so they match unless the filter has one.
             None if reason.is_none() => false,
-            // With a large backlog, reading all messages from the newest on soon finds enough
-            // matches.
-            _ => self.rows::<(i64,)>(query!(self.sql.count_backlog)).await?.iter().all(|(count,)| *count < LARGE_BACKLOG),
+            // Only undelivered messages match. With a large backlog, reading all messages from the
+            // newest on soon finds enough of them.
+            _ => {
+                let backlog = self.rows::<(i64,)>(query!(self.sql.count_backlog)).await?;
+                backlog.iter().all(|(count,)| *count < LARGE_BACKLOG)
+            }
         };
         let list = if has_few_matches { &self.sql.list_undelivered } else { &self.sql.list_messages };
         self.rows(query!(list, state.map(State::as_str), topic.as_deref(), reason.as_deref(), after, limit)).await
@@ -94,6 +98,7 @@ impl Database for Sqlite {
                 let mut transaction = connection.begin_with("begin immediate").await?;
                 let rows = discard.fetch_all(&mut *transaction).await?;
                 let ids: Vec<String> = rows.iter().map(|row| row.try_get(0)).collect::<Result<_, _>>()?;
+                // Free the key slots that the discarded messages had.
                 let updates = ids.iter().map(|id| (id.clone(), KeyUpdate::discarded(id.clone()))).collect();
                 arrange_keys(
                     &mut transaction,
@@ -117,13 +122,15 @@ impl Database for Sqlite {
     }
 
     async fn unhold_topic(&self, topic: &str, limit: u32) -> Result<u64, StoreError> {
-        let (release, delete_keys) =
+        let (unhold, delete_keys) =
             (query!(self.sql.unhold_topic, topic, limit), query!(self.sql.delete_unused_keys, topic, limit));
         // The keys are deleted only once no held messages remain.
-        let (released, deleted) = self.execute_both(release, move |found| found < limit.into(), delete_keys).await?;
-        Ok(released + deleted)
+        let was_last_batch = move |unheld: u64| unheld < u64::from(limit);
+        let (unheld, deleted) = self.execute_both(unhold, was_last_batch, delete_keys).await?;
+        Ok(unheld + deleted)
     }
 
+    /// Searches the next `window` messages, and returns up to `limit` matches.
     async fn scan_window(
         &self,
         search: &Search,
@@ -131,27 +138,35 @@ impl Database for Sqlite {
         window: u32,
         limit: u32,
     ) -> Result<Scanned, StoreError> {
-        let keys = recipients.delivered_keys(search);
-        let by_key = !keys.is_empty() && crate::OutboxAdmin::finds_keys(self).await?;
-        // The comment at the top of `scan.sql` lists the parameters in order.
+        // If every delivered match has one of these keys, the optional index of keys can find them.
+        let delivered_keys = recipients.delivered_keys(search);
+        let uses_key_index = !delivered_keys.is_empty() && crate::OutboxAdmin::finds_keys(self).await?;
+        let scans_all_states = search.is_wide() && !uses_key_index;
+        let has_time_range = search.time_ms != Search::ALWAYS;
+        // A text search makes some replacements in each message first. They are parameter 17.
         let (sql, replacements) = search.statement(&self.sql.scan, |index| format!("?17 ->> {index}"));
+        // The comment at the top of `scan.sql` lists the parameters in order.
         let query = bind_parameters(query!(sql, window, limit))
-            .bind(search.is_wide() && !by_key)
-            .bind(json!(search.state_names()).to_string());
-        let query = query.bind(search.ids.start().to_string()).bind(search.ids.end().to_string());
-        let query = query.bind((search.time_ms != Search::ALWAYS).then_some(search.time_ms.start));
-        let lists = [json!(search.topics), json!(search.keys), json!(search.reason_names())];
-        let query = lists.iter().map(ToString::to_string).fold(query.bind(search.time_ms.end), BoundQuery::bind);
-        let query =
-            query.bind(search.headers_json()).bind(search.needle().map(|needle| needle.text)).bind(&search.id_end);
-        let query = query.bind(search.failed).bind(search.not_due).bind(json!(replacements).to_string()).bind(by_key);
-        let lists = [
-            json!(keys),
-            json!(recipients.states_of_copies()),
-            json!(recipients.patterns()),
-            json!(recipients.endpoints),
-        ];
-        let query = lists.iter().map(ToString::to_string).fold(query, BoundQuery::bind);
+            .bind(scans_all_states)
+            .bind(json!(search.state_names()).to_string())
+            .bind(search.ids.start().to_string())
+            .bind(search.ids.end().to_string())
+            .bind(has_time_range.then_some(search.time_ms.start))
+            .bind(search.time_ms.end)
+            .bind(json!(search.topics).to_string())
+            .bind(json!(search.keys).to_string())
+            .bind(json!(search.reason_names()).to_string())
+            .bind(search.headers_json())
+            .bind(search.needle().map(|needle| needle.text))
+            .bind(&search.id_end)
+            .bind(search.failed)
+            .bind(search.not_due)
+            .bind(json!(replacements).to_string())
+            .bind(uses_key_index)
+            .bind(json!(delivered_keys).to_string())
+            .bind(json!(recipients.states_of_copies()).to_string())
+            .bind(json!(recipients.patterns()).to_string())
+            .bind(json!(recipients.endpoints).to_string());
         let rows: Vec<(Text, i64, bool)> = self.fetch(Reader::Operator, query).await?;
         let rows = rows.into_iter().filter_map(|(id, position, matches)| Some((id.0.parse().ok()?, position, matches)));
         Ok(read_scan(rows, window, limit))
@@ -172,6 +187,7 @@ impl Database for Sqlite {
 
     async fn requeue_messages(&self, messages: &[Requeue]) -> Result<u64, StoreError> {
         let ids: Vec<MessageId> = messages.iter().map(|message| message.id).collect();
+        // A replay must not continue from an old checkpoint. An older schema has no checkpoints.
         ignore_missing_checkpoint_column(self.execute(query!(self.sql.clear_delivered_checkpoints, &ids[..])).await)?;
         self.execute(query!(self.sql.requeue, requeue_json(messages))).await
     }

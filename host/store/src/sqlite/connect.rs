@@ -67,24 +67,28 @@ impl Sqlite {
         let connect = connect_options(options)?;
         // The connections don't share their health, since an error on one connection to a file says
         // little about the others.
-        let connection = |_: Class| Connections::new(opener(&connect), ConnectionHealth::for_file(), 1, options.client_timeout());
-        Self::assemble(options, connect.get_filename(), None, connection)
+        let connections_for = |_: Class| Connections::new(opener(&connect), ConnectionHealth::for_file(), 1, options.client_timeout());
+        Self::assemble(options, connect.get_filename(), None, connections_for)
     }
 
+    /// Creates the store from connections that are either its own or borrowed from a shared pool.
+    /// `member` is the outbox's membership in the shared poll, if there is one.
     pub(super) fn assemble(
         options: &StoreOptions,
         path: &Path,
         member: Option<Arc<Member>>,
-        connection: impl Fn(Class) -> Connections<SqliteConnection>,
+        connections_for: impl Fn(Class) -> Connections<SqliteConnection>,
     ) -> Result<Self, StoreError> {
         let signal = member.as_ref().map(|member| member.signal.clone()).unwrap_or_default();
-        let watch = (options.notify == Notify::Listen && member.is_none()).then(|| WalWatch::new(path, signal.clone()));
+        // The shared poll notices writes by itself, so its members don't watch the WAL.
+        let watches_wal = options.notify == Notify::Listen && member.is_none();
+        let watch = watches_wal.then(|| WalWatch::new(path, signal.clone()));
         Ok(Sqlite {
             sql: Arc::new(Statements::new(&Names::sqlite(&options.table).map_err(StoreError::Broken)?)),
-            writes: connection(Class::Settle),
+            writes: connections_for(Class::Settle),
             file: DatabaseFile::new(path),
-            reads: connection(Class::Claim),
-            admin: connection(Class::Admin),
+            reads: connections_for(Class::Claim),
+            admin: connections_for(Class::Admin),
             payload_max: i64::try_from(options.payload_max).unwrap_or(i64::MAX),
             on_delivered: options.on_delivered,
             signal,

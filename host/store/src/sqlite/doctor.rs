@@ -70,13 +70,19 @@ async fn run_checks(
         ),
     });
     findings.push(writable(connection).await);
-    // The disk counts as full if less than 64 KiB is available.
-    let is_full =
-        rustix::fs::statvfs(file).is_ok_and(|disk| disk.f_blocks > 0 && disk.f_bavail * disk.f_frsize < 64 << 10);
-    findings.extend(is_full.then(crate::doctor::full_disk));
+    if is_disk_full(file) {
+        findings.push(crate::doctor::full_disk());
+    }
     findings.push(wal_size(file));
     findings.extend(comparison_findings(compare(connection, &options.table).await));
     Ok(())
+}
+
+/// Whether less than 64 KiB is available. A file system that reports no size doesn't count.
+fn is_disk_full(file: &Path) -> bool {
+    let Ok(disk) = rustix::fs::statvfs(file) else { return false };
+    let reports_size = disk.f_blocks > 0;
+    reports_size && disk.f_bavail * disk.f_frsize < 64 << 10
 }
 
 /// Checks that the file is writable, by taking the write lock and releasing it.

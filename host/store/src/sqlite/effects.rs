@@ -24,6 +24,7 @@ pub(super) fn statements(sql: &Statements, effects: &Effects) -> Vec<(Arc<str>, 
     });
     let checkpoints = effects.checkpoints.iter().map(|held| fenced(held, json!({})));
     let all: [(_, Vec<Value>); 4] = [
+        // A finished copy first gives up its dedup key, so that it doesn't suppress the new one.
         (&sql.free_dedup_keys, copies.clone().collect()),
         (&sql.publish_copies, copies.collect()),
         (&sql.publish_follow_ups, drafts.collect()),

@@ -18,6 +18,8 @@ use crate::key_slots::{ArrangeMode, KeyChange, KeyRow, arrange, keys_max, keys_w
 
 /// Applies results to their keys, gives free slots to waiting messages, and holds the other due ones. Returns the
 /// changed keys. It must run before a finished message is updated or deleted.
+///
+/// `updates` has the results by message ID. `pick` and `starts` select the due messages to read.
 pub(super) async fn arrange_keys(
     connection: &mut SqliteConnection,
     sql: &Statements,
@@ -27,19 +29,23 @@ pub(super) async fn arrange_keys(
     updates: HashMap<String, KeyUpdate<String>>,
 ) -> sqlx::Result<Vec<KeyChange>> {
     let (lanes_parameter, window, only_first) = (lanes_json(lanes, starts), window_size(lanes, mode), pick == Pick::FirstAttempts);
+    // Give each due message's key a row. After freeing slots, only existing keys matter.
     if mode != ArrangeMode::SlotsFreed {
         let add = sqlx::query(AssertSqlSafe(sql.add_keys.clone())).bind(&lanes_parameter).bind(window).bind(only_first);
         add.execute(&mut *connection).await?;
     }
-    // A settle arranges only the keys that it updates.
-    let keys = if updates.is_empty() { keys_max(lanes) } else { 0 };
-    let read = sqlx::query_as(AssertSqlSafe(sql.read_key_slots.clone())).bind(&lanes_parameter).bind(window).bind(keys);
+    // Read the keys with their messages. A settle arranges only the keys that it updates.
+    let free_keys_max = if updates.is_empty() { keys_max(lanes) } else { 0 };
+    let read = sqlx::query_as(AssertSqlSafe(sql.read_key_slots.clone())).bind(&lanes_parameter).bind(window).bind(free_keys_max);
+    let includes_full_keys = mode == ArrangeMode::Idle;
     let read = read
-        .bind(mode == ArrangeMode::Idle)
+        .bind(includes_full_keys)
         .bind(per_key_max(lanes))
         .bind(json!(updates.keys().collect::<Vec<_>>()).to_string())
         .bind(only_first);
     let mut rows: Vec<KeyRow> = read.fetch_all(&mut *connection).await?;
+    // That read only a key's oldest held messages, so it may have missed first attempts that should
+    // get a slot.
     for key in keys_with_hidden_first_attempts(&rows, lanes) {
         // How many of the oldest and newest held first attempts to read. While a key's circuit
         // breaker is open, only the newest may start, as a probe.
@@ -52,11 +58,12 @@ pub(super) async fn arrange_keys(
     if changes.is_empty() {
         return Ok(changes);
     }
-    let given: Vec<&String> = changes.iter().flat_map(|change| &change.given).collect();
-    let held: Vec<&String> = changes.iter().flat_map(|change| &change.held).collect();
+    // Write the changes. A key that is no longer needed is deleted.
+    let given_a_slot: Vec<&String> = changes.iter().flat_map(|change| &change.given).collect();
+    let to_hold: Vec<&String> = changes.iter().flat_map(|change| &change.held).collect();
     for (statement, parameter) in [
-        (&sql.unhold_messages, json!(given)),
-        (&sql.hold_messages, json!(held)),
+        (&sql.unhold_messages, json!(given_a_slot)),
+        (&sql.hold_messages, json!(to_hold)),
         (&sql.write_key_slots, json!(changes)),
         (&sql.delete_keys, json!(changes)),
     ] {
@@ -77,7 +84,9 @@ pub(super) fn lanes_json(lanes: &[Lane], starts: &Starts) -> String {
 
 /// Converts a position in the queue to a due time in milliseconds and an ID, as SQLite stores them.
 pub(super) fn start_columns(start: Position) -> (i64, String) {
-    (if start.due_us > 0 { start.due_us / 1000 } else { i64::MIN }, start.id.to_string())
+    // A position without a positive time means the very start of the queue.
+    let due_ms = if start.due_us > 0 { start.due_us / 1000 } else { i64::MIN };
+    (due_ms, start.id.to_string())
 }
 
 /// The circuit breaker's threshold, as a statement parameter.

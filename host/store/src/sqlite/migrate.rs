@@ -67,25 +67,25 @@ async fn apply(connection: &mut SqliteConnection, options: &StoreOptions) -> Res
     let comparison = compare(&mut transaction, table).await?;
     let plan = comparison.plan()?;
     if plan.from == plan.to {
-        // The trigger `on_endpoint_call` contains the revision of the installed routines.
-        let outdated =
+        // The version is current, but the triggers and views may be of an older revision. The
+        // trigger `on_endpoint_call` contains the installed one.
+        let query =
             sqlx::query_scalar(AssertSqlSafe(sql.routines_outdated.clone())).bind(table.derived("on_endpoint_call"));
-        if !outdated.bind(REVISION).fetch_one(&mut *transaction).await? {
+        let is_outdated: bool = query.bind(REVISION).fetch_one(&mut *transaction).await?;
+        if !is_outdated {
             comparison.log();
             return Ok(plan);
         }
         execute(&mut transaction, names.render(REPEATABLE)).await?;
+        // Warn about any damage that remains.
         compare(&mut transaction, table).await?.log();
         transaction.commit().await?;
         return Ok(plan);
     }
-    reject_foreign_tables(
-        &mut transaction,
-        table,
-        &[("endpoints", &["previous_secret_expires_at"]), ("limits", &["relay_shares"])],
-    )
-    .await?;
+    // The migrations must not take over an application's tables by accident.
+    reject_foreign_tables(&mut transaction, table, LATER_TABLES).await?;
     if plan.from == 0 {
+        // A table exists if it has any column.
         let columns = sqlx::query(AssertSqlSafe(sql.table_columns.clone())).bind(table.table());
         if !options.adopts && columns.fetch_optional(&mut *transaction).await?.is_some() {
             return Err(crate::schema::not_adopted(table));
@@ -96,9 +96,12 @@ async fn apply(connection: &mut SqliteConnection, options: &StoreOptions) -> Res
     for migration in MIGRATIONS.iter().filter(|migration| migration.version > plan.from) {
         execute(&mut transaction, names.render(migration.text)).await?;
     }
-    record_versions(&mut transaction, &names, plan.from + 1..=plan.to, !comparison.is_recorded).await?;
+    // An outbox without a recorded version has no older relays, so it starts with every feature
+    // and with the optional indexes.
+    let is_new = !comparison.is_recorded;
+    record_versions(&mut transaction, &names, plan.from + 1..=plan.to, is_new).await?;
     execute(&mut transaction, names.render(REPEATABLE)).await?;
-    if !comparison.is_recorded {
+    if is_new {
         execute(&mut transaction, sql.create_endpoint_index.clone()).await?;
         execute(&mut transaction, sql.create_key_index.clone()).await?;
         comparison.log_creation();
@@ -140,21 +143,29 @@ pub(crate) async fn index_keys(options: &StoreOptions) -> Result<(), StoreError>
     Ok(())
 }
 
+/// Returns the versions that a migration would go from and to, and warns about any damage.
 pub(crate) async fn check_version(options: &StoreOptions) -> Result<Migrated, StoreError> {
     let mut connection = connect_options(options)?.connect().await?;
     let comparison = compare(&mut connection, &options.table).await;
     let _ = connection.close().await;
-    comparison.and_then(|found| found.plan().inspect(|_| found.log()))
+    let comparison = comparison?;
+    let plan = comparison.plan()?;
+    comparison.log();
+    Ok(plan)
 }
 
 /// The columns that identify outboxd's tables, by the suffix of the table's name.
 type RequiredColumns = &'static [(&'static str, &'static [&'static str])];
 
+/// The tables that every supported version has. They are checked whenever the version is read.
 const OWN_TABLES: RequiredColumns = &[
     ("versions", &["version", "works_with"]),
     ("control", &["topic", "key", "paused_at"]),
     ("keys", &["topic", "key", "head", "free_at"]),
 ];
+
+/// Tables that later versions add. They are checked only before a migration.
+const LATER_TABLES: RequiredColumns = &[("endpoints", &["previous_secret_expires_at"]), ("limits", &["relay_shares"])];
 
 /// The columns that an existing outbox table must already have. SQLite can't add constraints later,
 /// so an application's table without them is never adopted.
@@ -173,9 +184,9 @@ async fn reject_foreign_tables(
         let name = if suffix.is_empty() { table.table().to_owned() } else { table.derived(suffix) };
         let existing: Vec<String> =
             sqlx::query_scalar(AssertSqlSafe(columns.clone())).bind(&name).fetch_all(&mut *connection).await?;
+        let table_exists = !existing.is_empty();
         let has = |needed: &str| existing.iter().any(|column| column.eq_ignore_ascii_case(needed));
-        let missing = needed.iter().find(|needed| !existing.is_empty() && !has(needed));
-        if let Some(missing) = missing {
+        if table_exists && let Some(missing) = needed.iter().find(|needed| !has(needed)) {
             return Err(StoreError::Broken(crate::schema::foreign_table_error(&name, missing)));
         }
     }
@@ -187,8 +198,9 @@ async fn reject_foreign_tables(
 async fn check_library(connection: &mut SqliteConnection) -> Result<(), StoreError> {
     let (version,): (String,) = sqlx::query_as("select sqlite_version()").fetch_one(connection).await?;
     let mut parts = version.split('.').map(|part| part.parse().unwrap_or(0));
-    let mut next = || parts.next().unwrap_or(0);
-    if (next(), next(), next()) < LIBRARY_MIN {
+    let mut next_part = || parts.next().unwrap_or(0);
+    let major_minor_patch = (next_part(), next_part(), next_part());
+    if major_minor_patch < LIBRARY_MIN {
         let (major, minor, patch) = LIBRARY_MIN;
         return Err(StoreError::Broken(format!(
             "this is SQLite {version}; {major}.{minor}.{patch} or newer is needed"
@@ -206,24 +218,25 @@ pub(super) async fn read_schema_version(
     check_library(connection).await?;
     reject_foreign_tables(connection, table, OWN_TABLES).await?;
     let sql = Statements::new(names).schema_version.clone();
-    let found: (bool,) = sqlx::query_as(
+    let (has_versions_table,): (bool,) = sqlx::query_as(
         "select exists (select 1 from main.sqlite_schema where type = 'table' and name = ?1 collate nocase)",
     )
     .bind(table.derived("versions"))
     .fetch_one(&mut *connection)
     .await?;
-    match found {
-        (true,) => Ok(sqlx::query_as(AssertSqlSafe(sql)).fetch_optional(connection).await?),
-        (false,) => Ok(None),
+    if !has_versions_table {
+        return Ok(None);
     }
+    Ok(sqlx::query_as(AssertSqlSafe(sql)).fetch_optional(connection).await?)
 }
 
+/// Returns the whole schema as one script.
 pub(crate) fn print(table: &TableName) -> Result<String, StoreError> {
     let names = Names::sqlite(table).map_err(StoreError::Broken)?;
     let sql = Statements::new(&names);
     let migrations = crate::schema::print(&names, &sql.create_versions_table, &sql.record_migration, MIGRATIONS);
     let indexes =
         [include_str!("sql/schema/create_endpoint_index.sql"), include_str!("sql/schema/create_key_index.sql")];
-    let index = indexes.map(|index| names.render(index.trim_end())).join(";\n\n");
-    Ok(format!("{migrations}\n{}\n{index};\n", names.render(REPEATABLE)))
+    let indexes = indexes.map(|index| names.render(index.trim_end())).join(";\n\n");
+    Ok(format!("{migrations}\n{}\n{indexes};\n", names.render(REPEATABLE)))
 }

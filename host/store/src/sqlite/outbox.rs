@@ -1,5 +1,8 @@
 //! Implements [`DeliveryStore`] and [`ClaimOperations`] for SQLite. These are the operations that a relay
 //! uses to poll, claim, renew and settle.
+//!
+//! A *lane* is one topic's part of a claim, and `starts` has the position from which each topic is
+//! read. A *successor* is the next message of an ordered key, which a settle may claim.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -67,20 +70,24 @@ impl DeliveryStore for Sqlite {
         Some(self)
     }
 
+    /// SQLite has no privileges, so the one to insert is never missing.
     async fn missing_insert(&self) -> Result<Option<String>, StoreError> {
         Ok(None)
     }
 
     async fn wait_for_work(&self, at_most: Duration) -> Wake {
+        // If the process has many outboxes, this one is a member of a poll that they share.
         if let Some(member) = &self.member {
             return member.wait(at_most).await;
         }
         let Some(watch) = &self.watch else { return self.signal.wait(at_most).await };
         watch.ensure_started();
+        // A commit becomes visible some time after its write to the WAL, so look again soon after one.
         let recheck_after = watch.next_recheck().unwrap_or(at_most);
         self.signal.wait(at_most.min(recheck_after)).await
     }
 
+    /// Only the shared poll looks for work in the background.
     fn watches(&self) -> bool {
         self.member.is_some()
     }
@@ -93,6 +100,7 @@ impl DeliveryStore for Sqlite {
         let sql = AssertSqlSafe(self.sql.due_topics.clone());
         let rows: Vec<(Vec<u8>, i64)> =
             self.read(move |connection| Box::pin(sqlx::query_as(sql).fetch_all(connection))).await?;
+        // No plugin can handle an invalid topic, so its messages are dead-lettered instead of listed.
         let dead_letter = |topic: Vec<u8>| {
             let query = sqlx::query(AssertSqlSafe(self.sql.dead_letter_invalid_topic.clone()))
                 .bind(topic)
@@ -103,6 +111,7 @@ impl DeliveryStore for Sqlite {
     }
 
     async fn claim(&self, lanes: &[Lane], terms: ClaimTerms) -> Result<Claimed, StoreError> {
+        // If the lease is unusually long, record that in the database before the first claim.
         self.long_lease.announce(terms.lease, async { self.execute(query!(self.sql.record_long_lease)).await }).await?;
         claim(self, lanes, terms).await
     }
@@ -117,12 +126,15 @@ impl DeliveryStore for Sqlite {
         notes: &Notes,
         successors: Option<&Successors>,
     ) -> Result<Settled, StoreError> {
-        let (ended, effects) = (lanes_with_freed_slots(settlements), Effects::of(settlements, notes));
+        // Effects are the messages to publish and the checkpoints to delete with these results.
+        // A binary follow-up is rejected unless the outbox has enabled that feature.
+        let (freed_lanes, effects) = (lanes_with_freed_slots(settlements), Effects::of(settlements, notes));
         self.binary_gate.check(&effects, self).await?;
         let effects = effects.with_stable_ids(self).await?;
-        let only_deletes = settlements.iter().all(|settlement| only_deletes(settlement, self.on_delivered));
+        let deletes_all = settlements.iter().all(|settlement| only_deletes(settlement, self.on_delivered));
+        let frees_key_slots = settlements.iter().any(frees_slot);
         // The fast path, for messages that only need to be deleted.
-        if !settlements.iter().any(frees_slot) && only_deletes && !effects.publishes() {
+        if deletes_all && !frees_key_slots && !effects.publishes() {
             match self.delete_all(settlements).await {
                 Ok(true) => return Ok(vec![LeaseStatus::Held; settlements.len()].into()),
                 // The general path below finds out which rows could not be deleted.
@@ -132,20 +144,24 @@ impl DeliveryStore for Sqlite {
         }
         let statements = vec![self.sql.settle.clone(), self.sql.settle_delete.clone()];
         let changes = Change::for_settle(settlements, self.on_delivered, notes)?;
-        let (rows, claims) = match self.write_changes(&changes, statements.clone(), &ended, &effects, successors).await {
-            // If the database rejects deleting a message, retry and keep it as delivered.
+        let (held, successor_rows) = match self.write_changes(&changes, statements.clone(), &freed_lanes, &effects, successors).await {
+            // If the database rejects deleting a message, retry and keep it as delivered. A settle
+            // that claims successors just fails, since the relay then repeats it without them.
             Err(StoreError::Refused(error)) if successors.is_none() => {
                 let changes = Change::for_settle(settlements, OnDelivered::Keep, notes)?;
-                let written = self.write_changes(&changes, statements, &ended, &effects, None).await?;
+                let written = self.write_changes(&changes, statements, &freed_lanes, &effects, None).await?;
                 self.refusals.log("a delivered message cannot be deleted and is kept", &error);
                 written
             }
+            // A permanent error becomes `Refused` if the
+            // results publish messages. The relay then writes the other results without them.
             written => written.map_err(|error| effects.refusal(error))?,
         };
         let settled = Settled {
-            statuses: lease_statuses(settlements.iter().map(fence), rows)?,
-            successors: self.read_claims(claims, &ended),
+            statuses: lease_statuses(settlements.iter().map(fence), held)?,
+            successors: self.read_claims(successor_rows, &freed_lanes),
         };
+        // Wake the relay if a claim may now find more messages.
         if settled.leaves_free_slots(settlements) || effects.publishes() {
             self.signal.raise();
         }
@@ -154,18 +170,21 @@ impl DeliveryStore for Sqlite {
 
     async fn release(&self, released: &[Settlement], notes: &Notes) -> Result<Vec<LeaseStatus>, StoreError> {
         let changes = Change::for_release(released, notes)?;
-        let (rows, _) =
+        // A release passes on no key slots, has no effects, and claims no successors.
+        let (held, _) =
             self.write_changes(&changes, vec![self.sql.release.clone()], &[], &Effects::default(), None).await?;
-        lease_statuses(released.iter().map(fence), rows)
+        lease_statuses(released.iter().map(fence), held)
     }
 
     async fn waiting(&self, kind: Waiting, page: SleeperPage<'_>) -> Result<WaitingPage, StoreError> {
         let query = sqlx::query_as(AssertSqlSafe(self.sql.delayed_messages.clone())).bind(page.topic.to_owned());
         let query = query.bind(page.start().due_us).bind(page.start().id.to_string());
         let query = query.bind(milliseconds(page.within)).bind(i64::from(page.limit)).bind(kind.reason());
-        kind.page(self.read(move |connection| Box::pin(query.fetch_all(connection))).await?, page.limit)
+        let rows = self.read(move |connection| Box::pin(query.fetch_all(connection))).await?;
+        kind.page(rows, page.limit)
     }
 
+    /// Makes delayed messages due now.
     async fn wake(&self, _: &str, messages: &[Position]) -> Result<u64, StoreError> {
         let due_us: HashMap<String, i64> = messages.iter().map(|message| (message.id.to_string(), message.due_us)).collect();
         let query = sqlx::query(AssertSqlSafe(self.sql.make_delayed_due.clone())).bind(json!(due_us).to_string());
@@ -192,6 +211,7 @@ impl ClaimOperations for Sqlite {
         Ok(self.read_claims(rows, lanes))
     }
 
+    /// Gives the free slots of keys to waiting messages, and holds the other due messages.
     async fn arrange(&self, lanes: &[Lane], mode: ArrangeMode, pick: Pick, starts: &Starts) -> Result<u64, StoreError> {
         let (sql, lanes, starts) = (self.sql.clone(), lanes.to_vec(), starts.clone());
         self.write(move |connection| {
@@ -244,6 +264,7 @@ impl Sqlite {
         self.write(move |connection| {
             let query = sqlx::query_as(sql).bind(lanes).bind(slots_max).bind(lease_ms).bind(payload_max);
             let query = query.bind(i64::from(terms.lapses_max));
+            // `claim_by_key.sql` has two more parameters.
             let query = if by_key { query.bind(window).bind(FAILURES_MAX) } else { query };
             Box::pin(query.bind(terms.only_first()).fetch_all(connection))
         })
@@ -274,46 +295,53 @@ impl Sqlite {
     }
 
     /// Runs `statements` on `changes` in one transaction. It also writes the effects, and passes
-    /// the key slots that are freed in the lanes `ended` to the next messages. Returns the leases
+    /// the key slots that are freed in `freed_lanes` to the next messages. Returns the leases
     /// that were held, and the successors that it claimed.
     async fn write_changes(
         &self,
         changes: &[Change],
         statements: Vec<Arc<str>>,
-        ended: &[Lane],
+        freed_lanes: &[Lane],
         effects: &Effects,
         successors: Option<&Successors>,
     ) -> Result<(Vec<LeaseRow<String>>, Vec<ClaimRow>), StoreError> {
         let updates = changes.iter().filter(|change| change.updates_key());
         let mut updates: HashMap<String, KeyUpdate<String>> =
             updates.map(|change| (change.id.to_string(), KeyUpdate::of(change.id.to_string(), change))).collect();
-        let (changes, sql, ended) = (changes_json(changes), self.sql.clone(), ended.to_vec());
+        let (changes, sql, freed_lanes) = (changes_json(changes), self.sql.clone(), freed_lanes.to_vec());
         let effects = super::effects::statements(&sql, effects);
         let successors = successors.cloned();
         let payload_max = self.payload_max;
         self.write(move |connection| {
             Box::pin(async move {
                 let mut transaction = connection.begin_with("begin immediate").await?;
-                let held = sqlx::query_as(AssertSqlSafe(sql.still_leased.clone())).bind(changes.clone());
-                let rows: Vec<LeaseRow<String>> = held.fetch_all(&mut *transaction).await?;
+                // Find out which leases are held, before the statements end them.
+                let query = sqlx::query_as(AssertSqlSafe(sql.still_leased.clone())).bind(changes.clone());
+                let held: Vec<LeaseRow<String>> = query.fetch_all(&mut *transaction).await?;
                 for (statement, rows) in effects {
                     sqlx::query(AssertSqlSafe(statement)).bind(rows).execute(&mut *transaction).await?;
                 }
-                let keyed: HashSet<&str> = rows.iter().filter_map(LeaseRow::id_of_keyed).collect();
-                updates.retain(|id, _| keyed.contains(&**id));
-                let mut promoted = Vec::new();
+                // Update the keys, but only for messages whose lease is held.
+                let held_with_key: HashSet<&str> = held.iter().filter_map(LeaseRow::id_of_keyed).collect();
+                updates.retain(|id, _| held_with_key.contains(&**id));
+                let mut given_a_slot = Vec::new();
                 if !updates.is_empty() {
-                    let from = (Pick::OLDEST, &Starts::default());
-                    let keys = arrange_keys(&mut transaction, &sql, &ended, ArrangeMode::SlotsFreed, from, updates).await?;
-                    promoted.extend(keys.into_iter().flat_map(|key| key.given));
+                    let oldest_first = (Pick::OLDEST, &Starts::default());
+                    let keys =
+                        arrange_keys(&mut transaction, &sql, &freed_lanes, ArrangeMode::SlotsFreed, oldest_first, updates).await?;
+                    given_a_slot.extend(keys.into_iter().flat_map(|key| key.given));
                 }
+                // Write the messages' new states.
                 for statement in statements {
                     sqlx::query(AssertSqlSafe(statement)).bind(changes.clone()).execute(&mut *transaction).await?;
                 }
-                let mut claims = Vec::new();
-                if let Some(successors) = successors.filter(|_| !promoted.is_empty()) {
-                    claims = sqlx::query_as(AssertSqlSafe(sql.claim_successors.clone()))
-                        .bind(json!(promoted).to_string())
+                // Claim the successors among the messages that were just given a slot.
+                let mut successor_rows = Vec::new();
+                if let Some(successors) = successors
+                    && !given_a_slot.is_empty()
+                {
+                    successor_rows = sqlx::query_as(AssertSqlSafe(sql.claim_successors.clone()))
+                        .bind(json!(given_a_slot).to_string())
                         .bind(json!(successors.topics()).to_string())
                         .bind(milliseconds(successors.lease))
                         .bind(payload_max)
@@ -322,7 +350,7 @@ impl Sqlite {
                         .await?;
                 }
                 transaction.commit().await?;
-                Ok((rows, claims))
+                Ok((held, successor_rows))
             })
         })
         .await

@@ -18,12 +18,12 @@ use crate::{StoreError, StoreOptions};
 
 /// The tables, indexes and other objects that an outbox must have, parsed from the migrations.
 static OBJECTS: LazyLock<Vec<Object>> = LazyLock::new(|| {
+    // Each SQL file is paired with the schema version from which its objects must exist.
+    let versions_table = (1, include_str!("sql/schema/create_versions_table.sql"));
     let migrations = MIGRATIONS.iter().map(|migration| (migration.version, migration.text));
-    let latest =
+    let repeatable =
         [REPEATABLE, include_str!("sql/schema/create_endpoint_index.sql")].map(|text| (REPEATABLE_VERSION, text));
-    let mut objects = objects::read(
-        [(1, include_str!("sql/schema/create_versions_table.sql"))].into_iter().chain(migrations).chain(latest),
-    );
+    let mut objects = objects::read([versions_table].into_iter().chain(migrations).chain(repeatable));
     // Primary keys need no check, since SQLite can neither drop nor add one.
     objects.retain(|object| object.kind != Kind::PrimaryKey);
     objects
@@ -34,7 +34,8 @@ pub(super) async fn compare(connection: &mut SqliteConnection, table: &TableName
     let recorded = read_schema_version(connection, table, &names).await?;
     let catalog = sqlx::query_as(AssertSqlSafe(Statements::new(&names).catalog.clone()));
     let found = catalog.bind(json!(Comparison::names_to_look_up(&OBJECTS, table)).to_string()).fetch_all(connection).await?;
-    Ok(Comparison::new(&OBJECTS, (table, &names), recorded, &found, &|_| true))
+    let is_visible = |_table: &str| true;
+    Ok(Comparison::new(&OBJECTS, (table, &names), recorded, &found, &is_visible))
 }
 
 /// Repairs the schema, and returns a description of what was wrong, if anything.
@@ -51,8 +52,13 @@ pub(crate) async fn repair(options: &StoreOptions) -> Result<Option<String>, Sto
         }
         execute(&mut transaction, names.render(&object.definition)).await?;
     }
-    if let Some(applied) = comparison.applied.filter(|_| !comparison.is_recorded) {
-        record_versions(&mut transaction, &names, 1..=applied.version, true).await?;
+    // If the versions table was empty, the version was inferred from the objects. No older relay
+    // uses such an outbox, so it is recorded like a new one, with its features enabled.
+    if !comparison.is_recorded
+        && let Some(inferred) = comparison.applied
+    {
+        let is_new = true;
+        record_versions(&mut transaction, &names, 1..=inferred.version, is_new).await?;
     }
     transaction.commit().await?;
     let _ = connection.close().await;

@@ -71,10 +71,11 @@ impl Shared {
 impl SharedDatabase for Shared {
     fn store(&self, options: &StoreOptions, member: Arc<Member>) -> Result<Store, StoreError> {
         self.files.poller.add(&member, Arc::new(Mutex::new(FileChanges::of(&self.path))));
-        let id = new_id();
-        let connection =
-            |class| Connections::Shared(Borrower::new(&self.pool, id, class, "".into(), 1, options.client_timeout()));
-        Ok(Store::from_backend(Arc::new(Sqlite::assemble(options, &self.path, Some(member), connection)?)))
+        let outbox_id = new_id();
+        // The store uses one connection for each class of statement, and needs no session settings.
+        let connections_for =
+            |class| Connections::Shared(Borrower::new(&self.pool, outbox_id, class, "".into(), 1, options.client_timeout()));
+        Ok(Store::from_backend(Arc::new(Sqlite::assemble(options, &self.path, Some(member), connections_for)?)))
     }
 
     fn budget(&self) -> &Budget {
@@ -85,6 +86,7 @@ impl SharedDatabase for Shared {
         self.pool.reserve_slot(class).await
     }
 
+    /// SQLite waits for a lock for as long as the statement timeout.
     fn lock_timeout<'a>(&self, options: &'a mut StoreOptions) -> &'a mut Duration {
         &mut options.statement_timeout
     }
@@ -96,6 +98,7 @@ impl SharedDatabase for Shared {
 
 /// Returns the path with its symbolic links resolved, even if the file doesn't exist yet.
 fn resolve_links(path: &Path) -> PathBuf {
+    // If the file is missing, resolve its folder instead.
     let in_folder = || {
         let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
         Some(fs::canonicalize(folder).ok()?.join(path.file_name()?))
@@ -110,6 +113,7 @@ type FileState = Option<(u64, u64, i64, i64)>;
 /// Tracks the writes to a database file and its WAL.
 struct FileChanges {
     paths: [PathBuf; 2],
+    /// The state of each path at the last check. `None` before the first.
     states: Option<[FileState; 2]>,
     changed_at: Instant,
     /// How many of the times in [`RECHECK_AFTER`] have passed since the last change.
@@ -134,13 +138,16 @@ impl FileChanges {
             let file = fs::metadata(path).ok().filter(|file| file.len() > 0)?;
             Some((file.ino(), file.len(), file.mtime(), file.mtime_nsec()))
         });
-        if self.states.replace(states) != Some(states) {
+        let previous_states = self.states.replace(states);
+        if previous_states != Some(states) {
             (self.changed_at, self.rechecks) = (now, 0);
         } else {
             let passed = RECHECK_AFTER.iter().filter(|after| self.changed_at + **after <= now).count();
-            if std::mem::replace(&mut self.rechecks, passed) == passed {
+            let is_recheck_due = passed != self.rechecks;
+            if !is_recheck_due {
                 return None;
             }
+            self.rechecks = passed;
         }
         self.mark += 1;
         Some(self.mark)

@@ -79,18 +79,18 @@ impl WalWatch {
 
     /// Returns the delay until the next recheck, or `None` if the last write is too old for its commit to still appear.
     pub(crate) fn next_recheck(&self) -> Option<Duration> {
-        let next = |rechecks| (rechecks < RECHECK_DELAYS.len()).then_some(rechecks + 1);
-        let rechecks = self.rechecks.fetch_update(Ordering::Relaxed, Ordering::Relaxed, next);
-        rechecks.ok().map(|rechecks| RECHECK_DELAYS[rechecks])
+        // Count this recheck, unless all delays are used up.
+        let increment = |done| (done < RECHECK_DELAYS.len()).then_some(done + 1);
+        let done_before = self.rechecks.fetch_update(Ordering::Relaxed, Ordering::Relaxed, increment).ok()?;
+        Some(RECHECK_DELAYS[done_before])
     }
 
     /// Watches the folder, since the WAL file is created and deleted as connections open and close.
     fn start(&self) -> notify::Result<RecommendedWatcher> {
         let (wal, signal, rechecks) = (self.wal.clone(), self.signal.clone(), self.rechecks.clone());
         let mut watcher = notify::recommended_watcher(move |event: notify::Result<notify::Event>| {
-            if event.is_ok_and(|event| {
-                is_write(&event.kind) && event.paths.iter().any(|path| path.file_name() == Some(&wal))
-            }) {
+            let Ok(event) = event else { return };
+            if is_write(&event.kind) && event.paths.iter().any(|path| path.file_name() == Some(&wal)) {
                 rechecks.store(0, Ordering::Relaxed);
                 signal.raise();
             }

@@ -1,4 +1,7 @@
 //! The pages that list messages, failures, keys and the audit log across several outboxes.
+//!
+//! Each page queries the outboxes concurrently through an [`Across`], which merges their results
+//! and remembers which outboxes were unavailable.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -10,11 +13,12 @@ use axum::extract::{Path, Query};
 use axum::response::Redirect;
 use maud::{Markup, html};
 use outboxd_base::times::span;
-use outboxd_store::KeyState;
+use outboxd_store::{KeyState, KeySummary};
 
 use crate::fleet::SelectedOutboxes;
 use crate::operations::across::{Across, Named};
 use crate::operations::activity::Activity;
+use crate::operations::causes::Group;
 use crate::operations::events::Event;
 use crate::operations::filter::Terms;
 use crate::operations::find;
@@ -63,10 +67,12 @@ pub async fn messages(Extension(selection): Extension<SelectedOutboxes>, fields:
     let limit = ui::messages::PAGE_SIZE;
     let found = across
         .search(limit, |admin: Admin| async move {
-            find::page_of(find::Rows::Events, &*admin.store, filter, after, limit, Duration::ZERO).await
+            let time_to_fill_page = Duration::ZERO;
+            find::page_of(find::Rows::Events, &*admin.store, filter, after, limit, time_to_fill_page).await
         })
         .await?;
     let events = Event::across(&mut across, found.messages, &selection.event_types()).await?;
+    // Matches beyond this page are previewed, so that a busy outbox does not hide a quiet one's.
     let older = Event::across(&mut across, found.older, &selection.event_types()).await?;
     let known_topics: BTreeSet<String> =
         selection.opened().flat_map(|(_, admin)| topics::by_name(admin)).map(|topic| topic.stats.topic).collect();
@@ -78,7 +84,7 @@ pub async fn messages(Extension(selection): Extension<SelectedOutboxes>, fields:
         @if !found.counts.is_empty() {
             p.hint {
                 "To change messages, choose their outbox: "
-                (outbox_links(found.counts.iter().map(|(name, count)| (name, count.count)).collect(), "/messages", terms))
+                (outbox_links(found.counts.iter().map(|(outbox, matches)| (outbox, matches.count)).collect(), "/messages", terms))
             }
         }
         (search.discarded_link())
@@ -121,6 +127,7 @@ pub async fn failures(Extension(selection): Extension<SelectedOutboxes>, fields:
     let mut found = across
         .causes(|admin: Admin| async move { topics::causes(&admin, period, filter).await.map(|(causes, _)| causes) })
         .await?;
+    // Only the times of the period's slots are needed here, so an empty activity is enough.
     ui::failures::retain_failed_at(&mut found.groups, &Activity::empty(period), at);
     let terms = fields.terms();
     let body = html! {
@@ -132,25 +139,30 @@ pub async fn failures(Extension(selection): Extension<SelectedOutboxes>, fields:
         (unavailable_notice(&across))
         @if found.more { p.caveat { "Only the newest undelivered messages were grouped, so these counts are too low." } }
         @if found.groups.is_empty() { p.panel.empty { "Nothing has failed." } } @else {
-            ul.rows.panel { @for group in found.groups.iter().take(ROWS_MAX) {
-                @let terms = terms.with("cause", &[&group.cause]);
-                li.group {
-                    div {
-                        h2 { a.title href=(url(link_with("/messages", &terms, &[]))) { (text(&cause_title(&group.cause), 500)) } }
-                        p.hint { (group.how_often().unwrap_or("No attempts in this period".into())) }
-                        p { (outbox_links(group.outboxes.iter().map(|(name, count)| (name, *count)).collect(), "/failures", &terms)) }
-                    }
-                    div.side {
-                        (sparkline(&group.curve, "bad"))
-                        @if group.dead > 0 { span.tag.bad { (counted(group.dead, "dead letter")) } " " }
-                        @if group.waiting > 0 { span.tag.warn { (number(group.waiting)) " waiting" } }
-                    }
-                }
-            } }
+            ul.rows.panel { @for group in found.groups.iter().take(ROWS_MAX) { (failure_row(group, &terms)) } }
         }
         @if found.groups.len() > ROWS_MAX { p { (found.groups.len() - ROWS_MAX) " rarer causes follow. " code { "outboxd failures" } " lists all." } }
     };
     Ok(Page::new("Failures", body))
+}
+
+/// Shows the failures with one cause, and links to the outboxes that have them.
+fn failure_row(group: &Group, terms: &Terms) -> Markup {
+    let terms = terms.with("cause", &[&group.cause]);
+    html! {
+        li.group {
+            div {
+                h2 { a.title href=(url(link_with("/messages", &terms, &[]))) { (text(&cause_title(&group.cause), 500)) } }
+                p.hint { (group.how_often().unwrap_or("No attempts in this period".into())) }
+                p { (outbox_links(group.outboxes.iter().map(|(name, count)| (name, *count)).collect(), "/failures", &terms)) }
+            }
+            div.side {
+                (sparkline(&group.curve, "bad"))
+                @if group.dead > 0 { span.tag.bad { (counted(group.dead, "dead letter")) } " " }
+                @if group.waiting > 0 { span.tag.warn { (number(group.waiting)) " waiting" } }
+            }
+        }
+    }
 }
 
 pub async fn keys(Extension(selection): Extension<SelectedOutboxes>, fields: QueryResult<Fields>, query: QueryResult<KeysQuery>) -> PageResult {
@@ -164,19 +176,25 @@ pub async fn keys(Extension(selection): Extension<SelectedOutboxes>, fields: Que
         (ui::keys::filter_form(&query))
         (unavailable_notice(&across))
         @if keys.is_empty() { p.panel.empty { "No keys match." } } @else {
-            ul.rows.panel { @for Named { outbox, item: key } in keys.iter().take(ROWS_MAX) { li { div {
-                a.tag href=(url(link("/keys", &[("outbox", Some(outbox)), ("topic", Some(&key.topic)), ("state", Some(&key.state))]))) { (text(outbox, 200)) }
-                " " b { (text(&key.key, 200)) } " " span.tag.bad[key.state == KeyState::Blocked.as_str()] { (key.state) } " "
-                span.hint {
-                    (text(&key.topic, 200)) ", since " (timestamp(key.since_ms))
-                    @if let Some(due_in_ms) = key.due_in_ms { ", due in " (span(due_in_ms)) }
-                }
-                @if let Some(error) = &key.error { div.error { (text(error, 300)) } }
-            } } } }
+            ul.rows.panel { @for key in keys.iter().take(ROWS_MAX) { (key_row(key)) } }
         }
         @if keys.len() > ROWS_MAX { p { "More keys match. " code { "outboxd keys --limit N" } " lists more." } }
     };
     Ok(Page::new("Keys", body))
+}
+
+fn key_row(Named { outbox, item: key }: &Named<KeySummary>) -> Markup {
+    html! {
+        li { div {
+            a.tag href=(url(link("/keys", &[("outbox", Some(outbox)), ("topic", Some(&key.topic)), ("state", Some(&key.state))]))) { (text(outbox, 200)) }
+            " " b { (text(&key.key, 200)) } " " span.tag.bad[key.state == KeyState::Blocked.as_str()] { (key.state) } " "
+            span.hint {
+                (text(&key.topic, 200)) ", since " (timestamp(key.since_ms))
+                @if let Some(due_in_ms) = key.due_in_ms { ", due in " (span(due_in_ms)) }
+            }
+            @if let Some(error) = &key.error { div.error { (text(error, 300)) } }
+        } }
+    }
 }
 
 pub async fn changes(Extension(selection): Extension<SelectedOutboxes>) -> PageResult {

@@ -8,6 +8,7 @@ use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
 use maud::{Markup, html};
 use outboxd_base::times::span;
+use outboxd_store::Period;
 
 use crate::error::RequestError;
 use crate::fleet::{FleetAdmin, OutboxStatus, SelectedOutboxes};
@@ -30,28 +31,26 @@ pub async fn show(
     fields: Result<Query<Fields>, QueryRejection>,
 ) -> PageResult {
     let Query(fields) = fields?;
-    let (period, name) = (fields.period()?, fields.get("name"));
+    let (period, name_filter) = (fields.period()?, fields.get("name"));
     let page = fields.get("page").map_or(Ok(1), str::parse::<usize>);
     let page = page.map_err(|_| RequestError::BadRequest("page must be a number".into()))?.max(1);
-    let mut activity = Activity::empty(period);
-    for (_, admin) in selection.opened() {
-        activity.add(Traffic::new(&admin.recent.tallying.of_this_relay(period), period, &[], false).without_routing());
-    }
+    let activity = activity_of_this_relay(&selection, period);
     let (loaded_plugins, brokers) = ((fleet.plugins)(), fleet.brokers.list());
+    // A plugin's page only exists within an outbox, so its link uses any open one.
     let any_outbox = selection.outboxes.iter().find(|outbox| outbox.admin.is_ok()).map(|outbox| &*outbox.name);
     let mut outboxes: Vec<OutboxStatus> = selection.outboxes.iter().map(|outbox| outbox.status()).collect();
     let problems = merge_by_kind(fleet.problems(&selection));
-    let hint = html! { "Outboxes: " (number(outboxes.len() as u64)) "." };
-    outboxes.retain(|outbox| outbox.name.to_lowercase().contains(&name.unwrap_or_default().to_lowercase()));
+    let total_hint = html! { "Outboxes: " (number(outboxes.len() as u64)) "." };
+    outboxes.retain(|outbox| outbox.name.to_lowercase().contains(&name_filter.unwrap_or_default().to_lowercase()));
     outboxes.sort_by_key(|outbox| {
         Reverse((outbox.error.is_some(), outbox.stuck_topics > 0, outbox.dead > 0, is_late(outbox), outbox.problems))
     });
     let on_page = outboxes.chunks(PAGE_SIZE).nth(page - 1).unwrap_or_default();
     let overview_link = |period: &str, page: usize| {
-        link("/", &[("period", Some(period)), ("name", name), ("page", Some(&page.to_string()))])
+        link("/", &[("period", Some(period)), ("name", name_filter), ("page", Some(&page.to_string()))])
     };
     let body = html! {
-        div #live-verdict data-live { (status::panel(&problems, hint)) }
+        div #live-verdict data-live { (status::panel(&problems, total_hint)) }
         section #live-activity data-live aria-labelledby="activity" {
             div.head {
                 h2 #activity { "Activity" }
@@ -62,7 +61,7 @@ pub async fn show(
         }
         section aria-labelledby="outboxes" {
             div.head { h2 #outboxes { "Outboxes" } span.hint { "Those that need attention come first." } }
-            form.filter.panel action=(relative("/")) { (outbox_field()) label { "Name contains " input name="name" value=[name]; } button { "Show" } }
+            form.filter.panel action=(relative("/")) { (outbox_field()) label { "Name contains " input name="name" value=[name_filter]; } button { "Show" } }
             div #live-outboxes .panel data-live {
                 @if on_page.is_empty() { p.empty { "No outboxes match." } } @else { (table(on_page)) }
             }
@@ -80,6 +79,19 @@ pub async fn show(
     Ok(Page::new("Overview", body))
 }
 
+/// Sums this relay's attempts in the selected outboxes. Making a message's copies doesn't count as
+/// a delivery.
+fn activity_of_this_relay(selection: &SelectedOutboxes, period: Period) -> Activity {
+    let all_topics: &[String] = &[];
+    let covers_all_relays = false;
+    let mut activity = Activity::empty(period);
+    for (_, admin) in selection.opened() {
+        let rollups = admin.recent.tallying.of_this_relay(period);
+        activity.add(Traffic::new(&rollups, period, all_topics, covers_all_relays).without_routing());
+    }
+    activity
+}
+
 fn is_late(outbox: &OutboxStatus) -> bool {
     outbox.oldest_due_ms >= Some(LATE_MS)
 }
@@ -87,8 +99,9 @@ fn is_late(outbox: &OutboxStatus) -> bool {
 /// Merges the outboxes' problems of the same kind into one line, so that the list stays short with
 /// many outboxes.
 fn merge_by_kind(mut problems: Vec<RelayProblem>) -> Vec<RelayProblem> {
+    // The relay's own problems come first, then those of outboxes, and then those of topics.
     problems.sort_by_key(|problem| (problem.topic.is_some(), problem.outbox.is_some(), problem.kind));
-    let same_kind = problems.chunk_by(|a, b| a.kind == b.kind && a.outbox.is_some() && b.outbox.is_some());
+    let groups = problems.chunk_by(|a, b| a.kind == b.kind && a.outbox.is_some() && b.outbox.is_some());
     let merge = |same_kind: &[RelayProblem]| {
         let mut first = same_kind[0].clone();
         let Some(outbox) = &first.outbox else { return first };
@@ -100,7 +113,7 @@ fn merge_by_kind(mut problems: Vec<RelayProblem>) -> Vec<RelayProblem> {
         }
         first
     };
-    same_kind.map(merge).collect()
+    groups.map(merge).collect()
 }
 
 fn table(outboxes: &[OutboxStatus]) -> Markup {
@@ -114,6 +127,7 @@ fn table(outboxes: &[OutboxStatus]) -> Markup {
 
 fn row(outbox: &OutboxStatus) -> Markup {
     let page_link = |path: &str, state: Option<&str>| link(path, &[("outbox", Some(&outbox.name)), ("state", state)]);
+    let are_counts_unknown = outbox.error.is_some() || outbox.is_stale;
     let cells = [
         ("Waiting", outbox.waiting, page_link("/messages", Some("pending,processing,held"))),
         ("Dead", outbox.dead, page_link("/messages", Some("dead"))),
@@ -129,7 +143,7 @@ fn row(outbox: &OutboxStatus) -> Markup {
             }
             @for (name, value, page) in cells {
                 td data-name=(name) {
-                    @if value == 0 { span.figure.hint { @if outbox.error.is_some() || outbox.is_stale { "?" } @else { "0" } } } @else {
+                    @if value == 0 { span.figure.hint { @if are_counts_unknown { "?" } @else { "0" } } } @else {
                         a.figure.bad[name == "Dead"] href=(url(page)) { @if name == "Longest wait" { (span(value)) } @else { (number(value)) } }
                     }
                 }

@@ -13,6 +13,7 @@ const MAY_REQUIRE_LOGIN: &str =
 
 /// The description of a code, without the name of its constant.
 pub(super) fn describe_code(code: Code) -> String {
+    // For example, `MessageTimedOut (Local: Message timed out)` becomes `message timed out`.
     let text = code.to_string();
     let text = text.split_once(" (").map_or(&*text, |(_, rest)| rest.strip_suffix(')').unwrap_or(rest));
     let text = text.trim_start_matches("Local: ").trim_start_matches("Broker: ");
@@ -20,15 +21,18 @@ pub(super) fn describe_code(code: Code) -> String {
 }
 
 /// Parses a connection error such as `ssl://a:9092/1: REASON (after 3ms in state CONNECT)`.
-/// `is_login` says that librdkafka reported it as an authentication error.
-pub(super) fn connection_error(line: &str, is_login: bool) -> SendError {
+/// `is_authentication_error` says that librdkafka reported it as an authentication error.
+pub(super) fn connection_error(line: &str, is_authentication_error: bool) -> SendError {
     let may_require_login = is_closed_immediately(line);
     let (line, state) = line.rsplit_once(" (after ").unwrap_or((line, ""));
-    let server_and_reason = line.split_once(": ").and_then(|(name, reason)| Some((name.rsplit_once('/')?.0, reason)));
+    let server_and_reason = line.split_once(": ").and_then(|(broker, reason)| {
+        let (server, _broker_id) = broker.rsplit_once('/')?;
+        Some((server, reason))
+    });
     let reason = server_and_reason.map_or(line, |(_, reason)| reason);
     // librdkafka also reports a connection that breaks during the SASL handshake as an authentication error.
     let is_transport_failure = ["Local: Broker transport failure", "Local: Timed out"].iter().any(|words| reason.contains(words));
-    let error = if is_login && !is_transport_failure {
+    let error = if is_authentication_error && !is_transport_failure {
         SendError::Denied(format!("{LOGIN_REFUSED}: {reason}"))
     } else if may_require_login {
         SendError::Unavailable(MAY_REQUIRE_LOGIN.into())
@@ -42,13 +46,13 @@ pub(super) fn connection_error(line: &str, is_login: bool) -> SendError {
 }
 
 /// Returns the connection error in one of librdkafka's log lines, if it has one. An unresponsive or
-/// closed connection is reported only in the log.
+/// closed connection is reported only in the log. `facility` is the line's category.
 pub(super) fn logged_error(facility: &str, line: &str) -> Option<SendError> {
     let line = line.split_once("]: ").map_or(line, |(_thread, line)| line);
-    let is_relevant = is_no_response(facility, line)
-        || (facility == "FAIL" && ["state APIVERSION_QUERY", "require SASL"].iter().any(|hint| line.contains(hint)))
-        || (facility == "FAIL" && is_closed_immediately(line));
-    is_relevant.then(|| connection_error(line, false))
+    let failed_at_start = facility == "FAIL"
+        && (line.contains("state APIVERSION_QUERY") || line.contains("require SASL") || is_closed_immediately(line));
+    let is_authentication_error = false;
+    (is_no_response(facility, line) || failed_at_start).then(|| connection_error(line, is_authentication_error))
 }
 
 /// Whether a line says that a connection without SASL was closed within two seconds. A server that
@@ -68,6 +72,7 @@ pub(super) fn is_no_response(facility: &str, line: &str) -> bool {
     }
 }
 
+/// Rewords librdkafka's reason. `state` is the end of its line, which names the connection's state.
 fn reword(reason: &str, state: &str) -> String {
     let has = |words: &str| reason.to_lowercase().contains(words);
     let last_part = || reason.rsplit(": ").next().unwrap_or(reason).to_lowercase();

@@ -1,9 +1,9 @@
 //! The Kafka client, built on librdkafka. It is an idempotent producer with `acks=all`. librdkafka
 //! batches records, follows partition leaders and maintains its connections by itself.
 //!
-//! The producer is kept through timeouts and outages. A write that timed out may still reach Kafka,
-//! after newer records of its key. Kafka then rejects it, but only if those records came from the
-//! same producer ID.
+//! A write that timed out may still reach Kafka, after newer records of its key. Kafka rejects such
+//! a late write only if the newer records came from the same producer. So to keep each key's order,
+//! the producer is kept through timeouts and outages.
 //!
 //! A send first waits for room among the unacknowledged bytes (`window.rs`). It then passes its
 //! partition's circuit breaker (`partitions.rs`), and goes to librdkafka (`producer.rs`). If its
@@ -26,7 +26,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use futures::future::join_all;
 use parking_lot::Mutex;
-use rdkafka::metadata::MetadataTopic;
+use rdkafka::metadata::{Metadata, MetadataTopic};
 use tokio::sync::{OnceCell, Semaphore};
 use tokio::time::Instant;
 
@@ -66,7 +66,7 @@ pub(super) struct Kafka {
 }
 
 pub(super) async fn connect(route: &Route) -> Result<Kafka, SendError> {
-    let addresses = check_addresses(route, &route.options.servers).await?;
+    let address_count_max = check_addresses(route, &route.options.servers).await?;
     let config = Config::of(route).await?;
     let kafka = Kafka {
         route: route.clone(),
@@ -80,7 +80,7 @@ pub(super) async fn connect(route: &Route) -> Result<Kafka, SendError> {
         probe: Semaphore::new(1),
         window: Window::new(),
     };
-    kafka.wait_until_reachable(addresses).await?;
+    kafka.wait_until_reachable(address_count_max).await?;
     Ok(kafka)
 }
 
@@ -88,22 +88,31 @@ pub(super) async fn connect(route: &Route) -> Result<Kafka, SendError> {
 /// number of addresses that one server has. A name that can't be resolved is no error as long as
 /// another can, because a cluster works while one of its machines is gone.
 async fn check_addresses(route: &Route, servers: &[Server]) -> Result<usize, SendError> {
-    let found = join_all(servers.iter().map(|server| route.limited(route.addresses(server)))).await;
-    let address_count_max = found.iter().flatten().map(Vec::len).max().unwrap_or(0);
-    let mut errors = found.into_iter().zip(servers).filter_map(|(found, server)| Some(found.err()?.at(server)));
-    errors.find(|error| address_count_max == 0 || matches!(error, SendError::Denied(_))).map_or(Ok(address_count_max), Err)
+    // `limited` adds a timeout, and `addresses` fails with `Denied` if SSRF protection refuses one.
+    let lookups = join_all(servers.iter().map(|server| route.limited(route.addresses(server)))).await;
+    let address_count_max = lookups.iter().flatten().map(Vec::len).max().unwrap_or(0);
+    let is_none_resolved = address_count_max == 0;
+    for (lookup, server) in lookups.into_iter().zip(servers) {
+        let Err(error) = lookup else { continue };
+        if is_none_resolved || matches!(error, SendError::Denied(_)) {
+            return Err(error.at(server));
+        }
+    }
+    Ok(address_count_max)
 }
 
 impl Kafka {
-    /// Waits for the cluster's first response. `addresses` is the largest number of addresses that
-    /// a server has. librdkafka reports a server as down once one of its addresses has failed, so
-    /// that report counts only if each server has a single address.
-    async fn wait_until_reachable(&self, addresses: usize) -> Result<(), SendError> {
-        let limit = self.route.response_limit() * addresses.clamp(1, ADDRESSES_MAX) as u32;
+    /// Waits for the cluster's first response. `address_count_max` is the largest number of addresses
+    /// that a server has.
+    async fn wait_until_reachable(&self, address_count_max: usize) -> Result<(), SendError> {
+        let limit = self.route.response_limit() * address_count_max.clamp(1, ADDRESSES_MAX) as u32;
         let token = self.config.tokens.as_ref().map(|tokens| tokens.value());
+        // librdkafka reports a server as down once one of its addresses has failed. If it has others,
+        // they may still work, so that report is no reason to give up.
+        let give_up_if_all_down = address_count_max == 1;
         tokio::select! {
             biased;
-            error = self.batching.wait_for_rejection(addresses == 1) => {
+            error = self.batching.wait_for_rejection(give_up_if_all_down) => {
                 self.route.report_rejected_token(&error, token.as_ref());
                 Err(error)
             }
@@ -114,21 +123,28 @@ impl Kafka {
     /// Fetches the cluster's metadata, updates the circuit breakers with it, and checks the
     /// addresses of the brokers that it lists.
     async fn check_servers(&self, limit: Duration) -> Result<(), SendError> {
+        // Each check asks about one topic. Those with failing partitions take turns, so that each
+        // circuit breaker learns when its partition has a new leader.
         let topic = self.partitions.lock().stalest_topic().or_else(|| self.known_topic.lock().clone());
         let servers: Vec<Server> = {
             let metadata = self.batching.metadata(topic.clone(), limit).await.inspect_err(|_| self.record_failure())?;
             if let Some(topic) = topic {
-                let replicas = metadata.topics().iter().find(|found| found.name() == topic).map(replicas);
-                self.partitions.lock().record_metadata(&topic, replicas.unwrap_or_default(), Instant::now());
-                if self.partitions.lock().has_timeouts(&topic) {
-                    let in_use = self.batching.leaders(&topic);
-                    self.partitions.lock().record_leaders_in_use(&topic, &in_use, Instant::now());
-                }
+                self.update_circuit_breakers(&topic, &metadata);
             }
-            let servers = metadata.brokers().iter();
-            servers.map(|server| Server { host: server.host().into(), port: server.port() as u16 }).collect()
+            let brokers = metadata.brokers().iter();
+            brokers.map(|broker| Server { host: broker.host().into(), port: broker.port() as u16 }).collect()
         };
         check_addresses(&self.route, &servers).await.map(drop).map_err(|error| error.at("the cluster's advertised.listeners"))
+    }
+
+    fn update_circuit_breakers(&self, topic: &str, metadata: &Metadata) {
+        let replicas = metadata.topics().iter().find(|found| found.name() == topic).map(replicas);
+        self.partitions.lock().record_metadata(topic, replicas.unwrap_or_default(), Instant::now());
+        // Sends may time out because librdkafka still uses a former leader, which needs a new producer.
+        if self.partitions.lock().has_timeouts(topic) {
+            let leaders_in_use = self.batching.leaders(topic);
+            self.partitions.lock().record_leaders_in_use(topic, &leaders_in_use, Instant::now());
+        }
     }
 
     /// Fails if the OAuth token has expired. In that case, librdkafka reports only that its
@@ -141,19 +157,23 @@ impl Kafka {
         self.failing_since.lock().get_or_insert_with(Instant::now);
     }
 
+    /// Sends a record through its partition's circuit breaker, and creates its topic if that is missing.
     async fn send_with(&self, producer: &Producer, record: &Record<'_>) -> Result<(), SendError> {
-        let (topic, limit, started) = (&record.message.destination, self.route.options.timeout / 4, Instant::now());
+        let (topic, creation_limit, started) = (&record.message.destination, self.route.options.timeout / 4, Instant::now());
         let at_topic = |error: SendError| error.at(format_args!("topic {topic:?}"));
         let plan = self.partitions.lock().plan(topic, record.partition, record.key.as_deref(), fastrand::usize(..));
-        let (partition, _probe) = match plan {
-            Plan::Send(partition) => (partition, None),
-            Plan::Probe(why) => {
-                (None, Some(self.probe.try_acquire().map_err(|_| at_topic(SendError::Unavailable(why)))?))
-            }
+        // Without a partition, librdkafka chooses one. A probe keeps its permit until it returns.
+        let (partition, _probe_permit) = match plan {
+            Plan::Send(healthy_partition) => (record.partition.or(healthy_partition), None),
+            // The partition is failing, so this send fails at once unless it can be the only probe.
+            Plan::Probe(why) => match self.probe.try_acquire() {
+                Ok(permit) => (record.partition, Some(permit)),
+                Err(_) => return Err(at_topic(SendError::Unavailable(why))),
+            },
         };
-        let mut sent = producer.send(record, record.partition.or(partition)).await;
+        let mut sent = producer.send(record, partition).await;
         if matches!(sent, Err(Failure::MissingTopic))
-            && self.topic_requests.create(topic, producer, &self.config, limit).await
+            && self.topic_requests.create(topic, producer, &self.config, creation_limit).await
         {
             sent = producer.send(record, record.partition).await;
         }
@@ -193,9 +213,11 @@ impl Connection for Kafka {
     async fn send(&self, message: &Outgoing) -> Result<(), SendError> {
         let record = Record::of(message)?;
         let bytes = message.body().len();
+        // Wait for room for at most half of the timeout, which leaves the rest for the send.
         let window_permit = self.window.acquire(bytes, self.route.options.timeout / 2, || self.batching.throttle()).await;
         if window_permit.is_none() {
             let why = "Kafka has not acknowledged the earlier records yet; check this client's quota";
+            // Mark the error as throttling, so that the relay slows down.
             return Err(SendError::Unavailable(why.into()).throttled_if(true));
         }
         let mut sent = self.send_with(&self.batching, &record).await;
@@ -226,17 +248,23 @@ impl Connection for Kafka {
         }
         // Time out before the caller does, so that the error can name the reason.
         let checked = self.check_servers(self.route.response_limit() * 9 / 10).await;
-        checked.or_else(|error| self.check_token().and(Err(error)))
+        if checked.is_err() {
+            // If the token has expired, report that instead of the timeout that it causes.
+            self.check_token()?;
+        }
+        checked
     }
 
     fn is_lost(&self) -> bool {
         self.batching.is_unusable() || self.unbatched.get().is_some_and(Producer::is_unusable)
     }
 
+    /// Whether a request or a handshake has gone without a response since `instant`.
     fn fell_silent_after(&self, instant: Instant) -> bool {
         self.batching.fell_silent_after(instant)
     }
 
+    /// Kafka rejects a late write of this producer, as the module comment explains.
     fn fences_late_writes(&self) -> bool {
         true
     }
@@ -254,7 +282,8 @@ impl Connection for Kafka {
 
     async fn resume(&self) -> Result<(), SendError> {
         self.check_token()?;
-        self.wait_until_reachable(check_addresses(&self.route, &self.route.options.servers).await?).await?;
+        let address_count_max = check_addresses(&self.route, &self.route.options.servers).await?;
+        self.wait_until_reachable(address_count_max).await?;
         // The timeouts of an outage say nothing about single partitions.
         *self.partitions.lock() = Partitions::default();
         Ok(())

@@ -4,7 +4,8 @@
 //! timeout. Soon such sends occupy all slots, and the healthy partitions starve. Sends to a failing
 //! partition therefore fail at once, except for one at a time, the *probe*.
 //!
-//! A partition is failing if it has no leader, or if its sends have timed out in two rounds.
+//! A partition is failing if it has no leader, or if a send that started after its first timeout
+//! has timed out too.
 
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
@@ -28,6 +29,7 @@ pub(super) struct Partitions(HashMap<String, Topic>);
 struct Topic {
     /// By partition number. Empty until the metadata has been read.
     replicas: Vec<Replicas>,
+    /// When the metadata was last read.
     read_at: Option<Instant>,
     /// The timeouts of each partition since its last acknowledgement, by partition number.
     timeouts: HashMap<i32, Timeouts>,
@@ -35,6 +37,7 @@ struct Topic {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Replicas {
+    /// The ID of the broker that leads the partition.
     pub(super) leader: Option<i32>,
     pub(super) in_sync: usize,
 }
@@ -42,7 +45,7 @@ pub(super) struct Replicas {
 struct Timeouts {
     first: Instant,
     last: Instant,
-    /// A send that started after the first timeout timed out too. One round of timeouts may be a dead connection.
+    /// A send that started after the first timeout timed out too. Until then, all timeouts may come from one dead connection.
     is_repeated: bool,
     /// Since when the client has been sending to a broker that isn't the leader.
     misdirected_since: Option<Instant>,
@@ -70,7 +73,10 @@ impl Partitions {
         let Some(number) = chosen.or(hashed) else {
             let is_healthy = |number: &i32| topic.leader(*number).is_some() && !topic.timeouts.contains_key(number);
             let healthy: Vec<i32> = (0..count).filter(is_healthy).collect();
-            return Plan::Send(random.checked_rem(healthy.len()).map(|index| healthy[index]));
+            if healthy.is_empty() {
+                return Plan::Send(None);
+            }
+            return Plan::Send(Some(healthy[random % healthy.len()]));
         };
         match topic.leader(number) {
             None => Plan::Probe(format!("partition {number} has no leader")),
@@ -84,11 +90,12 @@ impl Partitions {
         }
     }
 
+    /// Records that a send to partition `number`, which began at `started`, has timed out.
     pub(super) fn record_timeout(&mut self, topic: &str, number: i32, started: Instant, now: Instant) {
-        let timeouts = &mut self.0.entry(topic.into()).or_default().timeouts;
-        let first =
+        let by_partition = &mut self.0.entry(topic.into()).or_default().timeouts;
+        let new =
             Timeouts { first: now, last: now, is_repeated: false, misdirected_since: None, stays_misdirected: false };
-        let timeouts = timeouts.entry(number).or_insert(first);
+        let timeouts = by_partition.entry(number).or_insert(new);
         timeouts.is_repeated |= started >= timeouts.first;
         timeouts.last = now;
     }
@@ -98,7 +105,10 @@ impl Partitions {
     pub(super) fn record_acknowledgement(&mut self, topic: &str, number: i32) {
         let Some(topic) = self.0.get_mut(topic) else { return };
         let was_failing = topic.timeouts.remove(&number).is_some_and(|timeouts| timeouts.is_repeated);
-        let Some(leader) = topic.leader(number).filter(|_| was_failing) else { return };
+        if !was_failing {
+            return;
+        }
+        let Some(leader) = topic.leader(number) else { return };
         for Topic { replicas, timeouts, .. } in self.0.values_mut() {
             timeouts.retain(|number, _| replicas.get(*number as usize).is_none_or(|partition| partition.leader != Some(leader)));
         }
@@ -115,7 +125,10 @@ impl Partitions {
         let mut topic = self.0.remove(name).unwrap_or_default();
         topic.timeouts.retain(|number, timeouts| {
             let (before, current) = (topic.replicas.get(*number as usize), replicas.get(*number as usize));
-            current.is_some() && (before.is_none() || before == current) && now - timeouts.last < TIMEOUT_LIFETIME
+            let still_exists = current.is_some();
+            let has_changed = before.is_some() && before != current;
+            let is_recent = now - timeouts.last < TIMEOUT_LIFETIME;
+            still_exists && !has_changed && is_recent
         });
         if !topic.timeouts.is_empty() || replicas.iter().any(|partition| partition.leader.is_none()) {
             self.0.insert(name.into(), Topic { replicas, read_at: Some(now), ..topic });
@@ -126,27 +139,29 @@ impl Partitions {
         self.0.get(topic).is_some_and(|topic| !topic.timeouts.is_empty())
     }
 
-    /// Compares the leaders that the client uses with those in the latest metadata. If a topic is
-    /// deleted and created again, its leader epochs start over, and librdkafka ignores the new
-    /// leaders permanently.
+    /// Records which partitions the client sends to a broker that isn't their leader. That can be
+    /// permanent: if a topic is deleted and created again, its leader epochs start over, so
+    /// librdkafka ignores the new leaders as outdated. `in_use` maps each partition to the broker
+    /// that the client sends it to.
     pub(super) fn record_leaders_in_use(&mut self, topic: &str, in_use: &BTreeMap<i32, i32>, now: Instant) {
         let Some(Topic { replicas, timeouts, .. }) = self.0.get_mut(topic) else { return };
         for (number, timeouts) in timeouts {
             let leader = replicas.get(*number as usize).and_then(|partition| partition.leader);
             let is_misdirected = leader.zip(in_use.get(number)).is_some_and(|(leader, used)| leader != *used);
-            timeouts.misdirected_since = is_misdirected.then(|| timeouts.misdirected_since.unwrap_or(now));
+            timeouts.misdirected_since = if is_misdirected { timeouts.misdirected_since.or(Some(now)) } else { None };
             timeouts.stays_misdirected = timeouts.misdirected_since.is_some_and(|since| now - since >= LEADER_CHANGE_MAX);
         }
     }
 
-    /// Whether a new client might reach a partition that this one can't. A client that sends to the
-    /// wrong broker can be replaced at once: only the leader stores writes, so none of those can be
-    /// stored late.
+    /// Whether a new client might reach a partition that this one can't. Replacing a client must wait
+    /// until its failed writes can no longer arrive, or they could be stored after newer ones. A
+    /// client that sends to the wrong broker needn't wait, because only the leader stores writes.
     pub(super) fn may_need_new_client(&self, now: Instant) -> bool {
         self.0.values().any(|topic| {
             topic.timeouts.iter().any(|(number, timeouts)| {
                 let has_failed_for_long = timeouts.is_repeated && now - timeouts.first > LATE_WRITE_MAX;
-                timeouts.stays_misdirected || has_failed_for_long && topic.leader(*number).is_some()
+                let has_leader = topic.leader(*number).is_some();
+                timeouts.stays_misdirected || (has_failed_for_long && has_leader)
             })
         })
     }

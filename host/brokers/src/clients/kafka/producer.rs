@@ -101,7 +101,7 @@ impl Producer {
         for (name, value) in message.wire_headers(Protocol::Kafka) {
             headers = headers.insert(Header { key: &name, value: Some(value) });
         }
-        let record = FutureRecord {
+        let kafka_record = FutureRecord {
             topic: &message.destination,
             partition,
             key: record.key.as_deref(),
@@ -109,9 +109,11 @@ impl Producer {
             timestamp: record.timestamp_ms,
             headers: Some(headers),
         };
-        match self.client().send(record, Duration::ZERO).await {
+        let wait_if_queue_is_full = Duration::ZERO;
+        match self.client().send(kafka_record, wait_if_queue_is_full).await {
             // librdkafka reports a failed batch as stored, without an offset, once the next batch succeeds: it assumes
-            // that Kafka accepts no gap in the sequence. A partition that does not know the producer yet accepts one.
+            // that Kafka accepts no gap in the sequence. But a partition that does not know the producer yet accepts
+            // one. So without an offset, the record may not have been stored.
             Ok(delivery) if Offset::from_raw(delivery.offset) == Offset::Invalid => {
                 Err(Failure::Other(SendError::Unknown("Kafka acknowledged a later record, but not this one".into())))
             }
@@ -121,7 +123,7 @@ impl Producer {
             Err((KafkaError::MessageProduction(Code::InvalidTimestamp), _)) if has_timestamp => Err(Failure::Other(
                 SendError::Refused("the timestamp is outside the range that the topic allows".into()),
             )),
-            Err((error, record)) => Err(self.classify_error(&error, record.partition())),
+            Err((error, failed)) => Err(self.classify_error(&error, failed.partition())),
         }
     }
 
@@ -186,31 +188,33 @@ impl Producer {
     /// Fetches the metadata of one topic, or of all. librdkafka's call blocks, and shutdown must
     /// not wait for it, so it runs on a thread outside the runtime.
     pub(super) async fn metadata(&self, topic: Option<String>, limit: Duration) -> Result<Metadata, SendError> {
-        let (producer, (respond, response)) = (self.client().clone(), oneshot::channel());
+        let (producer, (sender, response)) = (self.client().clone(), oneshot::channel());
         let awaits_login = self.awaits_login.swap(false, Ordering::Relaxed);
-        let ask = move || {
+        // The channel is closed once the caller has given up.
+        let fetch = move || {
             let started = std::time::Instant::now();
             if awaits_login {
-                wait_for_connection(&producer, || respond.is_closed() || started.elapsed() > limit / 2);
+                wait_for_connection(&producer, || sender.is_closed() || started.elapsed() > limit / 2);
             }
-            if !respond.is_closed() {
-                let left = limit.saturating_sub(started.elapsed());
-                respond.send(producer.client().fetch_metadata(topic.as_deref(), left)).ok();
+            if !sender.is_closed() {
+                let time_left = limit.saturating_sub(started.elapsed());
+                sender.send(producer.client().fetch_metadata(topic.as_deref(), time_left)).ok();
             }
         };
-        std::thread::Builder::new().spawn(ask).map_err(|error| SendError::Unavailable(error.to_string()))?;
+        std::thread::Builder::new().spawn(fetch).map_err(|error| SendError::Unavailable(error.to_string()))?;
         let deadline = Instant::now() + limit;
         if let Ok(Ok(metadata)) = response.await {
             return Ok(metadata);
         }
+        // The request's own error says little, so wait briefly for a callback to report the cause.
         let mut status = self.status.subscribe();
         let is_explained = status.wait_for(|status| status.recent_error().is_some());
         timeout_at(deadline.min(Instant::now() + CAUSE_FOLLOWS_WITHIN), is_explained).await.ok();
         Err(self.last_cause())
     }
 
-    /// Waits until the credentials are rejected or, with `or_all_down`, until each server has failed once. librdkafka
-    /// itself keeps trying.
+    /// Waits until the credentials are rejected, and returns the error. With `or_all_down`, it also
+    /// returns once each server has failed. librdkafka itself would keep trying in both cases.
     pub(super) async fn wait_for_rejection(&self, or_all_down: bool) -> SendError {
         self.status.send_modify(|status| status.all_down = false);
         let is_final = |status: &ClientStatus| {
@@ -231,7 +235,8 @@ impl Producer {
 fn wait_for_connection(producer: &FutureProducer<Callbacks>, should_stop: impl Fn() -> bool) {
     while !should_stop() {
         let started = std::time::Instant::now();
-        // This sends nothing. It returns early once the client has metadata, even if the cluster has no ID.
+        // This sends nothing, and returns early once the client is connected and has metadata. So an
+        // early return shows a connection even if the cluster has no ID.
         let id = producer.client().fetch_cluster_id(CONNECTION_POLL_INTERVAL);
         if id.is_some() || started.elapsed() < CONNECTION_POLL_INTERVAL / 2 {
             return;
@@ -282,8 +287,12 @@ impl ClientContext for Callbacks {
 
     fn error(&self, error: KafkaError, reason: &str) {
         let error = match error.rdkafka_error_code() {
-            Some(Code::AllBrokersDown) => return self.status.send_modify(|status| status.all_down = true),
-            // A denial would end the producer, which must outlive an outage of the token endpoint.
+            Some(Code::AllBrokersDown) => {
+                self.status.send_modify(|status| status.all_down = true);
+                return;
+            }
+            // `Denied` would end the producer, which must outlive an outage of the token endpoint. So
+            // a missing token counts as `Unavailable`.
             Some(Code::Authentication) if reason.contains("Failed to acquire SASL OAUTHBEARER token") => {
                 SendError::Unavailable(reason.split_once("token: ").map_or(reason, |(_, why)| why).into())
             }

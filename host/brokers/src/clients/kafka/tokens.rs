@@ -70,13 +70,16 @@ impl Current {
     }
 }
 
+/// Keeps `current` up to date. It asks several times before the token expires, so that one failure
+/// doesn't leave the client without a token.
 async fn refresh(route: Route, current: Arc<Mutex<Current>>) {
     loop {
         let left = current.lock().time_left();
         sleep((left / 8).clamp(POLL_INTERVAL_MIN, POLL_INTERVAL_MAX)).await;
         match route.token().await {
             Ok(Some(token)) => *current.lock() = Current::new(token),
-            failed => current.lock().error = failed.err(),
+            Ok(None) => current.lock().error = None,
+            Err(error) => current.lock().error = Some(error),
         }
     }
 }

@@ -37,12 +37,14 @@ impl TopicRequests {
             let new = || Arc::new(Request { started: Instant::now(), exists: OnceCell::new() });
             requests.entry(topic.into()).or_insert_with(new).clone()
         };
-        let create = || async { matches!(timeout(limit, create(topic, producer, config, limit)).await, Ok(Ok(()))) };
-        *request.exists.get_or_init(create).await
+        // Only the first message makes the request. The others wait for its result.
+        let try_create = || async { matches!(timeout(limit, create_and_wait(topic, producer, config, limit)).await, Ok(Ok(()))) };
+        *request.exists.get_or_init(try_create).await
     }
 }
 
-async fn create(topic: &str, producer: &Producer, config: &Config, limit: Duration) -> Result<(), SendError> {
+/// Requests the topic with a short-lived client, and waits until `producer` sees its partitions.
+async fn create_and_wait(topic: &str, producer: &Producer, config: &Config, limit: Duration) -> Result<(), SendError> {
     let config = config.with("allow.auto.create.topics", "true").with("enable.idempotence", "false");
     Producer::new(&config)?.metadata(Some(topic.into()), limit).await?;
     let metadata = || producer.metadata(Some(topic.into()), limit);

@@ -44,14 +44,16 @@ impl Throttle {
         self.at.elapsed() < THROTTLE_LIFETIME
     }
 
+    /// Whether the throttle time is long, and Kafka is probably still applying it. A further report
+    /// takes one throttle time and its delay to arrive, and this allows twice that.
     fn delays_requests(self) -> bool {
         self.time >= LONG_THROTTLE_TIME && self.at.elapsed() < 2 * (self.time + THROTTLE_REPORT_DELAY)
     }
 }
 
 pub(super) struct Window {
-    /// Records wait for this lock, which keeps them in order. It holds the time when the last
-    /// record was admitted.
+    /// Records wait for this lock, which keeps them in order. It holds the time when a record was
+    /// last admitted, or the window last grew for stuck records.
     queue: tokio::sync::Mutex<Instant>,
     /// One permit for each free byte of the window.
     free: Semaphore,
@@ -83,18 +85,21 @@ impl Window {
         throttle: impl Fn() -> Option<Throttle>,
     ) -> Option<SemaphorePermit<'_>> {
         let started = Instant::now();
-        let mut entered_at = self.queue.lock().await;
+        let mut last_progress = self.queue.lock().await;
         while started.elapsed() < wait_max {
             let throttle = throttle().filter(|throttle| throttle.is_recent());
+            // Zero bytes only resize the window, which shrinks while nothing is acknowledged.
             let size = self.record_acknowledged(0);
+            // A record that takes the whole window is the only one in flight.
             let needed = if throttle.is_some_and(Throttle::delays_requests) { size } else { bytes.min(size) };
             if let Ok(Ok(permit)) = timeout(POLL_INTERVAL, self.free.acquire_many(needed as u32)).await {
-                *entered_at = Instant::now();
+                *last_progress = Instant::now();
                 return Some(permit);
             }
-            if throttle.is_none() && entered_at.elapsed() >= THROTTLE_REPORT_DELAY {
+            let are_records_stuck = throttle.is_none() && last_progress.elapsed() >= THROTTLE_REPORT_DELAY;
+            if are_records_stuck {
                 self.state.lock().extra += bytes.max(BYTES_MIN);
-                *entered_at = Instant::now();
+                *last_progress = Instant::now();
             }
         }
         None
@@ -108,14 +113,22 @@ impl Window {
         let remaining_share = (-(now - state.counted_at).div_duration_f64(QUOTA_PERIOD)).exp();
         state.acknowledged = state.acknowledged * remaining_share + bytes as f64;
         state.counted_at = now;
-        if self.free.available_permits() == state.size {
+        let is_empty = self.free.available_permits() == state.size;
+        if is_empty {
             state.extra = 0;
         }
-        let recent = (state.acknowledged * WINDOW_DURATION.div_duration_f64(QUOTA_PERIOD)) as usize;
-        let wanted = BYTES_MAX.min(recent.max(BYTES_MIN) + state.extra);
-        self.free.add_permits(wanted.saturating_sub(state.size));
-        // Only free permits can be removed, so the window may stay larger than wanted for now.
-        state.size = state.size.max(wanted) - self.free.forget_permits(state.size.saturating_sub(wanted));
+        // The sum covers about one quota period, so scale it down to the window's duration.
+        let throughput = (state.acknowledged * WINDOW_DURATION.div_duration_f64(QUOTA_PERIOD)) as usize;
+        let base_size = throughput.max(BYTES_MIN);
+        let wanted = BYTES_MAX.min(base_size + state.extra);
+        if wanted >= state.size {
+            self.free.add_permits(wanted - state.size);
+            state.size = wanted;
+        } else {
+            // Only free permits can be removed, so the window may stay larger than wanted for now.
+            let removed = self.free.forget_permits(state.size - wanted);
+            state.size -= removed;
+        }
         state.size
     }
 }

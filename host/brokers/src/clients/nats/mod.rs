@@ -46,10 +46,12 @@ pub(super) struct Nats {
     may_list_streams: AtomicBool,
     /// Whether the server now accepts larger messages than it announced to this connection.
     has_outdated_limit: AtomicBool,
+    /// When the last check for a higher `max_payload` started.
     limit_checked_at: Mutex<Instant>,
     route: Route,
 }
 
+/// Connects to the first server that responds.
 pub(super) async fn connect(route: &Route) -> Result<Nats, SendError> {
     route.first(|server, address| open(route, server, address)).await
 }
@@ -58,22 +60,24 @@ pub(super) async fn connect(route: &Route) -> Result<Nats, SendError> {
 /// that the server announces.
 async fn open(route: &Route, server: Server, address: SocketAddr) -> Result<Nats, SendError> {
     let (events, inbox_denial) = (broadcast::Sender::new(EVENTS_MAX), Arc::new(OnceLock::new()));
-    let (listener, denied) = (events.clone(), inbox_denial.clone());
+    let (callback_events, callback_denial) = (events.clone(), inbox_denial.clone());
     let inbox = route.options.nats.inbox_prefix.clone();
-    let mut options = login(&route.options.current_login())?
+    let mut options = options_with_login(&route.options.current_login())?
         .name("outboxd")
         .custom_inbox_prefix(&inbox)
         // Longer than the caller's limit, so that the caller's applies.
         .connection_timeout(route.response_limit() * 2)
         .ignore_discovered_servers()
         .max_reconnects(1)
+        // Three intervals exceed a send's timeout, so pings don't close the connection of a send that
+        // could still succeed.
         .ping_interval(PING_INTERVAL_MIN.max(route.options.timeout * 3 / 8))
         .request_timeout(None)
         .event_callback(move |event| {
             if let Some(denial) = permission_denial(&event, "subscription to", &inbox) {
-                denied.set(denial).ok();
+                callback_denial.set(denial).ok();
             }
-            listener.send(event).ok();
+            callback_events.send(event).ok();
             std::future::ready(())
         });
     if let Some(tls) = route.tls()? {
@@ -103,7 +107,7 @@ async fn open(route: &Route, server: Server, address: SocketAddr) -> Result<Nats
     })
 }
 
-fn login(login: &Login) -> Result<ConnectOptions, SendError> {
+fn options_with_login(login: &Login) -> Result<ConnectOptions, SendError> {
     Ok(match login {
         Login { credentials: Some(text), .. } => {
             ConnectOptions::with_credentials(&format!("{}\n", text.expose_secret()))
@@ -155,8 +159,10 @@ impl Nats {
         // Skip the check if another one started while this message waited for the lock.
         if *checked_at < since {
             *checked_at = Instant::now();
-            let is_higher = |new: Nats| new.client.max_payload() > self.client.max_payload();
-            self.has_outdated_limit.fetch_or(connect(&self.route).await.is_ok_and(is_higher), Ordering::Relaxed);
+            let is_higher = connect(&self.route).await.is_ok_and(|new| new.client.max_payload() > self.client.max_payload());
+            if is_higher {
+                self.has_outdated_limit.store(true, Ordering::Relaxed);
+            }
         }
         self.has_outdated_limit.load(Ordering::Relaxed)
     }
@@ -167,11 +173,14 @@ impl Nats {
             let request = Request::new().payload(json!({ "subject": subject }).to_string().into());
             match tokio::time::timeout(self.route.options.timeout / 4, self.request(STREAM_NAMES, request)).await {
                 Ok(Ok(Some(names))) => return replies::explain_no_responders(subject, &names),
+                // Nobody serves JetStream's API either.
                 Ok(Ok(None)) => return replies::no_stream(subject),
                 Ok(Err(SendError::Denied(_))) => self.may_list_streams.store(false, Ordering::Relaxed),
+                // The request failed or timed out, so there is no list of streams.
                 Ok(Err(_)) | Err(_) => return replies::explain_no_responders(subject, b""),
             }
         }
+        // This user may not list streams, so name both causes.
         SendError::Denied(format!("{}, or wait if its stream is electing a leader", replies::no_stream(subject)))
     }
 }
@@ -209,10 +218,10 @@ impl Connection for Nats {
 fn headers(message: &Outgoing) -> Result<HeaderMap, SendError> {
     for _ in 0..SHUFFLES_MAX {
         let headers = header_map(message)?;
-        let first = headers.iter().map(|(name, values)| (AsRef::<str>::as_ref(name), values)).find(|(name, values)| {
+        let first_mention = headers.iter().map(|(name, values)| (AsRef::<str>::as_ref(name), values)).find(|(name, values)| {
             name.contains(NATS_ID) || values.iter().any(|value| value.as_str().contains(NATS_ID))
         });
-        if first.is_some_and(|(name, _)| name == NATS_ID) {
+        if first_mention.is_some_and(|(name, _)| name == NATS_ID) {
             return Ok(headers);
         }
     }
@@ -239,7 +248,9 @@ async fn wait_for_failure(mut events: broadcast::Receiver<Event>, subject: &str,
             }
             Ok(event) => {
                 let publish_action = format!("publish to {subject:?}");
-                if let Some(denial) = permission_denial(&event, &publish_action, inbox).or_else(|| permission_denial(&event, "subscription to", inbox)) {
+                let denial = permission_denial(&event, &publish_action, inbox)
+                    .or_else(|| permission_denial(&event, "subscription to", inbox));
+                if let Some(denial) = denial {
                     return denial;
                 }
             }

@@ -54,9 +54,10 @@ pub(super) fn classify_ack(subject: &str, reply: &[u8]) -> Result<(), SendError>
 pub(super) fn explain_no_responders(subject: &str, names: &[u8]) -> SendError {
     let names: Value = serde_json::from_slice(names).unwrap_or_default();
     let is_disabled = names["error"]["err_code"].as_u64().is_some_and(|code| NOT_ENABLED.contains(&code));
+    let lists_no_stream = names["error"].is_null() && names["total"] == 0;
     match names["streams"][0].as_str() {
         Some(stream) => SendError::Unavailable(format!("stream {stream:?} has no leader")),
-        None if is_disabled || (names["error"].is_null() && names["total"] == 0) => no_stream(subject),
+        None if is_disabled || lists_no_stream => no_stream(subject),
         None => SendError::Unavailable(format!("JetStream has no leader, and no stream responds to {subject:?}")),
     }
 }

@@ -34,14 +34,22 @@ pub(super) struct LoginGate(Mutex<Option<Result<Instant, SendError>>>);
 impl LoginGate {
     /// Runs `login`, or fails immediately if an earlier login was rejected.
     async fn run(&self, login: impl Future<Output = Result<(), SendError>>) -> Result<(), SendError> {
-        let mut last = self.0.lock().await;
-        if last.clone().transpose()?.is_some_and(|at| at.elapsed() < CONCURRENT_LOGINS_FOR) {
-            drop(last);
+        let mut last_login = self.0.lock().await;
+        let has_just_succeeded = match &*last_login {
+            Some(Err(rejection)) => return Err(rejection.clone()),
+            Some(Ok(at)) => at.elapsed() < CONCURRENT_LOGINS_FOR,
+            None => false,
+        };
+        if has_just_succeeded {
+            drop(last_login);
             return login.await;
         }
+        // The lock is still held, so the other connections wait for this login's result.
         let logged_in = login.await;
-        if logged_in.as_ref().err().is_none_or(SendError::is_rejected_login) {
-            *last = Some(logged_in.clone().map(|()| Instant::now()));
+        match &logged_in {
+            Ok(()) => *last_login = Some(Ok(Instant::now())),
+            Err(error) if error.is_rejected_login() => *last_login = Some(Err(error.clone())),
+            Err(_) => {}
         }
         logged_in
     }
@@ -57,11 +65,13 @@ pub(super) struct SmtpConnection {
     pub(super) was_deferred: bool,
 }
 
+/// Connects to the first server that responds, and logs in there.
 pub(super) async fn open(route: &Route, login_gate: &LoginGate) -> Result<SmtpConnection, SendError> {
     let token = route.token().await?.map(|token| token.value);
     let (mut wire, extensions) = route.first(|server, address| greet(route, server, address)).await?;
     // Only one server gets the credentials, so a wrong password counts once toward a lockout.
-    let logged_in = route.limited(login_gate.run(log_in(route, &mut wire, &extensions, token.as_ref()))).await;
+    let login = login_gate.run(log_in(route, &mut wire, &extensions, token.as_ref()));
+    let logged_in = route.limited(login).await;
     logged_in.inspect_err(|error| route.report_rejected_token(error, token.as_ref()))?;
     let supports = |keyword| extensions.extension(keyword).is_some();
     Ok(SmtpConnection {
@@ -81,7 +91,7 @@ async fn greet(route: &Route, server: Server, address: SocketAddr) -> Result<(Wi
     let own_ip = tcp.local_addr().map_err(connection_error)?.ip();
     let ehlo = format!("EHLO {}", options.ehlo_name.clone().unwrap_or_else(|| address_literal(own_ip)));
     let mut wire = Wire::new(tcp);
-    if let Some(tls) = tls.as_ref().filter(|_| options.tls_first) {
+    if options.tls_first && let Some(tls) = &tls {
         wire = wire.encrypted(tls, &server.host).await.map_err(connection_error)?;
     }
     // Time out before the caller does, so that the error can name the reason.
@@ -89,7 +99,11 @@ async fn greet(route: &Route, server: Server, address: SocketAddr) -> Result<(Wi
     let no_greeting = "the server sends no greeting; if this port expects TLS at once, as 465 does, use smtps://";
     require_success(greeting.map_err(|_| SendError::Unavailable(no_greeting.into()))?, "the connection")?;
     let extensions = require_success(wire.command(&ehlo).await, "EHLO")?;
-    let Some(tls) = tls.filter(|_| !options.tls_first) else { return Ok((wire, extensions)) };
+    let tls = match tls {
+        Some(tls) if !options.tls_first => tls,
+        // TLS is turned off or has already started, so STARTTLS is not needed.
+        _ => return Ok((wire, extensions)),
+    };
     if extensions.extension("STARTTLS").is_none() {
         let why = "the server does not offer STARTTLS; enable it there, or set tls = false to send unencrypted";
         return Err(SendError::Denied(why.into()));
@@ -112,7 +126,7 @@ async fn log_in(
     let secret = secret.map(|secret| secret.expose_secret()).unwrap_or_default();
     let offered = extensions.extension("AUTH").unwrap_or_default();
     let wanted: &[&str] = if token.is_some() { &["XOAUTH2"] } else { &["PLAIN", "LOGIN"] };
-    let responses = match wanted.iter().find(|mechanism| offered.iter().any(|name| name == *mechanism)) {
+    let lines = match wanted.iter().find(|mechanism| offered.iter().any(|name| name == *mechanism)) {
         // The server describes a rejected token in a challenge, which takes an empty response.
         Some(&"XOAUTH2") => {
             [auth_lines("XOAUTH2", format!("user={user}\x01auth=Bearer {secret}\x01\x01")), vec![String::new()]].concat()
@@ -124,23 +138,31 @@ async fn log_in(
             return Err(SendError::Denied(format!("the server does not offer AUTH {}; {advice}", wanted.join(" or "))));
         }
     };
-    for response in &responses {
-        let mut reply = wire.command(response).await.map_err(connection_error)?;
+    for line in &lines {
+        let mut reply = wire.command(line).await.map_err(connection_error)?;
         if reply.code != AUTH_CHALLENGE {
-            // Some servers quote a command that they reject, which would put the credentials into
-            // the error.
-            let mut sent = responses
-                .iter()
-                .filter_map(|line| line.rsplit(' ').next())
-                .chain([secret])
-                .filter(|text| text.len() > 7);
-            if sent.any(|text| reply.lines.iter().any(|line| line.contains(text.get(..32).unwrap_or(text)))) {
+            if quotes_credentials(&reply, &lines, secret) {
                 reply.lines = vec!["(the reply quotes the credentials)".into()];
             }
             return require_success(Ok(reply), "the login").map(drop);
         }
     }
     Err(SendError::Denied(format!("{LOGIN_REFUSED}: the server did not finish it; check the server's log")))
+}
+
+/// Whether a reply repeats the secret, as it is or as it was sent. Some servers quote a command
+/// that they reject, which would put the credentials into the error.
+fn quotes_credentials(reply: &Reply, sent_lines: &[String], secret: &str) -> bool {
+    // A shorter text, such as the mechanism's name, can appear in any reply.
+    const TEXT_BYTES_MIN: usize = 8;
+    // Only the start is compared, in case the server has truncated the quote.
+    const START_BYTES: usize = 32;
+    // The encoded credentials are the last word of their line.
+    let encoded = sent_lines.iter().filter_map(|line| line.rsplit(' ').next());
+    encoded.chain([secret]).filter(|text| text.len() >= TEXT_BYTES_MIN).any(|text| {
+        let start = text.get(..START_BYTES).unwrap_or(text);
+        reply.lines.iter().any(|line| line.contains(start))
+    })
 }
 
 /// Returns the lines that start a login. A response that is too long for the command is sent on a

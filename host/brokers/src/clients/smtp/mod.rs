@@ -64,7 +64,7 @@ pub(super) async fn connect(route: &Route) -> Result<Smtp, SendError> {
 impl Smtp {
     /// Takes a connection and sends `MAIL FROM`. Returns the connection once the server has
     /// accepted the sender. If a reused connection fails, it tries a new one.
-    async fn send_sender(&self, mail: &Mail) -> Result<PooledConnection<'_>, SendError> {
+    async fn start_email(&self, mail: &Mail) -> Result<PooledConnection<'_>, SendError> {
         let command = format!("MAIL FROM:<{}>{}", mail.sender, if mail.needs_utf8() { " SMTPUTF8" } else { "" });
         // Stop waiting for a slot early. A send that got its slot at the last moment would time out
         // and lose the connection, and the same would happen to the next send.
@@ -75,10 +75,14 @@ impl Smtp {
             if mail.needs_utf8() && !pooled.connection.supports_utf8 {
                 self.pool.put_back(pooled);
                 let why = "an address has non-ASCII characters before its @, and the server does not support SMTPUTF8";
-                let error = if mail.sender.user().is_ascii() { SendError::Refused } else { SendError::Denied };
-                return Err(error(why.into()));
+                // An operator can change the sender, but other addresses are part of the message.
+                if !mail.sender.user().is_ascii() {
+                    return Err(SendError::Denied(why.into()));
+                }
+                return Err(SendError::Refused(why.into()));
             }
-            // A firewall may have dropped an idle connection without a reset.
+            // A firewall may have dropped an idle connection without a reset. So give up on a
+            // reused one early, while there is time left to open another.
             let limit = self.route.options.timeout / if pooled.is_reused { 4 } else { 1 };
             let error = match timeout(limit, pooled.connection.wire.command(&command)).await {
                 Ok(Ok(reply)) if reply.is_success() => return Ok(pooled),
@@ -86,16 +90,21 @@ impl Smtp {
                 Ok(Err(error)) => connection_error(error),
                 Err(_) => SendError::Unavailable("the server does not respond".into()),
             };
+            // `is_refusal` means "slow down", which is how every 4xx for the sender is classified.
             let is_deferred = error.reply().is_refusal();
             if is_deferred && !pooled.is_reused {
                 *self.throttled_at.lock() = Some(Instant::now());
             }
             let is_throttled = self.throttled_at.lock().is_some_and(|at| at.elapsed() < THROTTLED_FOR);
-            if !pooled.is_reused || (is_deferred && is_throttled) {
+            let is_due_to_throttling = is_deferred && is_throttled;
+            let may_be_stale = pooled.is_reused && !is_due_to_throttling;
+            if !may_be_stale {
                 return Err(self.release_after_error(pooled, error).await);
             }
+            // Servers end sessions that are idle, old or have sent many emails, with any kind of
+            // reply or with none. The idle connections may be stale too, so close them all. The
+            // next round then opens a new one.
             close(pooled.connection);
-            // Servers end sessions that are idle, old or have sent many emails, with any kind of reply or with none.
             self.pool.close_idle();
             slot = pooled.slot;
         }
@@ -104,7 +113,7 @@ impl Smtp {
     /// Runs the first phase. Returns a connection that awaits the content, and the errors of the
     /// recipients that are skipped.
     async fn prepare(&self, mail: &Mail) -> Result<(PooledConnection<'_>, Option<String>), SendError> {
-        let mut pooled = self.send_sender(mail).await?;
+        let mut pooled = self.start_email(mail).await?;
         match send_recipients(&mut pooled.connection, &mail.recipients, self.route.options.smtp.partial_delivery).await {
             Ok(skipped) => Ok((pooled, skipped)),
             Err(error) => Err(self.release_after_error(pooled, error).await),
@@ -118,12 +127,16 @@ impl Smtp {
         let SmtpConnection { wire, emails_sent, was_deferred, .. } = &mut pooled.connection;
         // Some servers defer every email once a session has sent a certain number. So close a
         // session that has sent emails and is deferred twice in a row.
-        let may_be_used_up = std::mem::replace(was_deferred, true) && *emails_sent > 0;
-        let is_deferred =
-            matches!(error, SendError::Unavailable(_)) && wire.last_code.is_some_and(|code| code != CLOSING);
-        let is_reusable = is_deferred
-            && !may_be_used_up
-            && matches!(timeout(RESET_TIMEOUT, wire.command("RSET")).await, Ok(Ok(reply)) if reply.is_success());
+        let may_be_used_up = *was_deferred && *emails_sent > 0;
+        *was_deferred = true;
+        let is_still_open = wire.last_code.is_some_and(|code| code != CLOSING);
+        let is_deferred = matches!(error, SendError::Unavailable(_)) && is_still_open;
+        let mut is_reusable = false;
+        if is_deferred && !may_be_used_up {
+            // RSET abandons the unfinished email, so that the connection can start another.
+            let reset = timeout(RESET_TIMEOUT, wire.command("RSET")).await;
+            is_reusable = matches!(reset, Ok(Ok(reply)) if reply.is_success());
+        }
         if is_reusable {
             self.pool.put_back(pooled);
         } else {
@@ -134,7 +147,8 @@ impl Smtp {
 }
 
 /// Names the recipients and sends `DATA`. If one recipient must be retried, nobody gets the email yet, because the
-/// retry would be a duplicate for the others.
+/// retry would be a duplicate for the others. Returns the errors of the recipients that are
+/// skipped.
 async fn send_recipients(connection: &mut SmtpConnection, recipients: &[Address], may_skip: bool) -> Result<Option<String>, SendError> {
     let wire = &mut connection.wire;
     let mut replies = Recipients::new(may_skip);
@@ -143,13 +157,20 @@ async fn send_recipients(connection: &mut SmtpConnection, recipients: &[Address]
     for batch in recipients.chunks(batch_size) {
         let commands: Vec<String> = batch.iter().map(|recipient| format!("RCPT TO:<{recipient}>\r\n")).collect();
         wire.write(commands.concat().as_bytes()).await.map_err(connection_error)?;
-        // All replies are read, or the connection could not be used again.
-        let mut result = Ok(());
+        // All replies are read even after an error, or the connection could not be used again.
+        let mut first_error: Option<SendError> = None;
         for recipient in batch {
-            let reply = wire.reply().await.map_err(|error| result.clone().err().unwrap_or_else(|| connection_error(error)))?;
-            result = result.and_then(|()| replies.add(recipient, &reply));
+            let reply = match wire.reply().await {
+                Ok(reply) => reply,
+                Err(error) => return Err(first_error.unwrap_or_else(|| connection_error(error))),
+            };
+            if first_error.is_none() {
+                first_error = replies.add(recipient, &reply).err();
+            }
         }
-        result?;
+        if let Some(error) = first_error {
+            return Err(error);
+        }
     }
     let skipped = replies.conclude()?;
     match wire.command("DATA").await.map_err(connection_error)? {
@@ -167,6 +188,7 @@ impl Connection for Smtp {
             SendError::Unavailable(format!("the server was not ready in {limit}; if it is slow, raise timeout"))
         };
         let (mut pooled, skipped) = timeout(limit, self.prepare(&mail)).await.map_err(not_ready)??;
+        // The second phase. From here on, a broken connection leaves the result unknown.
         let reply = pooled.connection.wire.content(&mail.formatted()).await;
         let reply =
             reply.map_err(|error| SendError::Unknown(format!("{} before it confirmed the email", describe_io_error(&error))))?;
@@ -196,8 +218,8 @@ impl Connection for Smtp {
         self.pool.is_lost()
     }
 
-    /// The pool replaces single connections by itself. Returning true keeps a slow confirmation
-    /// from abandoning the whole pool, which would send the email again at once.
+    /// The pool replaces single connections by itself. If this returned false, one confirmation
+    /// that times out would make the caller abandon the whole pool.
     fn can_resume(&self) -> bool {
         !self.is_lost()
     }

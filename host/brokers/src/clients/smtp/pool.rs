@@ -79,14 +79,18 @@ impl Pool {
                 Ok(connection) => return Ok(PooledConnection { connection, is_reused: false, slot }),
                 Err(error) => error,
             };
-            // The server may limit its connections per client, so wait for one that is open.
-            let has_others = self.slots.available_permits() + 1 < self.size.load(Ordering::Relaxed);
-            let may_wait = error.is_transient() && (has_others || !self.idle.lock().is_empty());
-            let shrink = |size: usize| (may_wait && size > 1).then(|| size - 1);
-            if self.size.fetch_update(Ordering::Relaxed, Ordering::Relaxed, shrink).is_err() {
+            // The server may limit its connections per client. If others are open, shrink the pool
+            // by this slot and wait for one of them. Otherwise the pool is lost.
+            let own_and_free_slots = self.slots.available_permits() + 1;
+            let others_are_sending = own_and_free_slots < self.size.load(Ordering::Relaxed);
+            let may_wait = error.is_transient() && (others_are_sending || !self.idle.lock().is_empty());
+            let shrink = |size: usize| if may_wait && size > 1 { Some(size - 1) } else { None };
+            let has_shrunk = self.size.fetch_update(Ordering::Relaxed, Ordering::Relaxed, shrink).is_ok();
+            if !has_shrunk {
                 self.is_lost.store(true, Ordering::Relaxed);
                 return Err(error);
             }
+            // A forgotten permit does not return to the semaphore.
             slot.forget();
             slot = self.slot(deadline).await?;
         }

@@ -46,12 +46,16 @@ impl<'a> Recipients<'a> {
             self.accepted.push(recipient);
             return Ok(());
         }
+        // Remove the quoted address, or one such as `author@…` would count as a mention of "auth".
         let text = reply.lines.join(" ").to_lowercase().replace(&recipient.to_string().to_lowercase(), "");
         let mentions = |words: &[&str]| words.iter().any(|word| text.contains(word));
-        let lacks_enhanced_code = matches!(reply.code, 550 | 553) && !text.starts_with("5.");
+        let has_enhanced_code = text.starts_with("5.");
+        // 550 is "mailbox unavailable", and 553 is "mailbox name not allowed".
+        let is_unclear = matches!(reply.code, 550 | 553) && !has_enhanced_code;
         match reply.error(Step::Recipient, format_args!("the recipient {recipient}")) {
+            // The reply clearly blames this recipient, so a retry would fail too.
             SendError::Refused(why) => self.rejected.push(why),
-            error if self.may_skip && lacks_enhanced_code && !mentions(&ABOUT_THE_ACCOUNT) => {
+            error if self.may_skip && is_unclear && !mentions(&ABOUT_THE_ACCOUNT) => {
                 self.unclear.push(Unclear { recipient, blames_the_address: mentions(&ABOUT_THE_ADDRESS), error });
             }
             error => return Err(error),
@@ -62,8 +66,8 @@ impl<'a> Recipients<'a> {
     /// Returns the errors of the recipients that are skipped, or fails if nobody gets the email.
     pub(super) fn conclude(mut self) -> Result<Option<String>, SendError> {
         for Unclear { recipient, blames_the_address, error } in self.unclear {
-            // Unless the reply blames the address, the accepted recipient must be in the same
-            // domain.
+            // Unless the reply blames the address, the server may just be refusing to relay to
+            // that domain. Only an accepted recipient in the same domain rules that out.
             let shows_account_works =
                 |other: &&Address| blames_the_address || other.domain().eq_ignore_ascii_case(recipient.domain());
             if !self.accepted.iter().any(shows_account_works) {

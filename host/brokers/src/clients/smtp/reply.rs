@@ -40,6 +40,7 @@ impl Reply {
 
     /// The parameters of an extension in a reply to EHLO, in upper case.
     pub(super) fn extension(&self, keyword: &str) -> Option<Vec<String>> {
+        // The first line has the server's name, and each further line has one extension.
         self.lines.iter().skip(1).find_map(|line| {
             let mut words = line.split([' ', '=']).map(str::to_ascii_uppercase);
             (words.next()? == keyword).then(|| words.collect())
@@ -65,13 +66,18 @@ impl Reply {
     fn is_throttling(&self, step: Step) -> bool {
         let text = self.lines.join(" ").to_ascii_lowercase();
         let is_greylisting = text.contains("greylist") || text.contains("graylist");
-        // The recipient's address or mailbox, the number of recipients, and the format.
+        // 4.1.x is about an address, 4.2.x a mailbox, 4.6.x the format, and 4.5.3 the number of
+        // recipients.
         let is_about_the_email = matches!(self.enhanced_code("4."), Some(("1" | "2" | "6", _) | ("5", "3")));
         let is_about_the_session = step == Step::Session || self.code == CLOSING;
-        self.code >= 400 && (is_about_the_session || !(is_greylisting || is_about_the_email))
+        let affects_one_email = is_greylisting || is_about_the_email;
+        // An unexpected 2xx or 3xx gets here too.
+        let is_deferral = self.code >= 400;
+        is_deferral && (is_about_the_session || !affects_one_email)
     }
 
-    /// Returns the subject and the detail of an enhanced status code of this class.
+    /// Returns the subject and the detail of an enhanced status code of this class. For the class
+    /// `"5."`, the reply `550 5.1.2 …` gives `("1", "2")`.
     fn enhanced_code(&self, class: &str) -> Option<(&str, &str)> {
         self.lines.first()?.split([' ', ':']).next()?.strip_prefix(class)?.split_once('.')
     }
@@ -84,8 +90,10 @@ impl Reply {
     fn blames_the_email(&self, step: Step) -> bool {
         match (step, self.enhanced_code("5.")) {
             (Step::Session, _) => false,
-            // The recipient's address, the size, and the format.
-            (_, Some(("1", "1" | "2" | "3" | "6" | "10") | ("2", "3") | ("3", "4") | ("6", _))) => true,
+            // The recipient's address is wrong.
+            (_, Some(("1", "1" | "2" | "3" | "6" | "10"))) => true,
+            // The email is too large (5.2.3, 5.3.4), or its format is not accepted (5.6.x).
+            (_, Some(("2", "3") | ("3", "4") | ("6", _))) => true,
             // A disabled or full mailbox. After the content, it can be the sender's own.
             (Step::Recipient, Some(("2", "1" | "2"))) => true,
             // The address is malformed, or its user has moved (RFC 5321, 4.2.3).

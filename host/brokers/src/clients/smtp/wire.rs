@@ -77,7 +77,9 @@ pub(super) async fn read_reply(from: &mut (impl AsyncBufRead + Unpin)) -> io::Re
     loop {
         let mut line = vec![];
         limited.read_until(b'\n', &mut line).await?;
-        if !line.ends_with(b"\n") && limited.limit() > 0 {
+        // A line is incomplete only if the size limit was reached or the connection was closed.
+        let is_closed = !line.ends_with(b"\n") && limited.limit() > 0;
+        if is_closed {
             return Err(ErrorKind::UnexpectedEof.into());
         }
         let line = String::from_utf8_lossy(&line);

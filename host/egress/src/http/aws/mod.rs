@@ -40,19 +40,22 @@ impl CallEgress {
         // The errors below quote parts of the header, so it must not contain a secret that was
         // filled in.
         let has_secret = headers[AUTHORIZATION].is_sensitive();
-        let [region, service, key_id, secret_key] = parse_fields(arguments).filter(|_| !has_secret).ok_or_else(|| {
+        let fields = if has_secret { None } else { parse_fields(arguments) };
+        let [region, service, key_id_name, secret_key_name] = fields.ok_or_else(|| {
             EgressError::Denied(format!(
                 "the header authorization must read {PLACEHOLDER_PREFIX}REGION:SERVICE:KEY_ID:SECRET_KEY}}}}"
             ))
         })?;
-        self.check_secret_grant(key_id, destination)?;
-        if !self.gateway.policy.secrets.contains_key(secret_key) {
-            let (name, manifest) = (safe_text(secret_key, 64), &self.gateway.policy.manifest);
+        // The key ID is sent, so it must be granted for this destination. The secret key only signs,
+        // so any grant will do.
+        self.check_secret_grant(key_id_name, destination)?;
+        if !self.gateway.policy.secrets.contains_key(secret_key_name) {
+            let (name, manifest) = (safe_text(secret_key_name, 64), &self.gateway.policy.manifest);
             return Err(EgressError::Denied(format!(
                 "secret {name:?} is not granted; to sign with it, add `{name} = []` to [grants.secrets] of {manifest}"
             )));
         }
-        let (key_id, secret_key) = (self.secret(key_id)?, self.secret(secret_key)?);
+        let (key_id, secret_key) = (self.secret(key_id_name)?, self.secret(secret_key_name)?);
         self.redactor.watch_secret(&key_id);
         Ok(Some(AwsSigner { region: region.into(), service: service.into(), key_id, secret_key }))
     }
@@ -62,9 +65,9 @@ impl CallEgress {
 /// with the key ID and the secret key.
 fn parse_fields(arguments: &str) -> Option<[&str; 4]> {
     let fields: [&str; 4] = arguments.strip_suffix("}}")?.split(':').collect::<Vec<_>>().try_into().ok()?;
-    let is_word =
-        |word: &&str| !word.is_empty() && word.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-');
-    fields[..2].iter().all(is_word).then_some(fields)
+    let [region, service, _, _] = fields;
+    let is_word = |word: &str| !word.is_empty() && word.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-');
+    (is_word(region) && is_word(service)).then_some(fields)
 }
 
 /// Buffers the whole body, up to `limits.upload`, and returns the signed request.

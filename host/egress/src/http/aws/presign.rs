@@ -19,13 +19,13 @@ pub(crate) const VALID_FOR: Duration = Duration::from_secs(900);
 
 pub(crate) fn msk_token(keys: &AwsKeys, region: &str, now: SystemTime) -> SecretString {
     let host = format!("kafka.{region}.{}", aws_domain_of(region));
-    let url = presigned(&host, &[("Action", "kafka-cluster:Connect")], keys, [region, "kafka-cluster"], now);
+    let url = presigned(&host, &[("Action", "kafka-cluster:Connect")], keys, region, "kafka-cluster", now);
     URL_SAFE_NO_PAD.encode(format!("https://{url}&User-Agent=outboxd%2F{}", env!("CARGO_PKG_VERSION"))).into()
 }
 
 /// Returns the password for `user` at the RDS database `server`, which is `host:port`.
 pub(crate) fn rds_token(keys: &AwsKeys, region: &str, server: &str, user: &str, now: SystemTime) -> SecretString {
-    presigned(server, &[("Action", "connect"), ("DBUser", user)], keys, [region, "rds-db"], now).into()
+    presigned(server, &[("Action", "connect"), ("DBUser", user)], keys, region, "rds-db", now).into()
 }
 
 /// Returns a presigned URL without its scheme.
@@ -33,11 +33,13 @@ fn presigned(
     host: &str,
     parameters: &[(&str, &str)],
     keys: &AwsKeys,
-    [region, service]: [&str; 2],
+    region: &str,
+    service: &str,
     now: SystemTime,
 ) -> String {
     let time = humantime::format_rfc3339_seconds(now).to_string().replace(['-', ':'], "");
-    let scope = format!("{}/{region}/{service}/aws4_request", &time[..8]);
+    let date = &time[.."YYYYMMDD".len()];
+    let scope = format!("{date}/{region}/{service}/aws4_request");
     let (credential, expires) =
         (format!("{}/{scope}", keys.key_id.expose_secret().trim()), VALID_FOR.as_secs().to_string());
     let mut pairs = parameters.to_vec();
@@ -53,6 +55,7 @@ fn presigned(
     let query = pairs.into_iter().map(pair).collect::<Vec<_>>().join("&");
 
     let hash = |text: &str| hex::encode(Sha256::digest(text));
+    // The canonical request: method, path, query, headers, their names, and the empty body's hash.
     let request = format!("GET\n/\n{}\nhost:{host}\n\nhost\n{}", canonical_query(&query), hash(""));
     let secret = format!("AWS4{}", keys.secret_key.expose_secret().trim()).into_bytes();
     // The signing key is a chain of HMACs over the parts of the scope.

@@ -71,9 +71,10 @@ pub(crate) fn parse_scope(authorization: &str) -> Option<(&str, &str)> {
         }
         None => {
             let credential = authorization.strip_prefix("AWS4-HMAC-SHA256")?.split_once("/aws4_request")?.0;
-            let mut fields = credential.rsplit('/');
-            let service = fields.next()?;
-            (fields.next()?, service)
+            let mut fields_from_end = credential.rsplit('/');
+            let service = fields_from_end.next()?;
+            let region = fields_from_end.next()?;
+            (region, service)
         }
     };
     (is_aws_name(region) && is_aws_name(service)).then_some((region, service))
@@ -102,6 +103,7 @@ pub(crate) fn sign(
 /// Turns an `aws-chunked` upload into a plain one, with its trailing checksum as a header. The chunks may carry
 /// signatures made with the dummy key, and the whole body is known here anyway.
 pub(crate) fn decode_aws_chunked(headers: &mut HeaderMap, body: Bytes) -> Result<Bytes, EgressError> {
+    // A chunked upload has a marker such as `STREAMING-UNSIGNED-PAYLOAD-TRAILER` in place of a hash.
     let hash = headers.get(CONTENT_HASH).map_or(&[][..], HeaderValue::as_bytes);
     if !hash.starts_with(b"STREAMING-") {
         return Ok(body);
@@ -115,6 +117,8 @@ pub(crate) fn decode_aws_chunked(headers: &mut HeaderMap, body: Bytes) -> Result
     if length.is_some_and(|length| length != HeaderValue::from(content.len())) {
         return Err(EgressError::BodyLength);
     }
+
+    // Turn the checksum trailers into headers.
     headers.remove("x-amz-trailer");
     for (name, value) in trailers.lines().filter_map(|line| line.split_once(':')) {
         if let (Ok(name), Ok(value)) = (name.trim().parse::<HeaderName>(), HeaderValue::from_str(value.trim()))
@@ -123,6 +127,8 @@ pub(crate) fn decode_aws_chunked(headers: &mut HeaderMap, body: Bytes) -> Result
             headers.insert(name, value);
         }
     }
+
+    // Remove `aws-chunked` from the content encodings, and keep the others.
     let encodings = headers.get_all(CONTENT_ENCODING).iter().filter_map(|value| value.to_str().ok());
     let encodings = encodings.flat_map(|value| value.split(',')).map(str::trim).filter(|name| *name != "aws-chunked");
     let encodings = encodings.collect::<Vec<_>>().join(",");
@@ -135,12 +141,16 @@ pub(crate) fn decode_aws_chunked(headers: &mut HeaderMap, body: Bytes) -> Result
 
 /// Decodes an `aws-chunked` body into its content and its trailers. Returns `None` if it is
 /// malformed.
+///
+/// Each chunk is `HEX_SIZE[;signature]\r\nDATA\r\n`. The last is empty, and the trailers follow it.
 fn decode_chunks(mut remaining: &[u8]) -> Option<(Vec<u8>, &str)> {
     let mut content = Vec::with_capacity(remaining.len());
     loop {
-        let (line, after) = remaining.split_at(remaining.iter().position(|byte| *byte == b'\n')? + 1);
-        let size = std::str::from_utf8(line).ok()?.split(';').next()?.trim();
-        let (chunk, after) = after.split_at_checked(usize::from_str_radix(size, 16).ok()?)?;
+        let line_end = remaining.iter().position(|byte| *byte == b'\n')?;
+        let (line, after) = remaining.split_at(line_end + 1);
+        let hex_size = std::str::from_utf8(line).ok()?.split(';').next()?.trim();
+        let size = usize::from_str_radix(hex_size, 16).ok()?;
+        let (chunk, after) = after.split_at_checked(size)?;
         if chunk.is_empty() {
             return Some((content, std::str::from_utf8(after).ok()?));
         }

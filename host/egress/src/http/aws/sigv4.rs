@@ -33,18 +33,20 @@ impl AwsSigner {
     pub(crate) fn sign(&self, head: &mut Parts, body: &[u8], now: SystemTime) -> Result<(), InvalidHeaderValue> {
         let time = humantime::format_rfc3339_seconds(now).to_string().replace(['-', ':'], "");
         // S3 always accepts the real hash, but some other services accept only an unsigned payload.
+        // So a request for one is respected, except for S3.
         let is_unsigned = !self.is_s3() && head.headers.get(CONTENT_HASH).is_some_and(|hash| hash == UNSIGNED);
         let body_hash = if is_unsigned { UNSIGNED.into() } else { hex::encode(Sha256::digest(body)) };
         head.headers.insert(HOST, head.uri.authority().map_or("", Authority::as_str).parse()?);
         head.headers.insert("x-amz-date", time.parse()?);
-        // OpenSearch Serverless requires the header too.
+        // S3 and OpenSearch Serverless ("aoss") require the hash as a header.
         if self.is_s3() || self.service == "aoss" || head.headers.contains_key(CONTENT_HASH) {
             head.headers.insert(CONTENT_HASH, body_hash.parse()?);
         }
 
         let names = signed_names(&head.headers);
         let request_hash = hex::encode(Sha256::digest(self.canonical_request(head, &names, &body_hash)));
-        let scope = format!("{}/{}/{}/aws4_request", &time[..8], self.region, self.service);
+        let date = &time[.."YYYYMMDD".len()];
+        let scope = format!("{date}/{}/{}/aws4_request", self.region, self.service);
         let secret = format!("AWS4{}", self.secret_key.expose_secret().trim()).into_bytes();
         // The signing key is a chain of HMACs over the parts of the scope.
         let key = scope.split('/').fold(secret, |key, part| mac(&key, part));

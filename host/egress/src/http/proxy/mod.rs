@@ -41,17 +41,19 @@ impl Proxies {
         let Host::Name(name) = &destination.host else { return None };
         // Localhost names are never passed on. The relay needs no name server for them, and they
         // could lead to its own listener.
-        self.for_destination(destination).filter(|_| self.resolves_names && !is_localhost(name))
+        if self.resolves_names && !is_localhost(name) { self.for_destination(destination) } else { None }
     }
 
     /// Returns the proxy for one checked address of the destination, or `None` to connect directly.
     pub(crate) fn for_address(&self, destination: &Destination, address: SocketAddr) -> Option<&Proxy> {
         let (proxy, ip) = (self.for_destination(destination)?, address.ip().to_canonical());
-        // Link-local and loopback addresses are reached directly. Through a proxy on another
-        // machine, they would lead to that machine's services and credentials.
-        let is_local = is_link_local(ip) || ((ip.is_loopback() || ip.is_unspecified()) && !is_loopback(&proxy.host));
+        // Through a proxy on another machine, a link-local or loopback address would lead to that
+        // machine's services and credentials. So a link-local address is always reached directly,
+        // and a loopback address unless the proxy is on this machine.
+        let is_this_machine = ip.is_loopback() || ip.is_unspecified();
+        let is_wrong_through_proxy = is_this_machine && !is_loopback(&proxy.host);
         let is_excepted = self.except.iter().any(|exception| exception.matches(&Host::Ip(ip), address.port()));
-        (!is_local && !is_excepted).then_some(proxy)
+        if is_link_local(ip) || is_wrong_through_proxy || is_excepted { None } else { Some(proxy) }
     }
 
     /// Returns the proxy for the destination's scheme, unless an exception matches the destination.
@@ -60,7 +62,8 @@ impl Proxies {
             Scheme::Http => self.http.as_ref()?,
             Scheme::Https => self.https.as_ref()?,
         };
-        (!self.except.iter().any(|exception| exception.matches(&destination.host, destination.port))).then_some(proxy)
+        let is_excepted = self.except.iter().any(|exception| exception.matches(&destination.host, destination.port));
+        if is_excepted { None } else { Some(proxy) }
     }
 }
 

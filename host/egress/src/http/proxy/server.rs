@@ -64,7 +64,9 @@ impl Proxy {
         self.reread_password();
         let (user, password) = (self.user.as_deref(), self.password());
         let password = password.as_ref().map(|password| password.expose_secret());
-        user.or(password)?;
+        if user.is_none() && password.is_none() {
+            return None;
+        }
         let pair = format!("{}:{}", user.unwrap_or_default(), password.unwrap_or_default());
         Some(format!("Basic {}", STANDARD.encode(pair)))
     }
@@ -76,6 +78,7 @@ impl Proxy {
         let text = input::text_file(file, SETTINGS_BYTES_MAX).unwrap_or_default();
         let (text, mut known) = (text.trim_end_matches(['\r', '\n']), self.password.lock());
         if !text.is_empty() && known.as_ref().is_none_or(|known| known.expose_secret() != text) {
+            // Keep the new password out of logs and errors.
             redact::configure([text]);
             *known = Some(text.into());
         }

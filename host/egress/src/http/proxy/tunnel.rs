@@ -46,8 +46,9 @@ pub(crate) async fn open(proxy: &Proxy, mut tcp: TcpStream, target: &str) -> Res
         let advice = "set user and password in [proxy] for Basic authentication";
         ConnectFailure::of_proxy(proxy, format_args!("{problem} (status {status}); {advice}"))
     };
-    let recent = authorization.as_ref().and_then(|value| proxy.rejections.lock().recent(value, target, Instant::now()));
-    if let Some(status) = recent {
+    // If the proxy has just rejected these credentials, back off instead of sending them again.
+    let recent_rejection = authorization.as_ref().and_then(|value| proxy.rejections.lock().recent(value, target, Instant::now()));
+    if let Some(status) = recent_rejection {
         return Err(rejected(status));
     }
     let authorization_line = authorization.as_ref().map(|value| format!("Proxy-Authorization: {value}\r\n")).unwrap_or_default();
@@ -112,7 +113,9 @@ pub(crate) fn status(bytes: &[u8]) -> Result<Option<u16>, &'static str> {
         return Err(NOT_A_PROXY);
     }
     let text = String::from_utf8_lossy(bytes);
-    if !text.contains("\n\r\n") && !text.contains("\n\n") {
+    // The head ends with an empty line.
+    let is_head_complete = text.contains("\n\r\n") || text.contains("\n\n");
+    if !is_head_complete {
         return if bytes.len() > HEAD_BYTES_MAX { Err(NOT_A_PROXY) } else { Ok(None) };
     }
     text.split_ascii_whitespace().nth(1).and_then(|code| code.parse().ok()).map(Some).ok_or(NOT_A_PROXY)

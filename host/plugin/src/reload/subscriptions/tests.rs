@@ -17,17 +17,17 @@ fn file(name: &str, inode: u64, subscribe: &[&str]) -> ManifestFile {
         dead_letter_topic: None,
         former_names: vec![],
     };
-    let destination = Some(Destination { settings: BTreeMap::new(), hosts: vec![] });
-    ManifestFile { path: name.into(), flaw: None, declaration, identity: Some((1, inode, 0, 0, 0)), destination }
+    let target_config = Some(TargetConfig { settings: BTreeMap::new(), hosts: vec![] });
+    ManifestFile { path: name.into(), flaw: None, declaration, identity: Some((1, inode, 0, 0, 0)), target_config }
 }
 
 fn webhook(name: &str, inode: u64, url: &str) -> ManifestFile {
-    let destination = Some(Destination { settings: [("url".into(), url.into())].into(), hosts: vec![] });
-    ManifestFile { destination, ..file(name, inode, &["orders"]) }
+    let target_config = Some(TargetConfig { settings: [("url".into(), url.into())].into(), hosts: vec![] });
+    ManifestFile { target_config, ..file(name, inode, &["orders"]) }
 }
 
 fn invalid(name: &str, inode: u64) -> ManifestFile {
-    let mut file = ManifestFile { destination: None, ..file(name, inode, &[]) };
+    let mut file = ManifestFile { target_config: None, ..file(name, inode, &[]) };
     file.declaration.is_valid = false;
     file
 }
@@ -61,7 +61,7 @@ impl Scans {
         let disabled = disabled.iter().map(|file| (file.name()[1..].into(), file.identity.unwrap())).collect();
         let code = code.iter().map(|(name, byte)| (*name, [*byte; 32])).collect();
         self.now += Duration::from_secs(1);
-        self.subscriptions.update(&Listing { manifests: &manifests, disabled: &disabled, code }, self.now);
+        self.subscriptions.update(&Listing { manifests: &manifests, disabled: &disabled, code_hashes: code }, self.now);
         self.subscriptions.expire(self.now);
         let subscribers = self.subscriptions.declarations().into_iter().filter(Declaration::may_subscribe);
         let names = subscribers

@@ -37,6 +37,7 @@ impl Handler for EndpointDelivery {
             Ok(endpoint) => Arc::new(endpoint),
             Err(refused) => return CallResult::from(*refused),
         };
+        // The plugin sees the copy with the original's ID, topic and key.
         let restored = Arc::new(Claim { message: EndpointCopy::restore(&claim.message), ..**claim });
         let call = CallControl { recipient: Some(endpoint.clone()), ..call };
         let mut result = self.inner.attempt(&restored, previous, call).await;
@@ -44,14 +45,17 @@ impl Handler for EndpointDelivery {
             return result;
         }
         let CallResult { handled, contacts, .. } = &mut result;
+        // `contact` is the result of the call's last request to the endpoint. `contacts` lists what the call depended on.
         let contact = *endpoint.contact.lock();
-        // The SSRF protection refused the URL. That opens the circuit breaker like any other unreachable endpoint.
-        if contact == Contact::Unanswered && !matches!(handled.target, Target::AsksForRest(_)) {
+        // A request that the SSRF protection refused is unanswered too, but has not marked the target
+        // as failed. Do that here, so that the circuit breaker opens as for any unreachable endpoint.
+        let asked_for_pause = matches!(handled.target, Target::AsksForRest(_));
+        if contact == Contact::Unanswered && !asked_for_pause {
             handled.target = Target::Failed;
             contacts.add(Dependency::endpoint(&endpoint.id));
         }
         let attempt = EndpointAttempt { claim, outcome: &handled.outcome, contact, failing_for: endpoint.failing_for };
-        let (seen_failing, max_attempts) = (self.seen_failing(&endpoint), self.version.manifest.retry.max_attempts);
+        let (seen_failing, max_attempts) = (self.note_call(&endpoint), self.version.manifest.retry.max_attempts);
         let change = attempt.health_change_after(seen_failing, self.policy.disable_after, max_attempts);
         if let Some(change) = change.or_else(|| self.change_for_new_error(&endpoint, attempt)) {
             self.record(&*endpoints, &endpoint, change, &mut handled.outcome).await;
@@ -72,7 +76,9 @@ impl EndpointDelivery {
     }
 
     /// Loads the copy's endpoint anew for each attempt, so that a new URL, a rotation and a deletion apply to waiting copies.
+    /// The error is the attempt's result if the copy can't be sent.
     async fn load(&self, endpoints: &dyn Endpoints, claim: &Claim) -> Result<Recipient, Box<Handled>> {
+        // The key of an endpoint copy is its endpoint's ID.
         let id = claim.message.key.as_deref().unwrap_or_default();
         let endpoint = endpoints.load(id).await.map_err(released)?;
         let id = one_line(id, 80);
@@ -94,19 +100,24 @@ impl EndpointDelivery {
     }
 
     /// Records a call to the endpoint, and returns for how long this relay has seen it fail.
-    fn seen_failing(&self, endpoint: &Recipient) -> Duration {
+    fn note_call(&self, endpoint: &Recipient) -> Duration {
         self.failing.lock().called(&endpoint.id, endpoint.failing_for, Instant::now())
     }
 
     /// Returns the change that stores this attempt's error, if it differs from the endpoint's last
     /// one. The row of a failing endpoint is written again only then.
     fn change_for_new_error(&self, endpoint: &Recipient, attempt: EndpointAttempt<'_>) -> Option<HealthChange> {
-        let as_first_failure = EndpointAttempt { failing_for: None, ..attempt }.health_change(None, u32::MAX);
-        as_first_failure
-            .filter(|_| self.failing.lock().has_new_error(&endpoint.id, attempt.outcome.parts().1.unwrap_or_default()))
+        // The change for a first failure is the one that stores the error. Such a failure disables
+        // no endpoint for failing too long, so the two limits for that don't matter.
+        let as_first_failure = EndpointAttempt { failing_for: None, ..attempt };
+        let change = as_first_failure.health_change(None, u32::MAX)?;
+        let (_, error, _) = attempt.outcome.parts();
+        let is_new_error = self.failing.lock().has_new_error(&endpoint.id, error.unwrap_or_default());
+        is_new_error.then_some(change)
     }
 
-    /// Writes a change of health. If that fails, a later attempt makes the same change.
+    /// Writes a change of health. If that fails, a later attempt makes the same change. Disabling
+    /// an endpoint also replaces `outcome`.
     async fn record(
         &self,
         endpoints: &dyn Endpoints,
@@ -114,7 +125,8 @@ impl EndpointDelivery {
         change: HealthChange,
         outcome: &mut Outcome,
     ) {
-        let error = outcome.parts().1.unwrap_or_default().to_owned();
+        let (_, error, _) = outcome.parts();
+        let error = error.unwrap_or_default().to_owned();
         let written = match change {
             HealthChange::StartsFailing => endpoints.record_failure(endpoint, &error).await,
             HealthChange::Recovers => endpoints.record_success(endpoint).await,

@@ -23,7 +23,7 @@ pub(crate) struct EndpointFanOut {
 #[async_trait]
 impl Handler for EndpointFanOut {
     async fn attempt(&self, claim: &Arc<Claim>, _: &Previous, call: CallControl) -> CallResult {
-        self.copy(claim, call).await.into()
+        self.fan_out(claim, call).await.into()
     }
 
     fn threads(&self) -> Option<tokio::runtime::Handle> {
@@ -32,19 +32,21 @@ impl Handler for EndpointFanOut {
 }
 
 impl EndpointFanOut {
-    async fn copy(&self, claim: &Arc<Claim>, call: CallControl) -> Handled {
+    async fn fan_out(&self, claim: &Arc<Claim>, call: CallControl) -> Handled {
         let (plugin, message) = (&*self.version.name, &claim.message);
         if is_dead_letter_event(message) {
             let response_excerpt = Some("a dead-letter event is never sent to customer endpoints".into());
             return Handled { response_excerpt, ..Handled::new(Outcome::Success) };
         }
         let topic = self.version.code.setup.shown_topic(message);
-        // A replay or a test event is for one endpoint. A test event cannot know where this manifest expects the tenant.
+
+        // Find the tenant. A replay or a test event is for one endpoint. A test event cannot know
+        // where this manifest expects the tenant, so it names it in a fixed header.
         let only_endpoint = message.header(ENDPOINT_HEADER);
         let is_test = topic == TEST_TOPIC && only_endpoint.is_some();
         let key = message.key.as_deref();
-        let named_tenant = self.tenant.of(key, &message.headers);
-        let tenant = if is_test { message.header(TENANT_HEADER) } else { named_tenant };
+        let tenant_in_usual_place = self.tenant.of(key, &message.headers);
+        let tenant = if is_test { message.header(TENANT_HEADER) } else { tenant_in_usual_place };
         let Some(tenant) = tenant else {
             let error = format!(
                 "it names no tenant: plugin {plugin} expects one in {}; publish it again with one",
@@ -52,6 +54,8 @@ impl EndpointFanOut {
             );
             return dead_letter(Reason::NoEndpoint, error);
         };
+
+        // Load its endpoints.
         let found = match &call.endpoints {
             Some(endpoints) => endpoints.of_tenant(tenant).await,
             None => Err(NO_OUTBOX.into()),
@@ -69,25 +73,25 @@ impl EndpointFanOut {
             );
         }
 
+        // Make the copies. With `subscribe`, this message is itself a copy. The endpoint copies then
+        // refer to its original, and also name this message, so that cancelling it cancels them.
         let own_id = message.id.to_string();
-        // With `subscribe`, this message is itself a copy, and the endpoint copies refer to its
-        // original.
-        let (mut original, via) = match Lineage::of(message) {
+        let (mut original, subscriber_copy) = match Lineage::of(message) {
             Lineage::Copy { of, .. } if of.topic == topic => (of, Some(message.id)),
             _ => (Original { id: &own_id, topic, key }, None),
         };
-        // A test event names its tenant in a fixed header. Put the tenant where other messages have
-        // it, since the plugin's settings may refer to it there. Never replace a tenant that the
-        // message already names there: `TenantSource::owns` detects a forged copy by that
-        // difference.
+        // For a test event, put the tenant where other messages have it, since the plugin's settings
+        // may refer to it there. Never replace a tenant that the message already names there:
+        // `TenantSource::owns` detects a forged copy by that difference.
         let mut tenant_header = None;
-        match &self.tenant {
-            _ if named_tenant.is_some() => {}
-            TenantSource::Key => original.key = Some(tenant),
-            TenantSource::Header(name) => tenant_header = Some((name.clone(), tenant.to_owned())),
+        if tenant_in_usual_place.is_none() {
+            match &self.tenant {
+                TenantSource::Key => original.key = Some(tenant),
+                TenantSource::Header(name) => tenant_header = Some((name.clone(), tenant.to_owned())),
+            }
         }
         let copy_for = |endpoint: &str| {
-            let mut copy = EndpointCopy::new(plugin, endpoint, tenant, original).via(via);
+            let mut copy = EndpointCopy::new(plugin, endpoint, tenant, original).via(subscriber_copy);
             copy.headers.extend(tenant_header.clone());
             FollowUp::EndpointCopy(copy)
         };
@@ -100,14 +104,12 @@ impl EndpointFanOut {
             .filter(|endpoint| is_test || endpoint_wants(&endpoint.topics, event_type))
             .map(|endpoint| copy_for(&endpoint.id))
             .collect();
-        let response_excerpt = follow_ups.is_empty().then(|| {
+        let mut response_excerpt = None;
+        if follow_ups.is_empty() {
             counter!("outboxd_endpoint_unmatched_total", "plugin" => plugin.to_owned()).increment(1);
-            format!(
-                "tenant {:?} has no endpoint for this {}",
-                one_line(tenant, 80),
-                if types.is_some() { "type" } else { "topic" }
-            )
-        });
+            let matched_by = if types.is_some() { "type" } else { "topic" };
+            response_excerpt = Some(format!("tenant {:?} has no endpoint for this {matched_by}", one_line(tenant, 80)));
+        }
         Handled { follow_ups, response_excerpt, ..Handled::new(Outcome::Success) }
     }
 }

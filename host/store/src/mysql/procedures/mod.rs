@@ -87,60 +87,71 @@ pub(super) async fn install(
     // Only MariaDB runs the code in a `/*M! */` comment.
     let (is_mariadb, drop_revokes_grants): (bool, bool) =
         session.row(fill!("select 0 /*M! + 1 */, @@automatic_sp_privileges = 1")).await?;
-    let (mut installed, mut reasons, mut statements) = (Vec::new(), Vec::new(), String::new());
+    let mut installed = Vec::new();
+    // Why procedures could not be installed, and the SQL with which an administrator can do it.
+    let mut reasons = Vec::new();
+    let mut pending_sql = String::new();
     for procedure in PROCEDURES {
         let (script, name) = (Script::new(session.sql, table, procedure), procedure.name(table));
         let before = read_status(session, table, procedure).await?;
-        // This SQL is also printed for an administrator if this account fails to run it.
-        let replacement = match before {
-            Status::Current | Status::Unreadable => continue,
-            // A starting relay repairs nothing.
-            Status::Changed if drops == Drops::Never => continue,
-            _ if is_mariadb => script.create(),
-            Status::Missing | Status::Hidden => script.create(),
-            Status::Outdated | Status::Changed | Status::Unrecorded if !drop_revokes_grants => script.replace(),
-            Status::Outdated | Status::Changed | Status::Unrecorded | Status::Interrupted => {
-                script.replace_keeping_grants()
-            }
+        let should_install = match before {
+            Status::Current | Status::Unreadable => false,
+            Status::Missing | Status::Hidden | Status::Unrecorded => true,
+            // MariaDB replaces a procedure without dropping it.
+            Status::Outdated | Status::Interrupted => is_mariadb || drops == Drops::Allowed,
+            // Only `outboxd migrate` allows drops. A starting relay repairs nothing, even on MariaDB.
+            Status::Changed => drops == Drops::Allowed,
         };
-        let rejection = match before {
-            Status::Outdated | Status::Interrupted if !is_mariadb && drops == Drops::Never => continue,
-            Status::Outdated | Status::Changed | Status::Interrupted => {
-                try_execute(session, replacement.clone()).await?
-            }
-            _ => try_execute(session, script.create()).await?,
+        if !should_install {
+            continue;
+        }
+        let replacement = if is_mariadb || matches!(before, Status::Missing | Status::Hidden) {
+            script.create()
+        } else if drop_revokes_grants || before == Status::Interrupted {
+            script.replace_keeping_grants()
+        } else {
+            script.replace()
         };
-        if let Some(error) = &rejection
-            && matches!(before, Status::Outdated | Status::Changed)
-            && !is_mariadb
-        {
-            // If the old procedure still exists, so do its grants, and only the backup needs
-            // cleaning up.
-            if read_visible_status(session, table, procedure).await? != Some(before) {
+        // An unrecorded procedure is hidden from this account, which therefore doesn't drop it. The
+        // replacement is left to the administrator.
+        let to_run = if before == Status::Unrecorded { script.create() } else { replacement.clone() };
+        let rejection = try_execute(session, to_run).await?;
+        let may_have_dropped = !is_mariadb && matches!(before, Status::Outdated | Status::Changed);
+        if may_have_dropped && let Some(error) = &rejection {
+            let is_old_one_intact = read_visible_status(session, table, procedure).await? == Some(before);
+            if !is_old_one_intact {
                 let advice = "producers cannot call it until an administrator runs \"outboxd migrate\"";
                 return Err(StoreError::Broken(format!(
                     "replacing procedure {name} stopped halfway: {error}; {advice}"
                 )));
             }
+            // The old procedure still has its grants, so their backup is not needed.
             try_execute(session, script.drop_backup()).await?;
         }
+
         let after = read_status(session, table, procedure).await?;
         if let Some(problem) = after.problem() {
             let rejection = rejection.map(|error| format!(": {error}")).unwrap_or_default();
             reasons.push(format!("procedure {name} {problem}, and this account cannot install it{rejection}"));
-            statements += &format!("{replacement};\n{};\n\n", record_revision(session.sql, table, procedure));
+            pending_sql += &format!("{replacement};\n{};\n\n", record_revision(session.sql, table, procedure));
         } else if after != Status::Hidden {
             installed.push(name);
         }
     }
+    record_missing_revisions(session, table).await?;
+    let pending_sql = with_sql_mode(session.sql, table, &pending_sql);
+    let pending = PendingProcedures { reason: reasons.join("; "), statements: for_command_line(&pending_sql) };
+    Ok(Procedures { installed, pending: (!reasons.is_empty()).then_some(pending) })
+}
+
+/// Records the revisions of the installed procedures, for accounts that can't see them.
+async fn record_missing_revisions(session: &mut Session<'_>, table: &TableName) -> Result<(), StoreError> {
     for procedure in PROCEDURES {
         if !is_recorded(session, procedure).await? {
             try_execute(session, record_revision(session.sql, table, procedure)).await?;
         }
     }
-    let statements = with_sql_mode(session.sql, table, &statements);
-    let pending = PendingProcedures { reason: reasons.join("; "), statements: for_command_line(&statements) };
-    Ok(Procedures { installed, pending: (!reasons.is_empty()).then_some(pending) })
+    Ok(())
 }
 
 /// Runs statements on a writable server, and returns the server's error if it rejects one.
@@ -153,7 +164,8 @@ pub(super) async fn try_execute(session: &mut Session<'_>, statements: Sql) -> R
 }
 
 async fn read_status(session: &mut Session<'_>, table: &TableName, procedure: &Procedure) -> sqlx::Result<Status> {
-    if revision(session, table, &procedure.backup(table)).await?.is_some() {
+    let has_backup = revision(session, table, &procedure.backup(table)).await?.is_some();
+    if has_backup {
         return Ok(Status::Interrupted);
     }
     if let Some(status) = read_visible_status(session, table, procedure).await? {
@@ -179,10 +191,12 @@ async fn read_visible_status(
     match revision(session, table, &name).await? {
         None => return Ok(None),
         Some(revision) if revision < procedure.revision => return Ok(Some(Status::Outdated)),
+        // A newer outboxd has installed it.
         Some(revision) if revision > procedure.revision => return Ok(Some(Status::Current)),
         Some(_) => {}
     }
-    // The catalog's copy of the body has rewritten literals, so it can't be compared.
+    // The catalog's copy of the body has rewritten literals, so it can't be compared. `show create`
+    // returns the original in its third column, which is null if the account may not read it.
     let show = fill!(format!("show create procedure {}", table.in_mysql(&name)));
     let stored = match session.row::<(Text, Text, Option<Text>)>(show).await {
         Ok((_, _, Some(stored))) => stored.0,
@@ -191,7 +205,8 @@ async fn read_visible_status(
     };
     let mut expected = procedure.definition(table).to_string();
     // A server stores an executable comment that applies to it as plain code.
-    if session.row::<(bool,)>(fill!("select 0 /*M!110602 + 1 */")).await?.0 {
+    let (is_mariadb_11_6_2_or_later,): (bool,) = session.row(fill!("select 0 /*M!110602 + 1 */")).await?;
+    if is_mariadb_11_6_2_or_later {
         expected = expected.replace("/*M!110602", "").replace(" for */", " for");
     }
     let is_same = body(&stored) == body(expected.trim_end_matches([';', '\n']));
@@ -201,11 +216,13 @@ async fn read_visible_status(
 /// Returns a procedure's body in a form that can be compared. The header is left out, since servers
 /// rewrite it.
 fn body(definition: &str) -> Option<String> {
-    Some(normalized_body(definition.split_once("'outboxd revision ")?.1.split_once("begin")?.1))
+    let (_, after_comment) = definition.split_once("'outboxd revision ")?;
+    let (_, body) = after_comment.split_once("begin")?;
+    Some(normalized_body(body))
 }
 
-/// Returns a procedure's revision, or `None` if this account can't see it. The first revision had
-/// no comment.
+/// Returns a procedure's revision, or `None` if this account can't see it. A procedure without
+/// a revision in its comment has revision 1.
 async fn revision(session: &mut Session<'_>, table: &TableName, name: &str) -> sqlx::Result<Option<u32>> {
     let comment = session.column::<Text>(comment_of(session.sql, table, name)).await?.pop();
     Ok(comment.map(|comment| comment.0.strip_prefix("outboxd revision ").and_then(|n| n.parse().ok()).unwrap_or(1)))

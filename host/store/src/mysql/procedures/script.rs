@@ -92,6 +92,7 @@ impl<'a> Script<'a> {
         let (name, backup) = (self.procedure.name(self.table), self.procedure.backup(self.table));
         let create_backup =
             fill!("create procedure /*!80029 if not exists */ ?1() sql security invoker do 0", self.quoted(&backup));
+        // Copying builds the list of accounts with `group_concat`, whose default limit is too short.
         fill!(
             "set group_concat_max_len = 16777216;\n?1;\n?2;\n?3;\n?4;\n?5",
             create_backup,
@@ -112,10 +113,10 @@ impl<'a> Script<'a> {
 
     fn copy_grants(&self, from: &str, to: &str) -> Sql {
         let (schema, from, to) = (self.table.schema().map(readable_literal), readable_literal(from), readable_literal(&self.table.in_mysql(to)));
-        let [first, second, third] = PRIVILEGES.map(|(stored, granted)| {
+        let [copy_execute, copy_alter, copy_grant_option] = PRIVILEGES.map(|(stored, granted)| {
             fill!(self.sql.copy_grants.trim_end(), schema, from, to, readable_literal(stored), readable_literal(granted))
         });
-        fill!("?1;?2;?3", first, second, third)
+        fill!("?1;?2;?3", copy_execute, copy_alter, copy_grant_option)
     }
 
     fn quoted(&self, name: &str) -> Sql {
@@ -145,11 +146,13 @@ pub(in crate::mysql) fn definitions(table: &TableName) -> String {
 /// Wraps statements so that they run in outboxd's SQL mode. The session's own mode is restored
 /// afterwards, since a migration tool may share the application's connection pool.
 pub(in crate::mysql) fn with_sql_mode(sql: &Statements, table: &TableName, statements: &str) -> String {
-    let enter =
-        fill!(include_str!("../sql/schema/export_mode.sql"), comment_of(sql, table, &PROCEDURES[0].name(table)));
-    format!("{enter}\n\n{statements}set sql_mode = @outboxd_mode;\nset @outboxd_mode = null;\n")
+    // `export_mode.sql` looks up one procedure, to find out whether any are installed already.
+    let find_procedure = comment_of(sql, table, &PROCEDURES[0].name(table));
+    let set_mode = fill!(include_str!("../sql/schema/export_mode.sql"), find_procedure);
+    format!("{set_mode}\n\n{statements}set sql_mode = @outboxd_mode;\nset @outboxd_mode = null;\n")
 }
 
+/// Saves the session's character sets, and switches to UTF-8.
 const SET_NAMES: &str = "\
 set @outboxd_client = @@character_set_client, @outboxd_results = @@character_set_results, @outboxd_collation = @@collation_connection;
 set names utf8mb4;
@@ -164,12 +167,18 @@ set @outboxd_client = null, @outboxd_results = null, @outboxd_collation = null;
 pub(in crate::mysql) fn for_command_line(statements: &str) -> String {
     let mut text = String::from(SET_NAMES);
     for line in statements.lines() {
-        match line {
-            "end;" => text += "end//\ndelimiter ;\n",
-            _ if line.starts_with("create /*M! or replace */") => text += &format!("delimiter //\n{line}\n"),
-            // Drop repeated blank lines, and the indentation that a removed comment leaves behind.
-            _ if line.trim().is_empty() && (!line.is_empty() || text.ends_with("\n\n")) => {}
-            _ => text += &format!("{line}\n"),
+        if line.starts_with("create /*M! or replace */") {
+            // A procedure begins here. Until its end, `//` ends a statement.
+            text += &format!("delimiter //\n{line}\n");
+        } else if line == "end;" {
+            text += "end//\ndelimiter ;\n";
+        } else {
+            // A removed comment leaves its indentation behind.
+            let is_only_indentation = !line.is_empty() && line.trim().is_empty();
+            let is_repeated_blank = line.is_empty() && text.ends_with("\n\n");
+            if !is_only_indentation && !is_repeated_blank {
+                text += &format!("{line}\n");
+            }
         }
     }
     text + RESTORE_NAMES

@@ -66,7 +66,7 @@ pub struct Shards {
 }
 
 from_row! {
-    /// A row of `shards.sql`: one copy of a shard, on one node.
+    /// A row of `shards.sql`: one replica of a shard, on one node.
     #[derive(Clone)]
     struct ShardRow {
         id: i64,
@@ -112,17 +112,17 @@ pub(super) async fn require_citus(connection: &mut PgConnection) -> Result<(), S
 /// Separates the usable shards from the rejected ones. `rows` must be sorted by ID.
 fn classify(rows: &[ShardRow]) -> Shards {
     let mut shards = Shards::default();
-    for copies in rows.chunk_by(|a, b| a.id == b.id) {
-        match placement(copies) {
+    for replicas in rows.chunk_by(|a, b| a.id == b.id) {
+        match placement(replicas) {
             Ok(placement) => shards.placed.push(placement),
-            Err(why) => shards.rejected.push((copies[0].id, why)),
+            Err(why) => shards.rejected.push((replicas[0].id, why)),
         }
     }
     shards
 }
 
-fn placement(copies: &[ShardRow]) -> Result<Placement, String> {
-    let [row] = copies else {
+fn placement(replicas: &[ShardRow]) -> Result<Placement, String> {
+    let [row] = replicas else {
         return Err("it is replicated; outboxd requires citus.shard_replication_factor = 1".into());
     };
     let (Some(keys), Some(interventions), Some(tallies), Some(control)) =
@@ -131,8 +131,8 @@ fn placement(copies: &[ShardRow]) -> Result<Placement, String> {
         return Err("the outbox's tables are not co-located; run update_distributed_table_colocation() on them".into());
     };
     let node = Node { host: row.host.clone(), port: row.port };
-    // Such a node is neither locked nor updated when a shard moves away, so it would keep reporting
-    // that it has the shard.
+    // A node without metadata is neither locked nor updated when a shard moves away, so it would
+    // keep reporting that it has the shard.
     if !row.has_metadata {
         return Err(format!("node {node} is disabled or receives no metadata; run citus_activate_node() for it"));
     }

@@ -15,10 +15,10 @@ const CHECK: &str = "citus";
 /// Checks on the coordinator that the outbox is co-located with the application's table.
 pub async fn examine_cluster(options: &StoreOptions, colocate_with: &TableName) -> Result<Finding, StoreError> {
     const CHECK: &str = "co-location";
-    let (table, sql) = (&options.table, names_with_colocation(&options.table, colocate_with));
+    let (table, names) = (&options.table, names_with_colocation(&options.table, colocate_with));
     let row: Option<(Option<bool>,)> = with_timeout(options.client_timeout(), async {
         let mut connection = connector(options)?.open().await?.connection;
-        let row = session::fetch_in_transaction(&mut connection, sql.render(include_str!("sql/is_colocated.sql"))).await;
+        let row = session::fetch_in_transaction(&mut connection, names.render(include_str!("sql/is_colocated.sql"))).await;
         let _ = connection.close().await;
         row
     })
@@ -49,6 +49,7 @@ pub(crate) async fn examine(
         return Ok(None);
     }
     let names = names(&options.table);
+    // `pg_dist_partition` is the catalog in which Citus lists its tables.
     let has_citus =
         sqlx::query_scalar("select has_table_privilege(to_regclass('pg_dist_partition'), 'select') is true");
     if !has_citus.persistent(false).fetch_one(&mut *connection).await? {

@@ -63,23 +63,27 @@ impl Guard {
     /// Runs `work` as one transaction. `home` leads to the node where the shard was discovered.
     pub(crate) async fn run(&self, home: &Connections<Session>, work: Job<PgConnection>) -> Result<Output, StoreError> {
         let starts_at_home = self.starts_at_home.load(Relaxed);
-        let moved = self.moved.lock().as_ref().filter(|_| !starts_at_home).map(|(_, connections)| connections.clone());
-        let result = self.try_on(moved.as_deref().unwrap_or(home), work).await;
+        let away = match &*self.moved.lock() {
+            Some((_, connections)) if !starts_at_home => Some(connections.clone()),
+            _ => None,
+        };
+        let is_at_home = away.is_none();
+        let result = self.try_on(away.as_deref().unwrap_or(home), work).await;
+        // If the node is unavailable, the next statement tries the other one.
         let is_unavailable = matches!(result, Err(StoreError::Unavailable(_)));
         self.starts_at_home.store(is_unavailable && !starts_at_home, Relaxed);
         let (node, work) = match result? {
-            NodeResult::Moved(node, work) => {
-                // The shard may have come back before discovery noticed that it left.
-                self.starts_at_home.store(moved.is_some(), Relaxed);
-                (node, work)
-            }
             NodeResult::Done(output) => {
-                if moved.is_none() {
+                if is_at_home {
+                    // The shard is at home, so forget any earlier move.
                     *self.moved.lock() = None;
                 }
                 return Ok(output);
             }
+            NodeResult::Moved(node, work) => (node, work),
         };
+        // If the shard has left the node that it had moved to, it may have come home again.
+        self.starts_at_home.store(!is_at_home, Relaxed);
         let connections = self.connections_to(node)?;
         match self.try_on(&connections, work).await? {
             NodeResult::Done(output) => Ok(output),
@@ -109,6 +113,7 @@ impl Guard {
             .await
     }
 
+    /// Returns the connections to the node that the shard has moved to, and remembers that node.
     fn connections_to(&self, node: Node) -> Result<Pool, StoreError> {
         let mut moved = self.moved.lock();
         if let Some((_, connections)) = moved.as_ref().filter(|(known, _)| *known == node) {
@@ -124,8 +129,8 @@ impl Guard {
 fn options_at(options: &StoreOptions, node: &Node) -> Result<StoreOptions, StoreError> {
     let url = node.url(&options.url).map_err(StoreError::invalid_url)?;
     let url_reader = options.url_reader.clone().map(|read| -> UrlReader {
-        let (node, last) = (node.clone(), url.clone());
-        Arc::new(move || node.url(&read()).unwrap_or_else(|_| last.clone()))
+        let (node, fallback_url) = (node.clone(), url.clone());
+        Arc::new(move || node.url(&read()).unwrap_or_else(|_| fallback_url.clone()))
     });
     Ok(StoreOptions { url, url_reader, pooler: Pooler::None, ..options.clone() })
 }

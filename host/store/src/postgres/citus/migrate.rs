@@ -45,15 +45,16 @@ async fn apply(
     let names = names_with_colocation(table, colocate_with);
     let mut transaction = connection.begin().await?;
     require_citus(&mut transaction).await?;
+    // Wait for other migrations of the table.
     sqlx::query("select pg_advisory_xact_lock(hashtextextended($1, 0))")
         .bind(format!("outboxd migrate {table}"))
         .persistent(false)
         .execute(&mut *transaction)
         .await?;
     // Only the migration for Citus creates the function `lock_shard`.
-    let has_lock = names.render("select to_regproc({lock_shard_literal}) is not null");
+    let find_lock_shard = names.render("select to_regproc({lock_shard_literal}) is not null");
     let is_ours: bool =
-        sqlx::query_scalar(AssertSqlSafe(has_lock)).persistent(false).fetch_one(&mut *transaction).await?;
+        sqlx::query_scalar(AssertSqlSafe(find_lock_shard)).persistent(false).fetch_one(&mut *transaction).await?;
     if !is_ours && table_exists(&mut transaction, &names, "{table}").await? {
         return Err(StoreError::Broken(format!(
             "table {table} already exists, and outboxd did not create it for Citus; choose another name with the table key"
@@ -77,6 +78,7 @@ pub fn print_migration(table: &TableName, colocate_with: &TableName, printed: Pr
     }
 }
 
+/// Returns the SQL of the migrations after `version`, which is 0 if there is no outbox yet.
 fn migrations_after(version: i64, mut names: Names) -> String {
     names.set("is_new", (version == 0).to_string());
     let missing = [(7, MIGRATION), (8, LIMITS)].into_iter().filter(|(migration_version, _)| *migration_version > version);

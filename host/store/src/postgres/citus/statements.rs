@@ -16,14 +16,17 @@ const SLOTS: [(&str, &str, &str); 15] = [
     // A key's row has the tenant of its messages, so that splitting a shard keeps them together.
     ("tenant", "", "tenant, "),
     ("and_tenant", "", ", tenant"),
+    // The same column, under each table alias that the statements use.
     ("d.tenant", "", "d.tenant, "),
     ("due.tenant", "", "due.tenant, "),
     ("l.tenant", "", "l.tenant, "),
     ("m.tenant", "", "m.tenant, "),
     ("o.tenant", "", "o.tenant, "),
+    // A key is stored as `tenant/key`, and handlers get it without the tenant.
     ("published_key", "m.key", "substr(m.key, strpos(m.key, '/') + 1) as key"),
     // Follow-ups and copies belong to the tenant of the message that caused them.
     ("tenant_and_seq", "", "tenant, seq, "),
+    // A draft is a follow-up. The function `tenant_key` puts the tenant in front of a key.
     ("draft_key", "n.key", "{tenant_key}(c.tenant::text, n.key)"),
     ("original_dedup_key", "o.dedup_key", "{tenant_key}(o.tenant::text, o.dedup_key)"),
     // Rows of the audit log and the rollups need a tenant, and any tenant of the shard will do.
@@ -55,8 +58,8 @@ pub(crate) fn set_plain_slots(names: &mut Names) {
 /// The names of the distributed tables, and of the objects that only Citus has.
 pub(super) fn names(table: &TableName) -> Names {
     let mut names = Names::postgres(table);
-    for part in ["tenant_key", "tenant_in", "insert", "publish_for", "publish_citus", "unsupported"] {
-        names.set(part, qualified(table, &table.derived(part)));
+    for slot in ["tenant_key", "tenant_in", "insert", "publish_for", "publish_citus", "unsupported"] {
+        names.set(slot, qualified(table, &table.derived(slot)));
     }
     names.set("last_index", quoted(&table.derived("last")));
     names
@@ -81,18 +84,21 @@ fn shard_names(table: &TableName, shard: &Shard) -> Names {
     names.set("shard", shard.id.to_string());
     // Producers can't cancel messages on Citus.
     names.set("not_cancelled", "true");
+    // Two arguments for `coalesce`: the tenant of a message, or else one that belongs in this shard.
     names.set_fragment("any_tenant", "(select tenant from {table} limit 1), {tenant_in}({shard})");
-    for (part, name, id) in [
+    // The table of a shard has the shard's ID appended to its name.
+    for (slot, name, id) in [
         ("table", table.table().to_owned(), shard.id),
         ("keys", table.derived("keys"), shard.keys),
         ("interventions", table.derived("interventions"), shard.interventions),
         ("tallies", table.derived("tallies"), shard.tallies),
         ("control", table.derived("control"), shard.control),
     ] {
-        names.set(part, qualified(table, &format!("{name}_{id}")));
+        names.set(slot, qualified(table, &format!("{name}_{id}")));
     }
     SLOTS.into_iter().for_each(|(slot, _, on_shard)| names.set_fragment(slot, on_shard));
-    // A new `seq` must exceed those of its key, as in the migration's insert function.
+    // A new `seq` must exceed those of its key, as in the migration's insert function. It is the
+    // time in microseconds or the key's highest `seq`, whichever is greater, plus the position.
     for (slot, [tenant, topic, key, position]) in NEW_MESSAGES {
         let values = names.render(&format!(
             "{tenant}, greatest((extract(epoch from statement_timestamp()) * 1000000)::bigint, (
@@ -107,7 +113,7 @@ fn shard_names(table: &TableName, shard: &Shard) -> Names {
     names
 }
 
-/// The names of a shard's indexes, given those of a plain outbox.
+/// The names of a shard's indexes, given those of a plain outbox. Citus adds the index `last`.
 pub(crate) fn indexes(table: &TableName, shard: &Shard, plain: Vec<String>) -> Vec<String> {
     plain.into_iter().chain([table.derived("last")]).map(|name| format!("{name}_{}", shard.id)).collect()
 }

@@ -33,6 +33,7 @@ pub(super) fn encoding(server: &Server) -> Option<Finding> {
 }
 
 pub(super) fn is_old(server: &Server) -> bool {
+    // Version 15.4 has the number 150004.
     server.version_number < SERVER_MIN as i32 * 10_000
 }
 
@@ -82,6 +83,7 @@ pub(super) fn unused_indexes(table: &Table) -> Finding {
     }
 }
 
+/// Checks that vacuum keeps up with the dead rows, which updates and deletes leave behind.
 pub(super) fn vacuum(server: &Server, table: &Table, relay_vacuum: RelayVacuum) -> Finding {
     const CHECK: &str = "vacuum";
     const DEAD_MAX: i64 = 50_000;
@@ -107,7 +109,8 @@ pub(super) fn vacuum(server: &Server, table: &Table, relay_vacuum: RelayVacuum) 
         let advice = "\"alter table … reset (autovacuum_enabled)\": a queue's dead rows slow every claim down";
         return Finding::fail(CHECK, format!("autovacuum is off for the table; {found}"), advice);
     }
-    if table.dead > DEAD_MAX.max(2 * table.live) {
+    let is_bloated = table.dead > DEAD_MAX && table.dead > 2 * table.live;
+    if is_bloated {
         let advice = format!("see \"snapshot\" for a transaction that blocks vacuum; else vacuum the table{extra_advice}");
         return Finding::warn(CHECK, found, advice);
     }
@@ -116,18 +119,20 @@ pub(super) fn vacuum(server: &Server, table: &Table, relay_vacuum: RelayVacuum) 
 
 /// Warns if the oldest snapshot is older than `age_max`, since it stops vacuum from removing dead
 /// rows.
-pub(super) fn snapshot(holder: Option<&SnapshotHolder>, sees_all: bool, age_max: Duration) -> Finding {
+pub(super) fn snapshot(holder: Option<&SnapshotHolder>, sees_all_sessions: bool, age_max: Duration) -> Finding {
     const CHECK: &str = "snapshot";
     let Some(holder) = holder else { return Finding::ok(CHECK, "none is open") };
-    let found = format!("the oldest is held {}", holder.told());
+    let age_and_holder = holder.told();
+    let found = format!("the oldest is held {age_and_holder}");
+    let is_session = holder.holder.starts_with("pid ");
     let advice = "end it (select pg_terminate_backend(PID), rollback prepared, end the standby's query, or drop the slot): until then, vacuum cannot remove dead rows";
     match holder.age_s {
         Some(age) if age > age_max.as_secs_f64() => Finding::warn(CHECK, found, advice),
         Some(_) => Finding::ok(CHECK, found),
         // A replication slot or a standby has an age only if messages were delivered since its
         // snapshot. Without an age, it is expected to advance by itself.
-        None if !holder.holder.starts_with("pid ") => Finding::ok(CHECK, found),
-        None if !sees_all => {
+        None if !is_session => Finding::ok(CHECK, found),
+        None if !sees_all_sessions => {
             Finding::warn(CHECK, found, "grant pg_read_all_stats to this role, to see its owner and age")
         }
         None => Finding::ok(CHECK, found),

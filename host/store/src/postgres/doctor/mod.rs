@@ -10,7 +10,7 @@ mod probes;
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
-use sqlx::postgres::PgConnectOptions;
+use sqlx::postgres::{PgConnectOptions, PgConnection};
 use sqlx::{AssertSqlSafe, Connection};
 use tokio::time::timeout;
 
@@ -83,7 +83,7 @@ enum RelayVacuum {
 pub(crate) async fn examine(options: &StoreOptions, snapshot_max: Duration) -> Vec<Finding> {
     let started = Instant::now();
     let opening = async { Session::probe(&connector(options)?, application_name()).await };
-    let (mut session, server) = match crate::error::with_timeout(options.client_timeout(), opening).await {
+    let (mut session, connect_options) = match crate::error::with_timeout(options.client_timeout(), opening).await {
         Ok(opened) => opened,
         Err(error) => {
             let advice = "start it, or correct the URL, its user and password, and pg_hba.conf";
@@ -91,7 +91,7 @@ pub(crate) async fn examine(options: &StoreOptions, snapshot_max: Duration) -> V
         }
     };
     let mut findings = Vec::new();
-    if let Err(error) = run_checks(&mut session, &server, options, snapshot_max, started, &mut findings).await {
+    if let Err(error) = run_checks(&mut session, &connect_options, options, snapshot_max, started, &mut findings).await {
         findings.push(Finding::fail("database", error.to_string(), "the remaining checks were skipped"));
     }
     // The findings are complete, so an error while closing is ignored.
@@ -101,10 +101,10 @@ pub(crate) async fn examine(options: &StoreOptions, snapshot_max: Duration) -> V
 
 /// Checks the privilege on the connection that relays use for vacuums, since the URL that bypasses
 /// a pooler may name another role.
-async fn may_vacuum(direct: PgConnector, options: &StoreOptions, pages: Arc<str>) -> Result<RelayVacuum, StoreError> {
+async fn may_vacuum(direct: PgConnector, options: &StoreOptions, vacuum_pages: Arc<str>) -> Result<RelayVacuum, StoreError> {
     let group = Group::new(options, direct, &ConnectionHealth::for_server(Duration::MAX, Instant::now()), Purpose::Vacuum);
-    let query = sqlx::query_as(AssertSqlSafe(pages));
-    let (_, allowed): (i64, bool) = group.run(|connection| Box::pin(query.fetch_one(connection))).await?;
+    let query = sqlx::query_as(AssertSqlSafe(vacuum_pages));
+    let (_pages, allowed): (i64, bool) = group.run(|connection| Box::pin(query.fetch_one(connection))).await?;
     Ok(if allowed { RelayVacuum::Yes } else { RelayVacuum::NotAllowed })
 }
 
@@ -112,15 +112,15 @@ async fn may_vacuum(direct: PgConnector, options: &StoreOptions, pages: Arc<str>
 /// it.
 async fn run_checks(
     session: &mut Session,
-    connect: &PgConnectOptions,
+    connect_options: &PgConnectOptions,
     options: &StoreOptions,
     snapshot_max: Duration,
     started: Instant,
     findings: &mut Vec<Finding>,
 ) -> Result<(), StoreError> {
-    let names = Names::postgres(&options.table);
     let sql = Statements::of(options);
-    let pooler = probes::pooler(session, connect, options).await;
+    let pooler_finding = probes::pooler(session, connect_options, options).await;
+    // Behind a pooler, session settings would affect its other clients.
     if options.pooler == Pooler::None {
         with_check_timeout(async { Ok(session.set_up(settings::session_sql(options, Purpose::Admin)).await?) }).await?;
     }
@@ -131,7 +131,7 @@ async fn run_checks(
         Ok(None) => return Ok(()),
         // A pooler may be the cause of the error.
         Err(error) => {
-            findings.push(pooler);
+            findings.push(pooler_finding);
             return Err(error);
         }
     };
@@ -144,56 +144,32 @@ async fn run_checks(
     findings.push(evaluate::durability(&server));
     findings.extend(evaluate::encoding(&server));
     findings.push(clock(server.now_ms, sent_at, received_at));
-    findings.push(pooler);
+    findings.push(pooler_finding);
     findings.extend(
         with_check_timeout(probes::full_disk(connection)).await.unwrap_or_else(|error| Some(Finding::unknown("disk", &error))),
     );
     findings.push(evaluate::notify_queue(&server));
     findings.push(probes::listener(connection, options, server.listeners).await);
 
-    // The first finding is about the schema, and the second about its indexes.
     let mut compared = comparison_findings(with_check_timeout(inspect_schema(connection, &options.table)).await).into_iter();
-    findings.extend(compared.next());
+    let schema_finding = compared.next();
+    let indexes_finding = compared.next();
+    findings.extend(schema_finding);
     findings.extend(
         with_check_timeout(startup_checks::run(connection, options))
             .await
             .unwrap_or_else(|error| vec![Finding::unknown("access", &error)]),
     );
-    let (indexes, unquoted) = (
-        OBJECTS.iter().filter(|object| object.kind == Kind::Index && object.table == "{table}"),
-        Names::unquoted(&options.table),
-    );
-    let indexes = indexes
-        .filter(|index| index.name != "{endpoint_index}")
-        .map(|index| unquoted.render(&index.name).to_string())
-        .collect();
-    let indexes = match &options.shard {
-        Some(shard) => citus::statements::indexes(&options.table, shard, indexes),
-        None => indexes,
-    };
-    let table: Result<Option<Table>, StoreError> = with_check_timeout(async {
-        let query = sqlx::query_as(AssertSqlSafe(sql.doctor_table.clone())).bind(indexes).persistent(false);
-        let mut transaction = connection.begin().await?;
-        let table = query.fetch_optional(&mut *transaction).await;
-        transaction.rollback().await?;
-        Ok(table?)
-    })
-    .await;
-    match table {
+
+    match with_check_timeout(read_table(connection, options, &sql)).await {
         Ok(Some(table)) => {
-            match with_check_timeout(session::fetch_in_transaction(connection, sql.sequence_position.clone())).await {
-                Ok(Some((last_value, highest))) => {
-                    findings.push(sequence::finding(last_value, highest, &names.render("{seq}")))
-                }
-                // Citus has no sequence, and a relay's role doesn't have to read it.
-                Ok(None) | Err(StoreError::Broken(_)) => {}
-                Err(error) => findings.push(Finding::unknown("sequence", &error)),
-            }
-            findings.extend(if options.shard.is_some() {
-                Some(shard_indexes(&table.missing_indexes))
+            findings.extend(check_sequence(connection, options, &sql).await);
+            if options.shard.is_some() {
+                // The comparison of the schema doesn't cover a shard's indexes.
+                findings.push(shard_indexes(&table.missing_indexes));
             } else {
-                compared.next()
-            });
+                findings.extend(indexes_finding);
+            }
             findings.push(evaluate::unused_indexes(&table));
             let relay_vacuum = match direct_connector(options)? {
                 None => RelayVacuum::OnlyPooler,
@@ -207,15 +183,57 @@ async fn run_checks(
         Ok(None) => {}
         Err(error) => findings.push(Finding::unknown("vacuum", &error)),
     }
-    let holder: Option<SnapshotHolder> = match with_check_timeout(session::fetch_in_transaction(connection, sql.oldest_snapshot.clone())).await {
-        // The outbox is missing, or this role may not read it.
-        Err(StoreError::Broken(_)) => {
-            with_check_timeout(session::fetch_in_transaction(connection, sql.oldest_snapshot.with([("snapshot_age", "null".into())]))).await?
-        }
-        holder => holder?,
-    };
+
+    let holder = read_snapshot_holder(connection, &sql).await?;
     findings.push(evaluate::snapshot(holder.as_ref(), server.sees_all, snapshot_max));
     Ok(())
+}
+
+/// Reads the facts about the outbox table, or returns `None` if it is missing.
+async fn read_table(connection: &mut PgConnection, options: &StoreOptions, sql: &Statements) -> Result<Option<Table>, StoreError> {
+    let indexes = expected_indexes(options);
+    let query = sqlx::query_as(AssertSqlSafe(sql.doctor_table.clone())).bind(indexes).persistent(false);
+    let mut transaction = connection.begin().await?;
+    let table = query.fetch_optional(&mut *transaction).await;
+    transaction.rollback().await?;
+    Ok(table?)
+}
+
+/// Returns the names of the indexes that the outbox table needs. The index of endpoints is optional.
+fn expected_indexes(options: &StoreOptions) -> Vec<String> {
+    let unquoted = Names::unquoted(&options.table);
+    let indexes = OBJECTS
+        .iter()
+        .filter(|object| object.kind == Kind::Index && object.table == "{table}" && object.name != "{endpoint_index}")
+        .map(|index| unquoted.render(&index.name).to_string())
+        .collect();
+    match &options.shard {
+        Some(shard) => citus::statements::indexes(&options.table, shard, indexes),
+        None => indexes,
+    }
+}
+
+/// Checks that the sequence is not behind the `seq` values in the table.
+async fn check_sequence(connection: &mut PgConnection, options: &StoreOptions, sql: &Statements) -> Option<Finding> {
+    let name = Names::postgres(&options.table).render("{seq}");
+    match with_check_timeout(session::fetch_in_transaction(connection, sql.sequence_position.clone())).await {
+        Ok(Some((last_value, highest))) => Some(sequence::finding(last_value, highest, &name)),
+        // Citus has no sequence, and a relay's role doesn't have to read it.
+        Ok(None) | Err(StoreError::Broken(_)) => None,
+        Err(error) => Some(Finding::unknown("sequence", &error)),
+    }
+}
+
+/// Finds out who holds the oldest snapshot.
+async fn read_snapshot_holder(connection: &mut PgConnection, sql: &Statements) -> Result<Option<SnapshotHolder>, StoreError> {
+    match with_check_timeout(session::fetch_in_transaction(connection, sql.oldest_snapshot.clone())).await {
+        // The statement estimates ages from the outbox, which is missing or may not be read.
+        Err(StoreError::Broken(_)) => {
+            let without_estimate = sql.oldest_snapshot.with([("snapshot_age", "null".into())]);
+            with_check_timeout(session::fetch_in_transaction(connection, without_estimate)).await
+        }
+        holder => holder,
+    }
 }
 
 async fn with_check_timeout<T>(step: impl Future<Output = Result<T, StoreError>>) -> Result<T, StoreError> {

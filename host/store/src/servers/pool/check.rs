@@ -51,7 +51,8 @@ impl Responses {
     /// Records a miss. Statements that hang at the same time count as one miss, and as none if
     /// another statement got a response in the meantime.
     fn record_miss(&mut self, requested_at: Instant, now: Instant) {
-        if self.responded_at.max(self.missed_at).is_none_or(|at| at <= requested_at) {
+        let last_recorded_at = self.responded_at.max(self.missed_at);
+        if last_recorded_at.is_none_or(|at| at <= requested_at) {
             (self.misses, self.missed_at) = (self.misses.saturating_add(1), Some(now));
         }
     }
@@ -59,7 +60,9 @@ impl Responses {
     /// The class of the check that the database has to pass before its statements queue for slots.
     fn next_check(self) -> Option<Class> {
         match self.misses {
-            0 => self.responded_at.is_none().then_some(Class::Check),
+            0 if self.responded_at.is_some() => None,
+            // The database is new.
+            0 => Some(Class::Check),
             1 => Some(Class::Recheck),
             _ => Some(Class::Unresponsive),
         }
@@ -76,9 +79,15 @@ pub(super) struct Checks {
 }
 
 impl<C: DatabaseConnection> ServerPool<C> {
+    /// SQLite files are not checked.
+    fn uses_checks(&self) -> bool {
+        self.checks.is_some()
+    }
+
     fn grace_period(&self, class: Class) -> Duration {
         let last_connect_time = self.checks.as_ref().map_or(Duration::ZERO, |checks| checks.lock().last_connect_time);
         let grace_period = (3 * last_connect_time).clamp(GRACE_MIN, GRACE_MAX);
+        // A database that has missed checks may just be slow, so it gets more time.
         match class {
             Class::Recheck => 2 * grace_period,
             Class::Unresponsive => 4 * grace_period,
@@ -86,12 +95,15 @@ impl<C: DatabaseConnection> ServerPool<C> {
         }
     }
 
-    /// Waits until no database has passed a check for `limit`. A fixed timeout would not work,
-    /// because on a slow server the queue of checks alone can take longer.
+    /// The timeout of the wait for a database: completes once no database has passed a check for
+    /// `limit`. A fixed timeout would not work, because on a slow server the queue of checks alone
+    /// can take longer.
     async fn wait_until_stalled(&self, started: Instant, limit: Duration) {
         loop {
             let passed_at = self.checks.as_ref().and_then(|checks| checks.lock().passed_at).unwrap_or(started);
-            let until = (passed_at.max(started) + limit).min(started + EXTENSION_MAX * limit);
+            let last_progress_at = passed_at.max(started);
+            let latest = started + EXTENSION_MAX * limit;
+            let until = (last_progress_at + limit).min(latest);
             if until <= Instant::now() {
                 return;
             }
@@ -109,7 +121,10 @@ impl<C: DatabaseConnection> DatabasePool<C> {
             return Ok(());
         }
         let mut failure = self.checking.lock().await;
-        if let Some((_, error)) = failure.as_ref().filter(|(at, _)| *at >= requested_at) {
+        // If another caller's check failed while this one waited for the lock, share its error.
+        if let Some((failed_at, error)) = failure.as_ref()
+            && *failed_at >= requested_at
+        {
             return Err(error.clone());
         }
         let result = self.check_until_response(limit).await;
@@ -122,9 +137,10 @@ impl<C: DatabaseConnection> DatabasePool<C> {
         if self.is_ready(class) {
             return Ok(());
         }
-        // Fail at once, so that a page or command that covers many outboxes doesn't wait for each
-        // unresponsive one.
-        if class == Class::Admin && self.next_check() == Some(Class::Unresponsive) && self.checking.try_lock().is_err() {
+        // If somebody else is checking already, an operator's statement fails at once. So a page or
+        // command that covers many outboxes doesn't wait for each unresponsive one.
+        let is_being_checked = || self.checking.try_lock().is_err();
+        if class == Class::Admin && self.next_check() == Some(Class::Unresponsive) && is_being_checked() {
             return Err(StoreError::Unavailable("it does not respond".into()));
         }
         self.responds(self.client_timeout).await
@@ -134,14 +150,20 @@ impl<C: DatabaseConnection> DatabasePool<C> {
     /// reserved slots, so they don't queue behind other databases' checks, unless their own
     /// database is unresponsive.
     pub(super) fn is_ready(&self, class: Class) -> bool {
-        self.next_check().is_none_or(|check| class == Class::Settle && check != Class::Unresponsive)
+        match self.next_check() {
+            None => true,
+            Some(Class::Unresponsive) => false,
+            Some(_) => class == Class::Settle,
+        }
     }
 
-    /// Whether a statement has to run a check in its own slot first. Polls always do if the server
-    /// has other databases, since they are the first to encounter a hang.
+    /// Whether a statement has to run a check in its own slot first. That only matters if a hang
+    /// could block other databases. Then polls always do, since they are the first to encounter a
+    /// hang, and other statements do unless the database has just responded.
     pub(super) fn needs_check(&self, class: Class) -> bool {
-        let is_recent = self.responses.lock().responded_at.is_some_and(|at| at.elapsed() < RECENT);
-        self.server.checks.is_some() && self.databases() > 1 && (class == Class::Poll || !is_recent)
+        let has_just_responded = self.responses.lock().responded_at.is_some_and(|at| at.elapsed() < RECENT);
+        let could_block_others = self.server.uses_checks() && self.databases() > 1;
+        could_block_others && (class == Class::Poll || !has_just_responded)
     }
 
     /// Runs a trivial query, on the `idle` connection or else a new one, and returns that
@@ -187,23 +209,27 @@ impl<C: DatabaseConnection> DatabasePool<C> {
     }
 
     fn next_check(&self) -> Option<Class> {
-        self.responses.lock().next_check().filter(|_| self.server.checks.is_some())
+        if self.server.uses_checks() { self.responses.lock().next_check() } else { None }
     }
 
+    /// Repeats the check whenever it has to give up its slot, until it passes, fails or times out.
     async fn check_until_response(&self, limit: Duration) -> Result<(), StoreError> {
-        // The queue for first checks always moves, and the time in it says nothing about this database.
-        let mut first = match self.next_check() {
+        // A new database gets its slot before the timeout starts. The queue for first checks always
+        // moves, and the time in it says nothing about this database.
+        let mut first_slot = match self.next_check() {
             Some(Class::Check) => Some(self.reserve_slot(Class::Check).await),
             _ => None,
         };
         let started = Instant::now();
-        let checks = async {
+        let check_repeatedly = async {
             while let Some(class) = self.next_check() {
-                let slot = match first.take() {
+                let slot = match first_slot.take() {
                     Some(slot) => slot,
                     None => self.reserve_slot(class).await,
                 };
-                if let Some(pooled) = self.check(&slot, self.take("", Instant::now())).await? {
+                // A check needs no settings.
+                let idle = self.take_idle("", Instant::now());
+                if let Some(pooled) = self.check(&slot, idle).await? {
                     self.put_back(pooled);
                     if let Some(checks) = &self.server.checks {
                         checks.lock().passed_at = Some(Instant::now());
@@ -214,7 +240,7 @@ impl<C: DatabaseConnection> DatabasePool<C> {
         };
         tokio::select! {
             biased;
-            result = checks => result,
+            result = check_repeatedly => result,
             () = self.server.wait_until_stalled(started, limit) => {
                 self.record_miss(started);
                 Err(StoreError::Unavailable(format!("no response within {:.0} s", started.elapsed().as_secs_f64())))
@@ -223,8 +249,8 @@ impl<C: DatabaseConnection> DatabasePool<C> {
     }
 
     /// Completes when a check has to give up its slot, because its grace period is over and another
-    /// database is waiting. It never completes for the one check that gets the
-    /// `uninterrupted_check` permit.
+    /// database is waiting. One check of an unresponsive database at a time is never
+    /// interrupted, so that a database that is merely slow passes eventually.
     async fn wait_until_preempted(&self, slot: &Slot, started: Instant) {
         sleep(GRACE_MIN).await;
         while started.elapsed() < self.server.grace_period(slot.class()) || !slot.is_wanted() {

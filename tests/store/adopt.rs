@@ -368,6 +368,7 @@ async fn a_column_that_means_something_else_is_named_with_the_statement_that_fix
         ),
         ("headers json not null default '{}'", "headers is of type json, not jsonb", "using headers::jsonb"),
         ("state text not null default 'new'", "the default of state is 'new'", "set default 'pending'"),
+        ("state varchar(8) not null default 'new'", "the default of state is 'new'", "set default 'pending'"),
         ("lease_id text", "lease_id is of type text, not uuid", "using lease_id::uuid"),
     ] {
         let Err(StoreError::Broken(error)) = adopt(&store, columns).await else { panic!("{columns} is taken") };

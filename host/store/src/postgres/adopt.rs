@@ -82,26 +82,35 @@ const CHARS_MIN: [(&str, i32); 3] = [("state", 10), ("reason", 11), ("last_error
 
 /// Compares the columns of the outbox table with [`EXPECTED_COLUMNS`], and ignores all others.
 fn find_problems(columns: &[Column]) -> Vec<ColumnProblem> {
-    columns.iter().filter_map(find_problem).collect()
+    columns.iter().flat_map(problems_of).collect()
 }
 
-fn find_problem(column: &Column) -> Option<ColumnProblem> {
-    let (_, types, default) = EXPECTED_COLUMNS.iter().find(|(name, ..)| *name == column.name)?;
-    let name = &column.name;
+fn problems_of(column: &Column) -> Vec<ColumnProblem> {
+    let Some((_, types, default)) = EXPECTED_COLUMNS.iter().find(|(name, ..)| *name == column.name) else {
+        return Vec::new();
+    };
     if let Some(preferred_type) = types.first()
         && !types.contains(&column.kind.as_str())
     {
-        return Some(wrong_type(column, preferred_type, *default));
+        // The fix of the type also sets the default.
+        return vec![wrong_type(column, preferred_type, *default)];
     }
-    if let Some(chars_max) = column.chars_max
-        && CHARS_MIN.iter().any(|(listed, chars_min)| listed == name && chars_max < *chars_min)
-    {
-        return Some(ColumnProblem {
-            found: format!("{name} takes {chars_max} characters, too few for the values that a relay writes there"),
-            fix: format!("alter table {{table}} alter column {name} type text"),
-            fixed_by: FixedBy::Migration,
-        });
-    }
+    too_short(column).into_iter().chain(wrong_default(column, *default)).collect()
+}
+
+fn too_short(column: &Column) -> Option<ColumnProblem> {
+    let name = &column.name;
+    let chars_max = column.chars_max?;
+    let (_, chars_min) = CHARS_MIN.iter().find(|(listed, _)| listed == name)?;
+    (chars_max < *chars_min).then(|| ColumnProblem {
+        found: format!("{name} takes {chars_max} characters, too few for the values that a relay writes there"),
+        fix: format!("alter table {{table}} alter column {name} type text"),
+        fixed_by: FixedBy::Migration,
+    })
+}
+
+fn wrong_default(column: &Column, default: Option<&str>) -> Option<ColumnProblem> {
+    let name = &column.name;
     match (&column.default_value, default) {
         // With another default, producers' messages would be inserted as delivered, or in an unknown state.
         (Some(actual), Some(expected)) if name == "state" && !actual.starts_with(expected) => Some(ColumnProblem {

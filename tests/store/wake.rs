@@ -45,6 +45,17 @@ async fn a_publish_wakes_a_relay_that_waits(store: TestStore) {
     assert_eq!(waiting.await.unwrap(), Wake::Notify);
 }
 
+#[tokio::test]
+async fn a_publish_wakes_a_relay_that_opened_a_link_to_the_sqlite_file() {
+    let store = TestStore::sqlite().await;
+    let folder = tempfile::tempdir().unwrap();
+    let link = folder.path().join("link.db");
+    std::os::unix::fs::symlink(store.options.url.strip_prefix("sqlite:").unwrap(), &link).unwrap();
+    let store = store.reconnect(|options| options.url = format!("sqlite:{}", link.display())).await;
+
+    a_publish_wakes_a_relay_that_waits(store).await;
+}
+
 async fn a_publish_while_nobody_waits_is_kept_for_the_next_wait(store: TestStore) {
     drain_notifications(&store).await;
     store.publish_one(draft(TOPIC)).await;

@@ -8,6 +8,7 @@ use sqlx::{AssertSqlSafe, ConnectOptions, Connection};
 
 use super::Statements;
 use super::connect::connect_options;
+use super::file::wal_path;
 use super::repair::compare;
 use crate::doctor::{Finding, clock, comparison_findings};
 use crate::statement::Names;
@@ -103,9 +104,7 @@ async fn writable(connection: &mut SqliteConnection) -> Finding {
 /// WAL can't be checkpointed while one is held.
 fn wal_size(file: &Path) -> Finding {
     const CHECK: &str = "snapshot";
-    let mut log = file.as_os_str().to_owned();
-    log.push("-wal");
-    let bytes = std::fs::metadata(log).map_or(0, |log| log.len());
+    let bytes = std::fs::metadata(wal_path(file)).map_or(0, |log| log.len());
     let found = format!("{} MiB wait in the write-ahead log", bytes >> 20);
     if bytes <= WAL_MAX {
         return Finding::ok(CHECK, found);

@@ -1,4 +1,4 @@
-//! Detects a database file that was removed, replaced, or put on a network share.
+//! Finds a database's files, and detects one that was removed, replaced, or put on a network share.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt;
@@ -44,13 +44,28 @@ impl DatabaseFile {
     }
 }
 
+/// Returns the path with its symbolic links resolved, even if the file doesn't exist yet.
+pub(crate) fn resolve_links(path: &Path) -> PathBuf {
+    // If the file is missing, resolve its folder instead.
+    let in_folder = || {
+        let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
+        Some(fs::canonicalize(folder).ok()?.join(path.file_name()?))
+    };
+    fs::canonicalize(path).ok().or_else(in_folder).unwrap_or_else(|| path.to_owned())
+}
+
+/// Returns the path of the database's WAL, which SQLite puts beside the target of a link.
+pub(crate) fn wal_path(path: &Path) -> PathBuf {
+    let mut wal = resolve_links(path).into_os_string();
+    wal.push("-wal");
+    wal.into()
+}
+
 /// Rejects a file on a network file system, where SQLite's locks and shared memory don't work.
 pub(crate) fn refuse_network_share(path: &Path) -> Result<(), StoreError> {
     // Only Linux has this file. On other systems, every folder counts as local.
     let mounts = fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
-    let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
-    let folder = fs::canonicalize(folder).unwrap_or_else(|_| folder.to_path_buf());
-    match network_share(&mounts, &folder) {
+    match network_share(&mounts, &resolve_links(path)) {
         Some(kind) => Err(StoreError::Broken(format!(
             "the database file {path:?} is on a network share ({kind}), where SQLite loses data; use a local disk, or PostgreSQL"
         ))),

@@ -18,6 +18,7 @@ use tokio::task::spawn_blocking;
 
 use super::Sqlite;
 use super::connect::{connect_options, opener};
+use super::file::{resolve_links, wal_path};
 use crate::connections::Connections;
 use crate::servers::SharedDatabase;
 use crate::servers::admission::Class;
@@ -96,16 +97,6 @@ impl SharedDatabase for Shared {
     }
 }
 
-/// Returns the path with its symbolic links resolved, even if the file doesn't exist yet.
-fn resolve_links(path: &Path) -> PathBuf {
-    // If the file is missing, resolve its folder instead.
-    let in_folder = || {
-        let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
-        Some(fs::canonicalize(folder).ok()?.join(path.file_name()?))
-    };
-    fs::canonicalize(path).ok().or_else(in_folder).unwrap_or_else(|| path.to_owned())
-}
-
 /// A file's inode, size, and modification time in seconds and nanoseconds. It is `None` if the file
 /// is missing or empty.
 type FileState = Option<(u64, u64, i64, i64)>;
@@ -124,10 +115,7 @@ struct FileChanges {
 
 impl FileChanges {
     fn of(path: &Path) -> Self {
-        // SQLite puts the WAL beside the target of a link.
-        let mut wal = resolve_links(path).into_os_string();
-        wal.push("-wal");
-        FileChanges { paths: [path.to_owned(), wal.into()], states: None, changed_at: Instant::now(), rechecks: 0, mark: 0 }
+        FileChanges { paths: [path.to_owned(), wal_path(path)], states: None, changed_at: Instant::now(), rechecks: 0, mark: 0 }
     }
 
     /// Returns a new mark if the outbox should be woken, because a file has changed or a recheck is

@@ -10,6 +10,7 @@ use notify::{EventKind, RecommendedWatcher, RecursiveMode, Watcher};
 use parking_lot::Mutex;
 use tracing::{info, warn};
 
+use super::file::wal_path;
 use crate::wake::Signal;
 
 /// The delays between rechecks after a write. The kernel reports the write immediately, but the commit is only visible
@@ -42,12 +43,12 @@ enum State {
 
 impl WalWatch {
     pub(crate) fn new(file: &Path, signal: Arc<Signal>) -> Self {
-        let folder = match file.parent() {
+        let wal_path = wal_path(file);
+        let folder = match wal_path.parent() {
             Some(folder) if !folder.as_os_str().is_empty() => folder.to_path_buf(),
             _ => PathBuf::from("."),
         };
-        let mut wal = file.file_name().unwrap_or_default().to_os_string();
-        wal.push("-wal");
+        let wal = wal_path.file_name().unwrap_or_default().to_os_string();
         let watch = WalWatch { folder, wal, signal, rechecks: Arc::default(), state: Mutex::new(State::NotStarted) };
         watch.ensure_started();
         watch

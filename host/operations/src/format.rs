@@ -130,9 +130,9 @@ pub fn error_with_reason(reason: Option<&str>, error: &str) -> String {
 #[doc(hidden)]
 pub fn cause_title(cause: &str) -> String {
     match cause.split_once(": ") {
-        // The only response that disables an endpoint is a 410.
+        // A cause doesn't include the status, so this can't tell which of the two it was.
         Some((_, error)) if is_disabled_endpoint(cause) && error.starts_with("responded") => {
-            "410, which disables the endpoint".into()
+            "endpoint disabled by a 410 or by lasting failures".into()
         }
         Some(_) if is_disabled_endpoint(cause) => "endpoint disabled".into(),
         // A cause has `#` in place of the values that differ between messages.

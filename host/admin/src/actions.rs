@@ -4,6 +4,9 @@
 //! them. A dry run or a confirmation page stops after the first step, and gives the client the IDs
 //! as a `selection` token. A request that sends the token back changes only messages that were in
 //! that preview.
+//!
+//! The *recipients* of a message are the subscribers and endpoints that have a copy of it. An
+//! action also applies to those copies, but a discard does so only on request.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -195,6 +198,7 @@ impl ActionRequest {
         }
         let mut plan = if has_ids {
             let ids: Vec<_> = self.ids.iter().map(|id| parse_id(id)).collect::<Result<_, _>>()?;
+            // A caller may know a copy by the ID that its target saw, which is not that of its row.
             Plan::of_ids(action, row_ids(&*admin.store, &ids).await?)
         } else if has_filter {
             Plan::matching(action, &terms, at_ms, &admin.handlers.routing()).map_err(RequestError::BadRequest)?
@@ -202,6 +206,7 @@ impl ActionRequest {
             return invalid("no messages are selected; pass ids, a filter or all");
         };
         let rate = self.rate.as_deref().unwrap_or(RATE_DEFAULT);
+        // The spacing is the interval between two redriven messages.
         plan.spacing = spacing(rate).map_err(|why| RequestError::BadRequest(format!("rate {rate:?}: {why}")))?;
         plan.include_expired |= self.include_expired;
         Ok(plan)
@@ -270,8 +275,8 @@ pub async fn act_on_key(
     Ok(operator.switches(&*admin.store, topic, switch).await?.into())
 }
 
-/// Pauses or resumes a topic. It also updates the cached snapshot, so that the next page shows the
-/// change at once.
+/// Pauses or resumes a topic. It also updates the cached statistics of the topics (the *snapshot*),
+/// so that the next page shows the change at once.
 pub async fn act_on_topic(admin: &Admin, operator: &Person, action: TopicAction, topic: &str) -> Result<Done, RequestError> {
     let paused = action == TopicAction::Pause;
     check_topic_and_key(topic, "")?;

@@ -2,7 +2,8 @@
 //!
 //! If `outbox=NAME` names one outbox, the request is served by the ordinary single-outbox routes,
 //! which know nothing about the others. Any other request goes to the few routes that cover several
-//! outboxes.
+//! outboxes. The name can also be that of an entry of `[outboxes]` that discovers outboxes: `shops`
+//! selects `shops/a` and `shops/b`.
 
 use std::sync::Arc;
 
@@ -42,6 +43,7 @@ pub fn fleet_router(fleet: FleetAdmin) -> Router {
         error_page: ui::fleet::error_router(fleet.relay()),
         fleet: fleet.clone(),
     };
+    // The guard checks only what goes to `dispatch`. The three routes after it need no token.
     Router::new()
         .fallback(dispatch)
         .layer(from_fn_with_state(guard, check_request))
@@ -53,7 +55,8 @@ pub fn fleet_router(fleet: FleetAdmin) -> Router {
 }
 
 async fn metrics(State(fleet): State<FleetAdmin>) -> String {
-    let problems = fleet.problems(&fleet.outboxes.select(None));
+    let all_outboxes = fleet.outboxes.select(None);
+    let problems = fleet.problems(&all_outboxes);
     crate::exposition::render(&fleet.metrics, &(fleet.plugins)(), &problems)
 }
 
@@ -94,6 +97,7 @@ impl Routes {
             Some(outbox) if !lists_outboxes => {
                 let unavailable = |why: &String| StoreError::Unavailable(format!("outbox {}: {why}", outbox.name));
                 let admin = outbox.admin.as_ref().map_err(unavailable)?;
+                // An outbox of another environment may be read, but not changed.
                 admin.check_environment(request.method())?;
                 // The counts of an idle outbox are not refreshed, but an operator may have changed
                 // it through the CLI. Noting activity makes the relay count again.
@@ -101,7 +105,8 @@ impl Routes {
                 self.single_outbox.clone().with_state(admin.clone())
             }
             _ => {
-                // This selects all outboxes, those that an entry has discovered, or one to list.
+                // Without a name, this selects all outboxes, and with an entry's name, those that
+                // it has discovered. An outbox's name gets here only for `/api/outboxes`.
                 let mut selection = self.fleet.outboxes.select(name.as_deref());
                 if let Some(outbox) = &outbox {
                     selection.outboxes = vec![outbox.clone()];

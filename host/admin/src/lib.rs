@@ -91,7 +91,8 @@ pub struct Admin {
 
 impl Admin {
     /// Rejects a request that could change the outbox, if the outbox belongs to another
-    /// environment.
+    /// environment. For example, a relay that is configured for staging must not change
+    /// production's outbox.
     fn check_environment(&self, method: &Method) -> Result<(), RequestError> {
         let environment_mismatch = self.recent.stop_reasons.environment.borrow().clone();
         match environment_mismatch {
@@ -102,6 +103,7 @@ impl Admin {
 
     /// Returns the event type settings of the loaded plugins.
     fn event_types(&self) -> PluginTypes {
+        // Only the internal interface has event types, so convert the public `Handlers` to it.
         let plugins = adapt(self.handlers.clone());
         PluginTypes::new(self.handlers.routing(), |name| plugins.event_types(name))
     }
@@ -111,7 +113,8 @@ impl Admin {
     async fn load_message(&self, id: MessageId) -> Result<Option<FullStory>, StoreError> {
         let plugin_of_topic = |topic: &str| -> Option<String> {
             let name = self.handlers.route(topic)?.plugin.to_string();
-            // Fan-out is a handler in the host. Its route has a name too, which is no plugin's.
+            // A topic that is only fanned out has a route too, but the host handles it. The route's
+            // name is then not that of a plugin.
             let is_plugin = (self.plugins)().iter().any(|plugin| plugin.name == name);
             is_plugin.then_some(name)
         };
@@ -125,6 +128,7 @@ pub fn starting(metrics: PrometheusHandle) -> Router {
     const STARTING: &str = "not ready: the relay is starting; it waits for the database or loads plugins\n";
     Router::new()
         .route("/healthz", get(healthy))
+        // There are no plugins and no problems to report yet.
         .route("/metrics", get(|| async move { exposition::render(&metrics, &[], &[]) }))
         .fallback(|| async { (StatusCode::SERVICE_UNAVAILABLE, STARTING) })
 }

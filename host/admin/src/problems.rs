@@ -84,6 +84,7 @@ pub(crate) fn of_relay(admin: &Admin) -> Vec<RelayProblem> {
 
 /// Lists the problems of one outbox: those of its database, its background tasks and its topics.
 pub(crate) fn of_outbox(admin: &Admin) -> Vec<RelayProblem> {
+    // The snapshot is the cached status of the database, with the latest counts of its topics.
     let snapshot = admin.snapshot.load();
     let mut problems = Vec::new();
     let mut add = |kind, message: &str| problems.push(RelayProblem::new(kind, message));
@@ -99,8 +100,8 @@ pub(crate) fn of_outbox(admin: &Admin) -> Vec<RelayProblem> {
             }
             Some(_) => {}
         }
-        // The snapshot of an idle outbox is not refreshed when its listener is lost or reconnects,
-        // so the store's current status overrides it.
+        // The relay listens for the database's notifications of new messages. An idle outbox's
+        // snapshot doesn't follow that connection, so the store's current status overrides it.
         let has_not_reconnected = snapshot.listening == Listening::Lost && admin.store.listening() != Listening::Yes;
         if has_not_reconnected || admin.store.listening() == Listening::Lost {
             add(
@@ -113,6 +114,7 @@ pub(crate) fn of_outbox(admin: &Admin) -> Vec<RelayProblem> {
         {
             let consequence = "The database cannot remove deleted rows and gets slower.";
             let age_and_holder = oldest_transaction.told();
+            // This kind is named after the transaction's MVCC snapshot, not the cached status.
             add("snapshot", &format!("{consequence} A transaction has been kept open {age_and_holder}"));
         }
         problems.extend(from_reports(&admin.recent.reports));
@@ -162,6 +164,7 @@ fn from_reports(reports: &Reports) -> impl Iterator<Item = RelayProblem> {
 /// Lists the problems that follow from the topics' counts.
 pub fn of_topics(all: &[TopicStats], facts: impl Fn(&str) -> TopicFacts) -> Vec<RelayProblem> {
     let mut problems = Vec::from_iter(all.iter().flat_map(|stats| of_topic(stats, facts(&stats.topic))));
+    // Discarded messages are dead too. With very many dead messages, their counts are estimates.
     if TopicStats::are_dead_estimated(all) && all.iter().all(|stats| stats.dead_letters() == 0) {
         let message = "So many messages are discarded that the count may miss dead letters. Purge the discarded ones.";
         problems.push(RelayProblem::new("counts", message));

@@ -1,7 +1,8 @@
 //! Replays of delivered messages, shared by the API and the admin UI.
 //!
-//! Like the actions in `actions.rs`, a replay first selects its messages. A preview gives the
-//! client their IDs as a `selection` token, which limits the real replay to them.
+//! Like the actions in `actions.rs`, a replay first selects its messages. A *preview* (a dry
+//! run) gives the client their IDs as a token. The client sends that back in the request's field
+//! `selection`, which limits the real replay to those messages.
 
 use std::time::Duration;
 
@@ -66,12 +67,13 @@ pub struct ReplayRequest {
 /// A valid request, with the messages that it applies to now.
 pub struct PreparedReplay {
     pub replay: Replay,
+    /// The messages that will be sent.
     pub selection: Selection,
     /// The number of messages in the preview, or the number selected now if there was no preview.
     pub previewed_count: u64,
     /// More messages match than one request may send. Such a replay is rejected instead of
-    /// truncated, because repeating it would send the same first messages again. That doesn't apply
-    /// to a replay of missed messages.
+    /// truncated, because repeating it would send the same first messages again. A replay of only
+    /// what a recipient has missed is exempt, because it skips what the recipient has received.
     pub is_too_large: bool,
     /// The time from which relative filters count back.
     at_ms: i64,
@@ -86,6 +88,7 @@ impl ReplayRequest {
         let (at_ms, missed) = (previewed.as_ref().map_or_else(now_ms, |previewed| previewed.at_ms), self.missed);
         let includes_recipients = self.include_recipients;
         let mut request = self.into_request()?;
+        // A subscriber's target sees a different ID than the copy's row has. Accept either.
         request.ids = row_ids(&*admin.store, &request.ids).await?;
         let mut replay =
             Replay::new(&*admin.store, request, admin.handlers.routing(), at_ms).await?.with_types(admin.event_types());

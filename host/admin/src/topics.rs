@@ -38,6 +38,7 @@ pub struct Topic {
 impl Topic {
     /// Returns a function that adds what this relay knows to a topic's counts.
     fn builder(admin: &Admin) -> impl Fn(TopicStats) -> Topic {
+        // The snapshot has the counts that a background task last read from the database.
         let snapshot = admin.snapshot.load_full();
         let are_estimated = TopicStats::are_estimated(&snapshot.topics);
         move |stats| {
@@ -53,10 +54,12 @@ impl Topic {
         }
     }
 
-    /// Returns a sort key that is greater for a topic that needs attention sooner. Waits below a
-    /// second are ignored, or the rows would change places at every refresh.
+    /// Returns a sort key that is greater for a topic that needs attention sooner: whether it is
+    /// stuck, has dead letters or is failing, and its longest wait. Waits below a second are
+    /// ignored, or the rows would change places at every refresh.
     pub fn urgency(&self) -> (bool, bool, bool, Option<u64>) {
-        let is_failing = self.stats.live() > 0 && self.stats.last_error.is_some();
+        let has_unfinished_messages = self.stats.live() > 0;
+        let is_failing = has_unfinished_messages && self.stats.last_error.is_some();
         (self.is_stuck(), self.stats.dead_letters() > 0, is_failing, self.stats.oldest_due_ms.filter(|ms| *ms >= 1000))
     }
 

@@ -21,6 +21,8 @@ use super::supervisor::supervise;
 /// One broker of a relay.
 pub struct Broker {
     name: String,
+    /// The current connection, and the *route* for opening one: the broker's settings and the SSRF
+    /// check of its addresses.
     link: Arc<Link>,
     /// The runtime that the connection runs on. It is not the plugins' runtime, where a plugin that
     /// computes could delay a heartbeat.

@@ -41,7 +41,8 @@ pub trait Connection: Send + Sync {
     fn is_lost(&self) -> bool;
 
     /// Whether the client has closed an unresponsive socket since `instant`. Such a client opens
-    /// another socket by itself.
+    /// another socket by itself and so is not lost, but a send that started at `instant` has still
+    /// met a dead connection.
     fn fell_silent_after(&self, _instant: Instant) -> bool {
         false
     }
@@ -91,7 +92,7 @@ pub(crate) async fn send_each(connection: &(impl Connection + ?Sized), batch: Ve
 }
 
 /// Runs a client's code in a task of its own, so that a panic there becomes an error instead of
-/// ending the supervisor.
+/// ending the task that keeps the broker connected (`supervisor.rs`).
 pub(crate) async fn catch_panic<T: Send + 'static>(
     work: impl Future<Output = Result<T, SendError>> + Send + 'static,
 ) -> Result<T, SendError> {

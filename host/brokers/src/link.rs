@@ -1,5 +1,8 @@
 //! A *link* holds the current connection to a broker, and outlives each connection. Sends take
 //! their connection from it, or wait for one. `supervisor.rs` opens and replaces the connection.
+//!
+//! A [`Session`] is one such connection. `SendError::Unknown` means that the broker may or may not
+//! have stored the message.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,6 +25,7 @@ const LOGIN_WAIT_MAX: Duration = Duration::from_secs(1);
 const EMAIL_CONFIRMATION_MAX: Duration = Duration::from_secs(600);
 
 pub(crate) struct Link {
+    /// The broker's settings, and the SSRF check of its addresses.
     pub(crate) route: Route,
     pub(crate) state: watch::Sender<State>,
     /// Asks the supervisor to run its next check or connection attempt early.
@@ -55,7 +59,8 @@ impl Link {
         let options = &self.route.options;
         match options.protocol {
             Protocol::Smtp => options.timeout + EMAIL_CONFIRMATION_MAX,
-            // A record may first wait for half of the timeout, behind those that a quota delays.
+            // A record may first wait for half of the timeout, behind earlier records that the
+            // broker delays to enforce a quota.
             Protocol::Kafka => options.timeout * 3 / 2,
             _ => options.timeout,
         }

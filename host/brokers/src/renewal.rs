@@ -5,6 +5,9 @@
 //! Kafka needs care. A write that timed out may still arrive later, and Kafka rejects it only if
 //! the newer writes came from the same client. So its connection is kept while such a late write is
 //! possible, unless the credentials have changed.
+//!
+//! A [`Session`] is one connection with its statistics. The broker's [`Link`] holds the session
+//! that sends currently use, and its `route` has the broker's settings.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -38,7 +41,9 @@ type Addresses = Vec<BTreeSet<SocketAddr>>;
 
 /// The last login that the broker rejected.
 struct RejectedLogin {
+    /// Identifies the secrets that the login used.
     secrets: SecretsVersion,
+    /// The end of the delay before these secrets may be tried again.
     until: Instant,
     /// [`Session::send_count`] at that time.
     send_count: u64,
@@ -60,11 +65,13 @@ impl RejectedLogin {
 
 /// Waits until `old` has been replaced in the link, and returns its successor.
 pub(crate) async fn renew(link: &Link, old: &Session, name: &str) -> Arc<Session> {
+    // Logs when renewals start to fail, and when they work again.
     let mut outage = Outage::new(format!("renewing the connection to broker {name:?}"));
     let mut dns_histories: Vec<DnsHistory> = look_up(&link.route).await.into_iter().map(DnsHistory::new).collect();
     let (mut rejections, mut last_rejected) = (LoginRejections::default(), None::<RejectedLogin>);
     loop {
         sleep(INTERVAL).await;
+        // The fingerprint is a hash of the user, the passwords and the TLS files as they are now.
         let reason = if link.route.options.fingerprint() != old.credentials {
             Reason::Credentials
         } else if any_has_moved(&mut dns_histories, &look_up(&link.route).await) {
@@ -101,6 +108,7 @@ pub(crate) async fn renew(link: &Link, old: &Session, name: &str) -> Arc<Session
 fn may_replace(old: &Session, reason: Reason) -> bool {
     match reason {
         Reason::Credentials => true,
+        // `must_fence_late_write` is true while a late write to Kafka is possible.
         Reason::Address => !old.must_fence_late_write(),
         // An obstacle, such as RabbitMQ's memory alarm, is known only to this connection. A new one
         // to the same server would hide it until the next message runs into it.

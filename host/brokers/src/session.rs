@@ -21,7 +21,7 @@ const FAILURES_MAX: u32 = 10_000;
 
 pub(crate) struct Session {
     pub(crate) connection: Arc<dyn Connection>,
-    /// The credentials that the connection was opened with.
+    /// Identifies the credentials that the connection was opened with, so that a change is noticed.
     pub(crate) credentials: Fingerprint,
     pub(crate) opened: Instant,
     /// Cancelled when a send timed out and nothing else was confirmed meanwhile. The connection
@@ -40,7 +40,8 @@ pub(crate) struct SendFailure {
 }
 
 /// Records an unconfirmed send when it is dropped, which also covers a call that is stopped. A send
-/// whose result is certain disarms it with `mem::forget`.
+/// is *unconfirmed* if nobody knows whether it arrived (`SendError::Unknown`). A send whose result
+/// is certain disarms the guard with `mem::forget`.
 struct UnconfirmedGuard<'a>(&'a Session);
 
 impl Drop for UnconfirmedGuard<'_> {
@@ -113,8 +114,8 @@ impl Session {
     }
 
     /// Returns the error for a send that timed out. `is_silent` means that no other send was
-    /// confirmed meanwhile. The session is then abandoned, unless the broker has reported an
-    /// obstacle that explains the silence, or the client reconnects by itself.
+    /// confirmed meanwhile. The session is then abandoned, unless the client reconnects by itself,
+    /// or the broker has reported an obstacle, such as a memory alarm of RabbitMQ.
     fn handle_timeout(&self, limit: Duration, is_silent: bool) -> SendError {
         let why = format!("no confirmation in {}", humantime::format_duration(limit));
         if let Some(obstacle) = self.connection.obstacle() {
@@ -140,8 +141,10 @@ impl Session {
         self.connection.needs_renewal() || self.failures.load(Ordering::Relaxed) >= FAILURES_MAX
     }
 
-    /// Whether this connection must be kept because an unconfirmed write may still arrive. The
-    /// broker would reject that write only if newer ones came from this same connection.
+    /// Whether this connection must be kept because an unconfirmed write may still arrive. Some
+    /// brokers *fence* such a late write: they reject it if newer ones have arrived, but only if
+    /// all came from the same client. So replacing the connection now could reorder a key's
+    /// messages.
     pub(crate) fn must_fence_late_write(&self) -> bool {
         self.connection.fences_late_writes()
             && self.unconfirmed_at.lock().is_some_and(|at| at.elapsed() < LATE_WRITE_MAX)

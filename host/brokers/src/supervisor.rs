@@ -3,6 +3,9 @@
 //!
 //! Connecting happens here and not in the sends. That way a call that ends does not cancel a
 //! connection attempt, and many waiting calls cause only one login.
+//!
+//! The *link* outlives each connection, and sends take the current one from it. A *session* is one
+//! connection, with a fingerprint of the credentials that opened it.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -41,13 +44,14 @@ pub(crate) async fn supervise(link: Arc<Link>, name: String) {
         resumable = resumable.filter(|session| {
             session.connection.can_resume() && session.credentials == link.route.options.fingerprint()
         });
-        let secrets = SecretsVersion::of(&link.route);
+        let secrets_version = SecretsVersion::of(&link.route);
         match catch_panic(open_or_resume(link.route.clone(), resumable.clone())).await {
             Ok(mut session) => {
                 health.report_up();
                 rejections = LoginRejections::default();
                 link.state.send_replace(State::Up(session.clone()));
-                // Monitor the session until it ends. A renewal replaces it without an outage.
+                // Monitor the session until it ends. `renew` replaces it without an outage, for
+                // example when it is old or its credentials have changed.
                 let ended = loop {
                     session = tokio::select! {
                         ended = monitor(&link, &session, &mut health) => break ended,
@@ -67,8 +71,9 @@ pub(crate) async fn supervise(link: Arc<Link>, name: String) {
                 if matches!(error, SendError::Denied(_)) {
                     resumable = None;
                 }
-                if let Some(next_login_at) = rejections.record(&link.route, secrets, &error) {
-                    wait_after_rejection(&link, error, secrets, next_login_at).await;
+                // A rejected login has its own backoff. Other failures wait for the outage's delay.
+                if let Some(next_login_at) = rejections.record(&link.route, secrets_version, &error) {
+                    wait_after_rejection(&link, error, secrets_version, next_login_at).await;
                 } else {
                     link.state.send_replace(State::Down(error));
                     wait_or_wake(&link, delay, delay * IDLE_FACTOR).await;
@@ -120,7 +125,7 @@ async fn wait_or_wake(link: &Link, at_least: Duration, at_most: Duration) {
 
 /// Waits after a rejected login. Returns when the secrets have changed, or when `until` has passed
 /// and a message needs a connection.
-async fn wait_after_rejection(link: &Link, error: SendError, secrets: SecretsVersion, until: Instant) {
+async fn wait_after_rejection(link: &Link, error: SendError, secrets_version: SecretsVersion, until: Instant) {
     // Discard a pending wake-up. The sends that have asked for a connection so far get this error.
     link.wake_supervisor.notified().now_or_never();
     link.state.send_replace(State::Rejected(error, until));
@@ -129,7 +134,7 @@ async fn wait_after_rejection(link: &Link, error: SendError, secrets: SecretsVer
         link.wake_supervisor.notified().await;
     };
     let changed = async {
-        while SecretsVersion::of(&link.route) == secrets {
+        while SecretsVersion::of(&link.route) == secrets_version {
             sleep(REREAD_INTERVAL).await;
         }
     };

@@ -1,4 +1,5 @@
-//! Publishes messages that have a tenant, through a function of an outbox on Citus.
+//! Publishes to an outbox on Citus, through the SQL function `publish_citus`. A message's *tenant*
+//! is here its value of the distribution column, which selects its shard.
 
 use std::collections::HashMap;
 
@@ -31,7 +32,8 @@ pub(crate) async fn insert(
     mark_transaction(&mut *connection).await?;
     let query = sqlx::query_scalar(AssertSqlSafe(select)).bind(messages).persistent(outbox.prepared);
     let ids: Vec<String> = query.fetch_all(connection).await?;
-    // `IN_TRANSACTION` leaves no rows if the transaction has ended.
+    // `IN_TRANSACTION` is a `where` clause that requires the setting from `mark_transaction`. That
+    // lasts only until the transaction ends, so outside one, nothing is inserted or returned.
     if ids.len() != rows.len() {
         return Err(PublishError::outside_transaction());
     }

@@ -22,6 +22,7 @@ pub struct Outbox {
 #[derive(Clone, Debug)]
 pub(crate) struct Statements {
     pub(crate) publish: Arc<str>,
+    /// Finds the message that already has a dedup key.
     pub(crate) duplicate_of: Arc<str>,
 }
 
@@ -29,6 +30,8 @@ pub(crate) struct Statements {
 pub(crate) struct MySqlStatements {
     pub(crate) publish: Arc<str>,
     pub(crate) duplicate_of: Arc<str>,
+    /// Like `duplicate_of`, but it takes no locks, and so reads the transaction's snapshot. One of
+    /// the two statements below then checks that the message still exists.
     pub(crate) holder: Arc<str>,
     pub(crate) lock_by_seq: Arc<str>,
     pub(crate) lock_by_id: Arc<str>,

@@ -9,8 +9,9 @@ use uuid::Uuid;
 use crate::insert::{Inserts, Row, inserted, parse_id};
 use crate::{Outbox, PublishError, Published};
 
-/// `publish.sql` returns this instead of IDs if it cannot tell yet whether a transaction is open.
-/// It then inserts nothing, but sets a marker that lasts until the transaction ends.
+/// Publishing must fail outside a transaction, but `publish.sql` can't detect one that has written
+/// nothing yet. It then inserts nothing, sets a marker that lasts until the transaction ends, and
+/// returns this instead of IDs.
 const MARKED: &str = "marked";
 
 impl Inserts for Postgres {

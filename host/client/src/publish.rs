@@ -60,6 +60,8 @@ pub async fn publish_all<DB: OutboxDatabase>(
     for message in messages {
         message.check(outbox.payload_max)?;
     }
+    // Reject a tenant on a database that would ignore it, and messages beyond the database's own
+    // limits. Binary payloads must have been enabled, because older relays cannot decode them.
     crate::citus::check::<DB>(messages)?;
     DB::check(transaction, messages).await?;
     if messages.iter().any(NewMessage::is_binary) {

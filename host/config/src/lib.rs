@@ -67,6 +67,7 @@ pub use source::Source;
 #[derive(Clone, Debug)]
 pub struct Settings {
     pub config: Config,
+    /// The limits that all relays share, by name.
     pub limits: BTreeMap<String, LimitConfig>,
     pub topic_retention: TopicRetention,
 }
@@ -107,9 +108,11 @@ pub struct Config {
     /// A path under which the admin address is served too, for a proxy that does not strip it. Default `/`.
     pub admin_prefix: outboxd_admin::Prefix,
     /// The name of this environment, for example `production`. The admin UI shows it, and an outbox
-    /// that is stamped with another name is refused. Default: none.
+    /// that is recorded as belonging to another environment is refused. Default: none.
     pub environment: Option<String>,
+    /// Whether `outboxd run` creates and upgrades the tables itself.
     pub migrate: MigrateMode,
+    /// The connection pooler between outboxd and PostgreSQL, if there is one.
     pub pooler: Pooler,
     /// A direct URL for LISTEN, which is needed if `database` points to a transaction pooler.
     pub listen_database: Option<String>,
@@ -123,6 +126,7 @@ pub struct Config {
     pub watch: Watch,
     /// Plugins that may be loaded. Default: all in the folder.
     pub trust: Trust,
+    /// Whether memory for plugins' instances is reserved at startup, so that they start faster.
     pub pooling: Pooling,
     pub relay: RelayOptions,
     /// Whether a publish wakes this relay. Default: yes. Without it a message waits for the next poll.
@@ -136,6 +140,7 @@ pub struct Config {
     /// The proxy for HTTP requests. Default: none.
     pub proxies: Arc<Proxies>,
     pub secrets: Secrets,
+    /// The secrets that come from files, which a running relay reads again.
     pub secret_files: SecretFiles,
     pub credentials: Credentials,
     pub brokers: BTreeMap<String, BrokerOptions>,

@@ -47,6 +47,8 @@ pub enum Purpose {
 }
 
 /// Resolves the configuration. `file` is the text of `outboxd.toml`, with the name that errors show.
+///
+/// A value whose name ends in `_from` says where a setting came from, as in `outboxd.toml:3`.
 pub fn resolve_settings(
     file: Option<(&Path, &str)>,
     overrides: Overrides,
@@ -88,7 +90,8 @@ pub fn resolve_settings(
         );
     }
 
-    // Read the sections that others depend on.
+    // Read the sections that others depend on. `ceiling` is the global allowlist and limits, which
+    // no manifest can exceed, and `roots` are the trusted TLS certificates.
     let relay_section = reader.section("relay");
     let sandbox_section = reader.section("sandbox");
     let ceiling = sandbox::ceiling(&sandbox_section);
@@ -96,13 +99,16 @@ pub fn resolve_settings(
     let proxies = Arc::new(proxy::proxies(&reader.section("proxy"), environment, read_secret));
     let secrets = secrets(&reader.section("secrets"), environment, read_secret);
     let secrets = secrets.with_readable(sandbox_section.strings("read_secrets").unwrap_or_default());
+    // The overrides in `[plugin.NAME]` are kept with the secrets, and can be read like them.
     let secrets = plugin_overrides::add(secrets, &reader.section("plugin"), environment, read_secret);
+    // A running relay reads these files again.
     let secret_files = SecretFiles::of(&reader, &secrets, admin_token.clone(), admin_read_only_token.clone());
     let runs_plugins = purpose == Purpose::Plugins;
     let credentials_context = credentials::Context { environment, read_secret, must_be_complete: runs_plugins };
     let credentials_section = reader.section("credentials");
     let credential_options = credentials::credentials(&credentials_section, credentials_context);
     let credentials = Credentials::new(credential_options, roots.clone(), proxies.clone());
+    // A database or a broker can name a credential. It is usable if its secrets are available here.
     let defined_credentials = DefinedCredentials { section: &credentials_section, usable: &credentials };
     let brokers_context = brokers::Context {
         credentials: &defined_credentials,
@@ -180,6 +186,7 @@ pub fn resolve_settings(
     config.outboxes = outboxes::outboxes(&reader, &outboxes_context);
     let topic_retention = topic_retention::read(&reader.section("retention").section("topics"), config.retention);
     let limits = limits::read(&reader, &outboxes_context, &config.outboxes, runs_plugins);
+    // This fails with all errors so far, and with every key that nothing has read.
     reader.finish()?;
     Ok(Settings { config, limits, topic_retention })
 }

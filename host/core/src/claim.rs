@@ -1,4 +1,7 @@
 //! The types that the relay and the store exchange: claims, leases and settlements.
+//!
+//! One *claim* takes many messages from the store. It asks for them with a [`Lane`] for each topic,
+//! and returns a [`Claim`] for each message.
 
 use std::fmt;
 use std::sync::Arc;
@@ -35,8 +38,9 @@ pub struct Lane {
     pub topic: Arc<str>,
     /// The most messages to claim.
     pub slots: u32,
-    /// How many of the `slots` are idle, so that their messages could start immediately. If the
-    /// store finds fewer messages than this, it looks for keys that it can unblock.
+    /// How many of those messages could start immediately. The others would wait in the relay. If
+    /// the store finds fewer than this in a topic that is ordered or limited by key, it looks for
+    /// keys that it can unblock.
     pub idle: u32,
     pub order: Order,
 }

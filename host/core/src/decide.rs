@@ -15,7 +15,7 @@ pub fn admit(claim: &Claim, policy: &RetryPolicy, max_lapses: u32) -> Result<(),
     if claim.expired {
         return refused(Reason::Expired, "expired before it could be delivered".into());
     }
-    // A size of zero stands for `HEADERS_TOO_LARGE`, which is checked next.
+    // `Payload::HEADERS_TOO_LARGE` is `TooLarge` with a size of zero, so the pattern excludes zero.
     if let Payload::TooLarge { bytes: bytes @ 1.. } = claim.message.payload {
         return refused(Reason::TooLarge, format!("the payload has {bytes} bytes, more than payload_max"));
     }
@@ -64,6 +64,8 @@ pub fn decide(
     let backoff = policy.backoff.delay(attempt, jitter);
     // Ignore a requested delay of zero, which would use up all attempts within a second.
     let plugin_delay = plugin_delay.filter(|plugin_delay| !plugin_delay.is_zero());
+    // The plugin's delay replaces the backoff, and may be shorter. But if the target has asked for
+    // a delay too, the longest of the three applies.
     let after = match retry_after {
         Some(target_delay) => backoff.max(target_delay).max(plugin_delay.unwrap_or_default()),
         None => plugin_delay.unwrap_or(backoff),

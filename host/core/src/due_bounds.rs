@@ -1,4 +1,5 @@
 //! Decides where polls and claims start to read a topic's due messages, to skip dead index entries.
+//! A *poll* finds each topic's oldest message. A [`Position`] is a due time with a message ID.
 //!
 //! While any database session holds a snapshot, each delivered message leaves dead entries (old row
 //! versions) at the start of the index of due messages. Reading past them gets slower and slower.
@@ -6,7 +7,8 @@
 //! Keys with a free slot are read from the same bound, by the time at which they became free.
 //!
 //! A bound alone would strand messages. A transaction may commit late, a row may be locked, and a
-//! producer can set any due time. There are therefore three depths of poll:
+//! producer can set any due time. So a poll also looks back to a time before the last poll, if that
+//! is earlier than the bound. There are three depths of poll:
 //!
 //! - A *near* poll, the usual kind, looks back one second.
 //! - A *far* poll looks back fifteen seconds, and runs less often.
@@ -21,8 +23,8 @@ use uuid::Uuid;
 use crate::MessageId;
 use crate::failure::Position;
 
-/// How far a near and a far poll look back, from the time of the last poll that was at least as
-/// deep. Indexed by [`Depth`]. Microseconds.
+/// How far a near and a far poll look back from their time in [`TopicState::polled_at_us`]. Indexed
+/// by [`Depth`]. Microseconds.
 const LOOK_BACK_US: [i64; 2] = [1_000_000, 15_000_000];
 /// The interval between far polls, and between sweeps, is this multiple of the time that they cost,
 /// within the bounds below.
@@ -43,8 +45,8 @@ const SAVING_MIN: Duration = Duration::from_millis(2);
 /// Several outboxes can share one poll. An outbox polls by itself if bounds save it this much.
 const OWN_POLL_SAVING_MIN: Duration = Duration::from_millis(10);
 /// A topic gets a bound after this many claimed messages if a sweep takes [`SAVING_MIN`], and
-/// proportionally sooner if sweeps are slower. That helps a relay that starts when dead entries
-/// have already piled up.
+/// proportionally sooner if sweeps are slower: after 100 if a sweep takes 20 ms. That helps a relay
+/// that starts when dead entries have already piled up.
 const CLAIMS_FOR_BOUND: u32 = 1000;
 /// The most topics that are tracked.
 const TOPICS_MAX: usize = 1024;
@@ -76,6 +78,7 @@ enum Depth {
 #[derive(Clone, Debug)]
 pub struct Poll {
     depth: Depth,
+    /// Whether this is a sweep with a longer timeout, because an earlier poll has timed out.
     is_long: bool,
     pub starts: Starts,
 }
@@ -131,9 +134,9 @@ struct TopicState {
     /// How many messages were claimed, which estimates the dead entries. It stops at
     /// [`CLAIMS_FOR_BOUND`].
     claimed_messages: u32,
-    /// It is only used once [`TopicState::is_bounded`] is true.
+    /// Where reading starts, once [`TopicState::is_bounded`] is true.
     bound: Position,
-    /// The database's time at the last poll that was at least as deep as a near and a far poll.
+    /// The database's time at the last poll of any depth, and at the last far poll or sweep.
     /// Indexed by [`Depth`].
     polled_at_us: [i64; 2],
     /// A claim has had the chance to take the message at `bound`.
@@ -328,10 +331,10 @@ impl TopicState {
         let found = oldest.unwrap_or(present).min(present);
         // If a claim could have taken the oldest message and it is still there, claims skip it, as
         // they do a locked row. Move the bound past it, and leave it to the deeper polls.
-        let is_skipped = self.was_offered_to_claim && found == self.bound;
+        let is_skipped_by_claims = self.was_offered_to_claim && found == self.bound;
         let next_id = MessageId(Uuid::from_u128(found.id.0.as_u128().saturating_add(1)));
-        let next = Position { id: next_id, ..found };
-        self.bound = if is_skipped { next } else { found };
+        let after_found = Position { id: next_id, ..found };
+        self.bound = if is_skipped_by_claims { after_found } else { found };
         self.was_offered_to_claim = false;
         self.polled_at_us[Depth::Near as usize] = now_us;
         if depth >= Depth::Far {

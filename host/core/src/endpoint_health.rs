@@ -44,7 +44,7 @@ pub enum Contact {
     Status(u16),
 }
 
-/// A change of an endpoint's row.
+/// A change of an endpoint's row in the database.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum HealthChange {
     StartsFailing,
@@ -95,21 +95,26 @@ pub struct EndpointAttempt<'a> {
     pub claim: &'a Claim,
     pub outcome: &'a Outcome,
     pub contact: Contact,
-    /// The time since the endpoint's first failure after its last success, when the attempt began.
+    /// How long the endpoint had been failing when the attempt began, according to its row. `None`
+    /// if it was healthy.
     pub failing_for: Option<Duration>,
 }
 
 impl EndpointAttempt<'_> {
-    /// Like [`EndpointAttempt::health_change_after`], for the first failure that this relay sees.
+    /// Like [`EndpointAttempt::health_change_after`], if this relay has observed no failure yet.
     pub fn health_change(&self, disable_after: Option<Duration>, max_attempts: u32) -> Option<HealthChange> {
         self.health_change_after(Duration::ZERO, disable_after, max_attempts)
     }
 
-    /// Decides how the attempt changes its endpoint. Most attempts change nothing, and so write nothing. `seen_failing`
-    /// is how long this relay has seen nothing but failures of the endpoint.
+    /// Decides how the attempt changes its endpoint. Most attempts change nothing, and so write
+    /// nothing.
+    ///
+    /// `observed_by_this_relay` is the part of `failing_for` in which this relay has kept calling
+    /// the endpoint. `disable_after` is from the manifest, and `None` means that only a 410
+    /// disables the endpoint.
     pub fn health_change_after(
         &self,
-        seen_failing: Duration,
+        observed_by_this_relay: Duration,
         disable_after: Option<Duration>,
         max_attempts: u32,
     ) -> Option<HealthChange> {
@@ -120,6 +125,7 @@ impl EndpointAttempt<'_> {
                 let was_failing = self.failing_for.is_some();
                 return was_failing.then_some(HealthChange::Recovers);
             }
+            // The relay or the plugin is at fault, so this doesn't count against the endpoint.
             (Outcome::Fault { blame: Blame::Host | Blame::Plugin, .. }, _) => return None,
             (_, Contact::Status(410)) => return Some(HealthChange::Disable(DisableCause::Gone)),
             _ => {}
@@ -128,7 +134,7 @@ impl EndpointAttempt<'_> {
         let disable_after = disable_after?;
         // `failing_for` alone is not enough. An endpoint that failed once weeks ago, and has had no
         // message since, must survive a short outage now. So the failure must also be persistent.
-        let has_kept_failing = seen_failing >= disable_after.min(PERSISTENT_AFTER);
+        let has_kept_failing = observed_by_this_relay >= disable_after.min(PERSISTENT_AFTER);
         // Backoff delays double, so the attempts that span `disable_after` grow with its logarithm.
         let attempts_in_span = disable_after.as_secs().max(1).ilog2();
         let attempts_needed = attempts_in_span.clamp(PERSISTENT_ATTEMPTS_MIN, PERSISTENT_ATTEMPTS_MAX).min(max_attempts);
@@ -195,14 +201,15 @@ pub enum EndpointStanding {
 }
 
 impl EndpointStanding {
-    /// Like [`EndpointStanding::after`], but an endpoint that is failing in any way is not healthy.
+    /// Like [`EndpointStanding::after`], but an endpoint whose row says that it is failing
+    /// (`failing_for`) is never `Healthy`, even if all its errors were fast.
     pub fn of(key_failures: u32, failing_for: Option<Duration>) -> EndpointStanding {
         let is_failing = failing_for.is_some();
         EndpointStanding::after(if is_failing { key_failures.max(1) } else { key_failures })
     }
 
-    /// Derives the standing from the failures in a row of the endpoint's key. Those don't include
-    /// fast error responses, which waste no slot.
+    /// Derives the standing from the consecutive failures of the endpoint's key, which is its ID.
+    /// Those don't include fast error responses, which waste no slot.
     pub fn after(key_failures: u32) -> EndpointStanding {
         match key_failures {
             KEY_FAILURES_MAX.. => EndpointStanding::Probing,

@@ -7,8 +7,11 @@
 //! - A *limited* key has `per_key` slots. Each is freed when an attempt ends.
 //!
 //! In `<table>_keys`, an ordered key stores its head in `head`, and `turns` is empty. A limited key
-//! stores the messages that have its slots in `turns`, and sets `head` to mark that no slot is
-//! free. Older relays read and write the same format.
+//! stores the messages that have its slots in `turns`, and uses `head` only as a mark (see
+//! [`Key::head`]). Older relays read and write the same format.
+//!
+//! After [`KEY_FAILURES_MAX`] target failures in a row, the key's *circuit breaker* is open. The
+//! key then has only one slot, for a *probe*: a message that tests whether the target is back.
 
 use crate::failure::{Pick, RetryShare};
 use crate::{KEY_FAILURES_MAX, Order, State};
@@ -17,9 +20,9 @@ use crate::{KEY_FAILURES_MAX, Order, State};
 #[derive(Clone, Debug)]
 pub struct Key<Id> {
     pub order: Order,
-    /// In an ordered topic, the message that has the slot. In a limited topic, it is set when no
-    /// slot is free. It then names a message that has a slot, or the first one that waits for a
-    /// retry.
+    /// In an ordered topic, the message that has the slot. In a limited topic, it names a message
+    /// that has a slot, or else the first one that waits for a retry. `None` marks an unpaused key
+    /// as free, so that relays look for messages to give its slots to.
     pub head: Option<Id>,
     /// The messages that have a slot, in a limited topic.
     pub turns: Vec<Id>,
@@ -55,13 +58,14 @@ pub struct Arranged<Id> {
 impl<Id: Clone + PartialEq> Key<Id> {
     /// Gives free slots to the oldest waiting messages, and makes the other due messages `held`. If
     /// `holds_all` is false, those stay due instead, as long as a slot is in use and the key is not
-    /// paused.
+    /// paused. A busy relay prefers that, because holding a message costs two writes.
     pub fn arrange(&self, holds_all: bool) -> Arranged<Id> {
         self.arrange_with(holds_all, &[], Pick::OLDEST)
     }
 
     /// Like [`Key::arrange`], but limits the slots that the messages in `retries` get, so that they
-    /// cannot keep a limited key's first attempts waiting.
+    /// cannot keep a limited key's first attempts waiting. `pick` says what the relay is claiming:
+    /// any due messages, or only first attempts.
     pub fn arrange_with(&self, holds_all: bool, retries: &[Id], pick: Pick) -> Arranged<Id> {
         let is_ordered = matches!(self.order, Order::ByKey { .. });
         let is_paused = self.rests;
@@ -142,9 +146,9 @@ impl<Id: Clone + PartialEq> Key<Id> {
     /// Picks the messages for a limited key's free slots, oldest first.
     ///
     /// Retries get at most three quarters of the slots, or half while first attempts are waiting.
-    /// After a target failure, an odd slot goes to first attempts. While the circuit breaker is
-    /// open, the probe is the newest first attempt, since the older messages may be what the target
-    /// fails on.
+    /// If the number of slots is odd, retries get the extra one only if `pick` favors them and the
+    /// key has no failures. While the circuit breaker is open, the probe is the newest first
+    /// attempt, since the older messages may be what the target fails on.
     fn choose_for_free_slots(
         &self,
         waiting: impl Iterator<Item = Id>,
@@ -162,11 +166,13 @@ impl<Id: Clone + PartialEq> Key<Id> {
         first_attempts.truncate(free);
         let running_retries = occupants.iter().filter(|id| retries.contains(id)).count();
         let retries_get_odd_slot = pick == Pick::OLDEST && self.failures == 0;
-        // Split the key's slots as for a claim of that many messages, with none claimed before. In
-        // an odd round, `RetryShare` gives the odd slot to retries.
+        // `RetryShare` is written for a plugin's claims, so treat the key's slots as one claim. It
+        // gives the odd slot to retries if `round` is odd.
+        let already_claimed = 0;
         let round = usize::from(retries_get_odd_slot);
-        let share = RetryShare::of(0, running_retries, self.slots_max(), round);
-        // Retries always get their contended share. They get more only if first attempts leave it.
+        let share = RetryShare::of(already_claimed, running_retries, self.slots_max(), round);
+        // Retries may always fill up to half of the slots (`contended`). They may fill up to three
+        // quarters (`spare`) only with slots that first attempts leave free.
         let left_by_first_attempts = free - first_attempts.len();
         let uncontended = share.spare.min(left_by_first_attempts);
         waiting_retries.truncate(share.contended.max(uncontended));

@@ -182,7 +182,8 @@ impl<'a> Lineage<'a> {
         ORIGINAL_HEADER
     }
 
-    /// Returns a string to search for in order to find all dead-letter events.
+    /// Returns a string to search for in order to find all *dead-letter events*, the messages that
+    /// the relay publishes to announce a dead letter.
     #[doc(hidden)]
     pub fn text_of_dead_letter_events() -> &'static str {
         DEAD_LETTER_HEADER

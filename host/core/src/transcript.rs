@@ -6,6 +6,9 @@
 //!
 //! The setting `record` chooses between a *summary* and a *full* record, which adds each request's
 //! headers and body as its [`Content`].
+//!
+//! Dry runs and test cases *play back* a record: they run the handler again, and give it the
+//! recorded responses. A handler's *steps* are the parts between its checkpoints.
 
 use serde::{Deserialize, Serialize};
 
@@ -33,9 +36,9 @@ pub struct Transcript {
 pub struct Exchange {
     /// A method and a URL, a broker's destination, or an email's recipients.
     pub to: String,
-    /// 16 bits of the [`checksum`] of the request's body, to check whether a replay sends the same
-    /// body. It is omitted if the body is the payload. It is also omitted if the body contains a
-    /// secret, because a few checksums would be enough to guess a password.
+    /// 16 bits of the [`checksum`] of the request's body, to check whether a playback sends the
+    /// same body. It is omitted if the body is the payload. It is also omitted if the body contains
+    /// a secret, because a few checksums would be enough to guess a password.
     #[serde(skip_serializing_if = "is_default")]
     pub sent: Option<u16>,
     #[serde(skip_serializing_if = "is_default")]
@@ -60,10 +63,11 @@ pub struct Exchange {
     #[serde(skip_serializing_if = "is_default")]
     pub response: Option<String>,
     /// A number for each of the first redacted values in the response. Within a record, equal
-    /// values get the same number.
+    /// values get the same number, so `[0, 1, 0]` says that the first and the third were equal. A
+    /// playback then gives the handler the same stand-in for both.
     #[serde(skip_serializing_if = "is_default")]
     pub masks: Vec<u8>,
-    /// Whether the response was truncated or dropped.
+    /// Whether the response was truncated or dropped, or `response_headers` were dropped.
     #[serde(skip_serializing_if = "is_default")]
     pub cut: bool,
     /// Whether `status` and `response` were left out because the history entry has the same ones.
@@ -85,7 +89,8 @@ pub struct Exchange {
 /// Why there was no response or confirmation.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Failure {
-    /// The `error` with which a test case simulates it, or `denied` for a request that the host refused.
+    /// The kind of failure, as a test case names it in its field `error` to simulate it. It is
+    /// `denied` for a request that the host refused.
     pub kind: String,
     pub error: String,
 }
@@ -151,11 +156,11 @@ impl Transcript {
     }
 
     /// Shrinks the record to `bytes_max`. It first truncates bodies, then drops headers and
-    /// responses, and finally drops whole exchanges. Each step reaches the last exchange last,
-    /// because that one usually explains a failure.
+    /// responses, and finally drops whole exchanges. Each reduction reaches the last exchange
+    /// last, because that one usually explains a failure.
     pub fn fit(&mut self, bytes_max: usize) {
         const FIRST_CUT_BYTES: usize = 2 << 10;
-        let steps: [fn(&mut Exchange); 6] = [
+        let reductions: [fn(&mut Exchange); 6] = [
             |exchange| exchange.truncate_body(FIRST_CUT_BYTES),
             |exchange| exchange.cut_response(FIRST_CUT_BYTES),
             |exchange| exchange.truncate_body(RESPONSE_BYTES_MIN),
@@ -164,7 +169,7 @@ impl Transcript {
             Exchange::drop_response,
         ];
         let mut bytes = self.bytes();
-        for shorten in steps {
+        for shorten in reductions {
             for exchange in &mut self.exchanges {
                 if bytes <= bytes_max {
                     return;

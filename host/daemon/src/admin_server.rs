@@ -45,6 +45,7 @@ impl Tokens {
 pub struct AdminServer {
     pub address: SocketAddr,
     metrics: PrometheusHandle,
+    /// The routes that are served now. `enable_routes` replaces them.
     router: Arc<ArcSwap<Router>>,
 }
 
@@ -71,13 +72,15 @@ impl AdminServer {
     /// Builds the state that the admin UI and the API need for every outbox.
     pub fn shared_state(&self, config: &Config, delivery: &Delivery, tokens: Tokens) -> SharedAdminState {
         let plugins = delivery.plugins.clone();
+        // A plugin in a dry run must not reach this server or the databases.
+        let refused_addresses = vec![self.address];
         SharedAdminState {
             tokens,
             environment: config.environment.clone(),
             metrics: self.metrics.clone(),
             candidates: Arc::new(Candidates::new(plugin_options_with_databases(
                 config,
-                vec![self.address],
+                refused_addresses,
                 &delivery.databases,
             ))),
             handlers: delivery.handlers.clone(),
@@ -111,7 +114,9 @@ pub struct SharedAdminState {
     tokens: Tokens,
     environment: Option<String>,
     metrics: PrometheusHandle,
+    /// The plugin files that a dry run can load.
     candidates: Arc<Candidates>,
+    /// Looks up which plugin handles a topic.
     handlers: Arc<dyn Handlers>,
     plugins: Arc<dyn Fn() -> Vec<PluginInfo> + Send + Sync>,
     brokers: Brokers,
@@ -144,6 +149,7 @@ impl SharedAdminState {
                 table: table.into(),
                 environment: self.environment.clone(),
             },
+            // The outbox's name, which is only set if the relay has several.
             outbox: None,
             metrics: self.metrics.clone(),
             snapshot: outbox.snapshot.clone(),

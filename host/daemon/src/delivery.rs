@@ -67,7 +67,10 @@ impl Delivery {
         let brokers = options.sandbox.brokers.clone();
         brokers.connect();
         let plugins = PluginHost::start(options).map_err(WrongSettings::one)?;
-        // The guard holds back a plugin that may have lost its overrides (see `known_plugins.rs`).
+        // An *override* is a `[plugin.NAME]` section in outboxd.toml. One that matches no plugin
+        // may mean that its plugin was renamed, and would now run with the wrong settings. The
+        // guard blocks such a plugin, but only if the relay has an environment, such as
+        // "production".
         plugins.override_guard().send_modify(|guard| guard.is_enabled = config.environment.is_some());
 
         // Build the dispatcher that calls the plugins.
@@ -88,6 +91,7 @@ impl Delivery {
             None => handlers,
         };
         let draw_jitter = Arc::new(|| Jitter::new(fastrand::f64()));
+        // `adapt` converts the public `Handlers` trait to the one that the relay uses internally.
         let dispatcher = Dispatcher::new(adapt(handlers), relay.settings(memory_budget), draw_jitter);
         Ok(Delivery {
             loading: Loading::start(plugins.clone(), required),
@@ -101,7 +105,8 @@ impl Delivery {
         })
     }
 
-    /// Prepares `[limits]`. `single` is the store of a relay with a single outbox.
+    /// Prepares the limits that plugins share across relays (`[limits]` in outboxd.toml). `single`
+    /// is the store of a relay with a single outbox.
     pub fn shared_limits(&self, single: Option<&Store>, tasks: &Tasks) -> SharedLimits {
         SharedLimits::new(self.dispatcher.clone(), self.databases.clone(), single, tasks)
     }

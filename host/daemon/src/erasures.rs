@@ -1,8 +1,8 @@
 //! Removes the errors of erased messages from a relay's memory, since an error may quote a
 //! message's data.
 //!
-//! An erasure can be run from the CLI or through any relay, so each relay learns about it by
-//! polling the audit log.
+//! An *erasure* is an operator's request to delete messages and the data derived from them. It can
+//! be run from the CLI or through any relay, so each relay learns about it from the audit log.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -40,22 +40,25 @@ impl CachedErrors {
         // Until an attempt has failed there is nothing to forget, so no query is needed. Erasures
         // from before that time don't matter either.
         let mut no_errors_at_ms = now_ms();
-        // `Cadence::next` waits, and returns false once the relay is stopping.
+        // `Cadence::next` waits, and returns false once the relay is stopping. If its second
+        // argument is true, it also waits for activity in the outbox, so an idle one costs nothing.
         let mut is_running = true;
         while self.recent.failures().is_empty() {
             if !is_running {
                 return;
             }
             no_errors_at_ms = now_ms();
-            let is_done = true;
-            is_running = cadence.next(CHECK_INTERVAL, is_done).await;
+            let waits_for_activity = true;
+            is_running = cadence.next(CHECK_INTERVAL, waits_for_activity).await;
         }
 
         let since_ms = no_errors_at_ms - CLOCK_SKEW_MS_MAX;
         let mut seen_erasures = Vec::new();
+        // Logs this task's failures, and lists them among the relay's problems.
         let mut outage = cadence.outage("erasures", "looking for erased messages");
-        // A relay that is stopping checks once more, because writing its last counts may store an
-        // erased error again. It skips that check if the outbox belongs to another environment.
+        // A relay that is stopping checks once more, because writing its last counts for the charts
+        // may store an erased error again. It skips that check if it stops because the outbox
+        // belongs to another environment.
         let is_own_environment = || self.recent.stop_reasons.environment.borrow().is_none();
         while is_running || is_own_environment() {
             let checked = self.check_audit_log(&*store, since_ms, &mut seen_erasures).await;
@@ -94,8 +97,9 @@ impl CachedErrors {
         self.plugins.forget_last_errors();
 
         // The charts count failures by *cause*, which may quote an error. The erasure could not
-        // clean the counts that this relay had not written yet, so write them now. Then remove the
-        // quote from each cause that no remaining message has, in memory and in the database.
+        // clean the counts that this relay had not written yet, so `share` writes them now. Then
+        // remove the quote from each cause that no remaining message has, in memory and in the
+        // database. For example, `cancelled: no user ann` becomes `cancelled (erased)`.
         let counts = &self.recent.tallying;
         counts.share(store).await;
         let live = LiveCauses::load(store).await?;

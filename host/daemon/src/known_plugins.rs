@@ -1,8 +1,10 @@
 //! Records in an outbox which plugins have run in the relay's environment.
 //!
-//! An override (`[plugin.NAME]` in `outboxd.toml`) that matches no plugin may mean that its plugin
-//! was renamed, and would now run with the wrong settings. The plugin host therefore holds back a
-//! plugin that has those settings, unless it is *known* to have run here before.
+//! Suppose that `outboxd.toml` overrides a URL in `[plugin.billing]`, and that plugin is renamed to
+//! `invoices`. The override then matches no plugin, and `invoices` would send to the URL in its
+//! manifest, which may be another environment's. The plugin host therefore *blocks* a plugin that
+//! has no overrides but defines the settings of an unmatched one: it gets no messages, unless it is
+//! *known* to have run here before.
 //!
 //! The messages can't show which plugins have run, because they are purged, and copied between
 //! environments.
@@ -24,11 +26,11 @@ const RETRY_AFTER: Duration = Duration::from_secs(5);
 pub struct KnownPlugins {
     store: Arc<dyn OutboxAdmin>,
     environment: String,
-    /// The plugin host's state, with the known plugins and those that are held back.
+    /// The plugin host's state, with the known plugins and those that are blocked.
     guard: watch::Sender<OverrideGuard>,
     /// The plugins that the outbox has recorded. `None` until they have been read.
     recorded: Option<BTreeSet<String>>,
-    /// The held-back plugins that have been logged, each with its error.
+    /// The blocked plugins that have been logged, each with its error.
     logged_errors: BTreeMap<String, String>,
 }
 
@@ -37,13 +39,15 @@ impl KnownPlugins {
         KnownPlugins { store, environment, guard, recorded: None, logged_errors: BTreeMap::new() }
     }
 
-    /// Syncs after each scan of the folder, and after each activation.
+    /// Syncs whenever the plugin host changes `guard`, which it does when it scans the plugin
+    /// folder or activates a version. A failed sync is reported as a problem, and retried.
     pub async fn sync_until(mut self, cadence: Cadence) {
         let mut changes = self.guard.subscribe();
         let mut outage = cadence.outage("deploys", "recording which plugins have loaded");
         loop {
             let synced = self.sync().await;
             outage.track(&synced);
+            // After a success, only a change ends the wait.
             let wait = if synced.is_ok() { Duration::MAX } else { RETRY_AFTER };
             if cadence.end.run_until_cancelled(timeout(wait, changes.changed())).await.is_none() {
                 return;
@@ -52,7 +56,7 @@ impl KnownPlugins {
     }
 
     /// Reads the record if it has not been read yet, adds the newly known plugins to it, and logs
-    /// those that are newly held back.
+    /// those that are newly blocked.
     pub async fn sync(&mut self) -> Result<(), StoreError> {
         if self.recorded.is_none() {
             self.recorded = Some(self.read_recorded().await?);
@@ -64,14 +68,14 @@ impl KnownPlugins {
             self.store.deploys()?.add_loaded_plugin(&self.environment, Some(&plugin)).await?;
             recorded.insert(plugin);
         }
-        let held = self.guard.borrow().errors();
-        for (plugin, error) in held.iter().filter(|(plugin, _)| !self.logged_errors.contains_key(*plugin)) {
+        let blocked = self.guard.borrow().errors();
+        for (plugin, error) in blocked.iter().filter(|(plugin, _)| !self.logged_errors.contains_key(*plugin)) {
             warn!(%plugin, "plugin {plugin} is held back: {error}");
             // Make sure that the outbox has a record, even one without a plugin. Otherwise
             // `read_recorded` could assume an upgrade at the next start, and trust this plugin.
             self.store.deploys()?.add_loaded_plugin(&self.environment, None).await?;
         }
-        self.logged_errors = held;
+        self.logged_errors = blocked;
         Ok(())
     }
 
@@ -94,8 +98,9 @@ impl KnownPlugins {
     }
 }
 
-/// Returns whether any relay has delivered from this outbox. The rollups show that even after a
-/// purge. Schema 4 has no rollups, so it also looks for a delivered message.
+/// Returns whether any relay has delivered from this outbox. The rollups (the charts' counts) show
+/// that even after a purge. Version 4 of the schema has none, so it also looks for a delivered
+/// message.
 async fn has_delivered(store: &dyn OutboxAdmin) -> Result<bool, StoreError> {
     let rollups = store.tallies(Period::Day).await.map(|rollups| rollups.rows).unwrap_or_default();
     Ok(rollups.iter().any(|(_, rollup)| rollup.delivered + rollup.failed > 0)

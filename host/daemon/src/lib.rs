@@ -80,7 +80,7 @@ enum Outboxes {
 impl Daemon {
     /// Starts everything except the delivery loop. With a single `database`, it waits until that is
     /// available. Returns `None` if `shutdown` comes first. Each SIGHUP calls `load` to read the
-    /// configuration again.
+    /// configuration again. `required` says which plugins must be live for `/readyz` to succeed.
     #[doc(hidden)]
     pub async fn open(
         Settings { config, limits, topic_retention }: Settings,
@@ -92,8 +92,10 @@ impl Daemon {
     ) -> anyhow::Result<Option<Daemon>> {
         // Until this line, SIGHUP ends the process, as it does by default.
         let hangup = signal(SignalKind::hangup())?;
+        // A panic may end only a background task, so list it among the relay's problems.
         process::panics::install_hook();
         let tasks = Tasks::default();
+        // Ping systemd's watchdog.
         tasks.start(systemd::alive_until);
         // Bind the address first, so that an error shows at once and the SSRF protection knows the port.
         let server = match config.admin {
@@ -108,7 +110,7 @@ impl Daemon {
             None
         };
 
-        // Load the plugins.
+        // Start to load the plugins, and apply `[limits]`, which all relays share.
         let admin_address = server.as_ref().map(|server| server.address);
         let delivery = Delivery::prepare(&config, store.as_ref(), admin_address, required)?;
         let mut shared_limits = delivery.shared_limits(store.as_ref(), &tasks);
@@ -122,6 +124,8 @@ impl Daemon {
         let admin = server.as_ref().map(|server| server.shared_state(&config, &delivery, tokens.clone()));
         let (outboxes, router, sources) = match store {
             Some(store) => {
+                // The guard keeps the relay from changing another environment's outbox. A relay's
+                // only outbox has no name, hence the `None`.
                 let guard = EnvironmentGuard::new(store.admin.clone(), &config);
                 let outbox =
                     OpenOutbox::new(None, store, guard, &delivery.plugins, delivery.dispatcher.clone(), &config).await;
@@ -142,7 +146,8 @@ impl Daemon {
             server.enable_routes(&config, router, delivery.loading.clone());
         }
 
-        // Start the remaining background tasks.
+        // The remaining tasks reload changed plugins, warn about deadlines that exceed the shutdown
+        // grace period, aggregate histograms, export what limits each plugin, and handle SIGHUP.
         let plugins = delivery.plugins.clone();
         tasks.start(|end| async move { plugins.watch(end).await });
         tasks.start(|end| {
@@ -192,8 +197,10 @@ fn start_single_outbox(
     let handlers = delivery.handlers.clone();
     outbox.start_writing_task(tasks, move |store, cadence| Scheduler::default().run(store, handlers.clone(), cadence.end));
     let settings = Arc::new((config.clone(), options.clone()));
-    // A single outbox adds no labels to its metrics.
+    // `identity` adds no labels to the metrics, since there is only one outbox. The loop wakes when
+    // a plugin version becomes live, because messages may be waiting for it.
     let relay = outbox.relay(identity).woken_by(delivery.plugins.activations());
+    // If a table or column goes missing, the loop claims nothing until `prepare_schema` succeeds.
     outbox.with_schema_recheck(relay, move || {
         let settings = settings.clone();
         async move {

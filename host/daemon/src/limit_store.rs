@@ -52,6 +52,7 @@ impl NamedOutbox {
             outbox_options(&self.config, &self.outbox).map_err(|error| StoreError::Broken(format!("{error:#}")))?;
         let options = StoreOptions { notify: Notify::PollOnly, seen_addresses: self.databases.clone(), ..options };
         let store = Store::connect(&options).await?.admin;
+        // Refuse an outbox that belongs to another environment, such as a copy of production.
         EnvironmentGuard::new(store.clone(), &self.config).check_at_start().await?;
         Ok(store)
     }

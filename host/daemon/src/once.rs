@@ -34,18 +34,23 @@ pub async fn deliver_once(
     shutdown: &CancellationToken,
 ) -> anyhow::Result<Stopped> {
     let store = open(config, options).await?;
-    let mut delivery = Delivery::prepare(config, Some(&store), None, required)?;
+    // Start loading the plugins in the background. `run --once` has no admin server.
+    let admin_address = None;
+    let mut delivery = Delivery::prepare(config, Some(&store), admin_address, required)?;
     let tasks = Tasks::default();
     delivery.shared_limits(Some(&store), &tasks).apply(config, limits);
+    // The guard keeps the relay from delivering another environment's outbox.
     let guard = EnvironmentGuard::new(store.admin.clone(), config);
-    let outbox = OpenOutbox::new(None, store, guard, &delivery.plugins, delivery.dispatcher.clone(), config).await;
+    let outbox_name = None;
+    let outbox = OpenOutbox::new(outbox_name, store, guard, &delivery.plugins, delivery.dispatcher.clone(), config).await;
+    // The only outbox needs no labels on its metrics (`identity`), and publishes every schedule.
     let (handlers, relay) = (delivery.handlers.clone(), outbox.relay(identity));
     let delivered = deliver_due(&outbox, &relay, &*handlers, &delivery.loading, |_| true, shutdown).await;
     tasks.stop().await;
     delivery.finish_traces().await;
-    let (stopped, scheduled) = delivered?;
+    let (stopped, ticks_published) = delivered?;
     logging::say(&format!("outboxd: {}", outbox.recent.summary()));
-    scheduled?;
+    ticks_published?;
     delivery.loading.check_required().map(|()| stopped).map_err(anyhow::Error::msg)
 }
 
@@ -67,13 +72,14 @@ pub(super) async fn deliver_due(
     while let Some(Some(count)) = shutdown.run_until_cancelled(loading.wait_for_more_live_than(live_plugins)).await {
         live_plugins = count;
         let stopped = relay.run_once(shutdown.clone()).await.context("cannot deliver")?.stopped;
+        // `Drained` means that every call finished and was settled.
         if stopped != Stopped::Drained {
             return Ok((stopped, Ok(())));
         }
     }
     outbox.record_plugins().await;
     let schedules = Vec::from_iter(handlers.schedules().into_iter().filter(should_publish));
-    let scheduled = Scheduler::of(outbox.name.clone()).publish_due(admin, &schedules).await;
+    let ticks_published = Scheduler::of(outbox.name.clone()).publish_due(admin, &schedules).await;
     let stopped = deliver_until_idle(relay, handlers, admin, shutdown).await.context("cannot deliver")?;
     // Write the counts for the charts, and log the topics that have messages but no plugin.
     outbox.recent.tallying.share(admin).await;
@@ -81,7 +87,7 @@ pub(super) async fn deliver_due(
         Ok(topics) => metrics::tell_unrouted(&topics, handlers, &mut HashSet::new()),
         Err(error) => warn!("cannot tell whether messages without a plugin are left: {error}"),
     }
-    Ok((stopped, scheduled.map(drop).context("cannot publish scheduled messages")))
+    Ok((stopped, ticks_published.map(drop).context("cannot publish scheduled messages")))
 }
 
 /// Delivers until nothing is due. It waits for messages that only `per_key_rate` delays. It doesn't

@@ -13,7 +13,8 @@ use outboxd_config::{Config, MigrateMode};
 /// Opens the outbox for a relay. The table is created or updated first, unless `migrate` is "off".
 pub async fn open(config: &Config, options: &StoreOptions) -> Result<Store, StoreError> {
     if config.environment.is_some() {
-        // Check the stamp first, so that another environment's outbox is not migrated.
+        // An outbox can be stamped with its environment, such as `production`. Check that first, so
+        // that another environment's outbox is not migrated.
         let unmigrated_store = Store::connect(&StoreOptions { notify: Notify::PollOnly, ..options.clone() }).await?;
         EnvironmentGuard::new(unmigrated_store.admin, config).check_before_migrating().await?;
     }
@@ -45,7 +46,8 @@ async fn migrate_if_possible(options: &StoreOptions) -> Result<Migrated, StoreEr
     match outboxd_store::migrate(options).await {
         Err(error @ (StoreError::Broken(_) | StoreError::Locked(_))) => {
             match outboxd_store::check_version(options).await {
-                // The check passes, so the schema can deliver, although it is not the latest.
+                // `from` is the schema's version and `to` is the latest. The check has passed, so
+                // this older schema can deliver.
                 Ok(found) if found.from < found.to => {
                     warn_about_old_schema(options, &found, &error);
                     Ok(found)
@@ -71,20 +73,20 @@ pub async fn open_when_reachable(
     options: &StoreOptions,
     shutdown: &CancellationToken,
 ) -> Result<Option<Store>, StoreError> {
-    let mut outage = Outage::new("reaching the database");
-    let mut unmigrated = Outage::new("opening the outbox");
+    let mut database_outage = Outage::new("reaching the database");
+    let mut schema_outage = Outage::new("opening the outbox");
     loop {
         // An unresponsive server can block this for up to a minute, so shutdown interrupts it. An
         // interrupted migration runs again at the next start.
         let Some(opened) = shutdown.run_until_cancelled(open(config, options)).await else { return Ok(None) };
         let (current_outage, error) = match opened {
             Ok(store) => {
-                outage.over();
-                unmigrated.over();
+                database_outage.over();
+                schema_outage.over();
                 return Ok(Some(store));
             }
-            Err(error @ (StoreError::Unavailable(_) | StoreError::Locked(_))) => (&mut outage, error),
-            Err(error) if config.migrate == MigrateMode::Off && error.needs_migration() => (&mut unmigrated, error),
+            Err(error @ (StoreError::Unavailable(_) | StoreError::Locked(_))) => (&mut database_outage, error),
+            Err(error) if config.migrate == MigrateMode::Off && error.needs_migration() => (&mut schema_outage, error),
             Err(error) => return Err(error),
         };
         outboxd_relay::metrics::export_database_up(false);

@@ -35,14 +35,15 @@ pub fn outbox_options(config: &Config, outbox: &OutboxConfig) -> anyhow::Result<
         }),
         table,
         shard: outbox.placement.as_ref().map(|placement| placement.shard),
-        // Only an outbox that is configured by name may take over a table that the application created.
+        // Whether a migration may take over a table that the application created. It may not in an
+        // outbox that a discovery query found.
         adopts: outbox.discovered_as.is_none(),
         payload_max: config.payload_max,
         on_delivered: match config.retention.delivered {
             Some(Duration::ZERO) => OnDelivered::Delete,
             _ => OnDelivered::Keep,
         },
-        // Citus has no triggers that could notify.
+        // An outbox with a placement is a Citus shard, which has no triggers that could notify.
         notify: if outbox.placement.is_some() { Notify::PollOnly } else { config.notify },
         pooler: outbox.pooler,
         listen_url: outbox.listen_database.clone(),
@@ -66,7 +67,8 @@ fn url_reader(file: &Path, url: &str, outbox: &OutboxConfig) -> UrlReader {
     let (file, last, outbox) = (file.to_owned(), Mutex::new(url.to_owned()), outbox.clone());
     Arc::new(move || {
         let text = input::text_file(&file, SETTINGS_BYTES_MAX).unwrap_or_default();
-        // Fill in a discovered outbox's name, or a shard's node.
+        // Several outboxes can share the file, so put a discovered outbox's name or a shard's node
+        // into the URL.
         let url = &outbox.filled(text.trim_end_matches(['\r', '\n']))[..];
         let mut last = last.lock().unwrap_or_else(PoisonError::into_inner);
         if !url.is_empty() && url != *last {
@@ -112,9 +114,11 @@ pub(super) fn plugin_options_with_databases(
         cache_dir: Some(cache_dir()),
         watch: config.watch,
         trust: config.trust.clone(),
+        // The global allowlist and limits, which no manifest may exceed.
         ceiling: config.ceiling.clone(),
         default_policy: config.retry.clone(),
         default_concurrency: config.relay.plugin_concurrency(),
+        // The check for the insert privilege needs a store, so a relay adds it later.
         missing_insert: None,
         sandbox: SandboxOptions {
             pooling: config.pooling,

@@ -1,7 +1,8 @@
 //! What a relay runs for one open outbox: its delivery loop and its maintenance tasks.
 //!
-//! While the outbox is stamped with another environment (see `environment.rs`), the delivery loop
-//! and all tasks that write to it are stopped.
+//! An outbox's database can store the name of its *environment*, such as `production`. While that
+//! is not the relay's environment, the delivery loop and all tasks that write to the outbox are
+//! stopped (see `environment.rs`).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -45,10 +46,10 @@ pub struct OpenOutbox {
     pub name: Option<Arc<str>>,
     dispatcher: Arc<Dispatcher>,
     poll_interval: Duration,
-    /// `None` if the relay has no environment.
+    /// Records which plugins have run in the relay's environment. `None` if it has no environment.
     known_plugins: Option<KnownPlugins>,
     guard: EnvironmentGuard,
-    /// The errors in memory that an erasure must remove.
+    /// The errors in memory. They may quote a message's data, so an erasure must remove them too.
     errors: CachedErrors,
     plugins: Arc<PluginHost>,
     /// The plugin host's access to this outbox.
@@ -68,8 +69,9 @@ impl OpenOutbox {
         let recent = Arc::<Recent>::default();
         let for_plugins = StoreForPlugins::new(store.admin.clone(), recent.clone());
         let attached = plugins.attach(name.map(Into::into), Arc::new(for_plugins));
-        // The first claim needs the order of the subscribers, so sync them now. If that fails, no
-        // event is copied until the background task succeeds. That task also reports the error.
+        // Relays share their subscribers through the database. The first claim must know whether
+        // any of them is ordered, so sync them now. If that fails, no event is copied until the
+        // background task succeeds. That task also reports the error.
         plugins.sync_subscribers(&attached).await.ok();
         let mut known_plugins = config
             .environment
@@ -198,7 +200,8 @@ impl OpenOutbox {
             let plugins = plugins.clone();
             let attached = attached.clone();
             let interval = if cadence.skips_passes() { IDLE_SUBSCRIBERS_SYNC_INTERVAL } else { SUBSCRIBERS_SYNC_INTERVAL };
-            let outage = cadence.outage("deploys", "recording the subscribers");
+            let problem_kind = "deploys";
+            let outage = cadence.outage(problem_kind, "recording the subscribers");
             async move { plugins.sync_subscribers_until(&attached, interval, outage, cadence.end).await }
         });
         if let Some(known) = self.known_plugins.clone() {
@@ -230,8 +233,9 @@ impl OpenOutbox {
         });
     }
 
-    /// Returns a function that makes a task's `Cadence`, which decides when its next pass runs. If
-    /// the store signals new work by itself, a task skips its passes while the outbox is idle.
+    /// Returns a function that makes a task's `Cadence` from the token that ends it. A cadence
+    /// decides when the task's next pass runs, and where its failures are reported. If the store
+    /// signals new work by itself, a task skips its passes while the outbox is idle.
     fn cadence_factory(&self) -> impl Fn(CancellationToken) -> Cadence + use<> {
         let signals_new_work = self.store.outbox.watches();
         let recent = self.recent.clone();

@@ -41,6 +41,7 @@ impl PluginStore for StoreForPlugins {
         added
     }
 
+    /// Returns the database's time in milliseconds, and the sightings.
     async fn sightings(&self) -> Result<(i64, Vec<String>), String> {
         self.admin.deploys().map_err(to_text)?.sightings().await.map_err(to_text)
     }
@@ -53,6 +54,8 @@ impl PluginStore for StoreForPlugins {
         self.admin.deploys().map_err(to_text)?.key_backlog(topic, key, before).await.map_err(to_text)
     }
 
+    /// Discards the copies that were made for a subscriber after it disappeared at `since`, unless
+    /// they have had an attempt. `is_selected` picks that subscriber's topics.
     async fn discard_untried(
         &self,
         is_selected: &(dyn for<'a> Fn(&'a str) -> bool + Sync),

@@ -18,8 +18,10 @@ type OutboxName = Option<String>;
 
 pub struct SharedLimits {
     dispatcher: Arc<Dispatcher>,
+    /// The addresses of the database servers, which plugins must not connect to.
     databases: SeenAddresses,
     tasks: Tasks,
+    /// The outboxes that have the limits' rows, through which relays share each limit.
     stores: BTreeMap<OutboxName, Arc<LimitStore>>,
     /// The limits that have a task, each with its outbox. The task of a removed limit keeps
     /// running, but sends no queries.
@@ -57,7 +59,7 @@ impl SharedLimits {
             }
             settings.insert(
                 name.clone(),
-                SharedLimit { rate: rate.as_ref().map(|(rate, _)| *rate), concurrency: *concurrency },
+                SharedLimit { rate: rate.as_ref().map(|(rate, _text)| *rate), concurrency: *concurrency },
             );
         }
         self.dispatcher.set_limits(settings);

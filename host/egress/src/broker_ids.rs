@@ -3,6 +3,9 @@
 //! NATS and Redis deduplicate by ID: they confirm a message whose ID they already know, and drop
 //! it. So a retry must send a message under the same ID, and two different messages must never
 //! share one.
+//!
+//! [`SendIds::assign`] chooses the ID of a single send, and `note_failure` follows if it fails.
+//! Messages that are sent in bulk already have IDs, so they use only `reserve` and `release`.
 
 use std::collections::BTreeSet;
 

@@ -3,7 +3,7 @@
 //! A message is first *admitted*: its destination must be granted in the manifest, and it is
 //! charged to the same request and upload budgets as an HTTP request. Then it goes to the broker,
 //! or to the mock broker of a test case. The result is recorded for the attempt's history, for
-//! pacing and for the circuit breaker.
+//! the circuit breaker, and for *pacing*, which slows the sends to a broker that refuses them.
 //!
 //! `name` is always the broker's name in outboxd.toml. A *destination* is where a message goes at
 //! that broker, such as a Kafka topic, or an email's sender.
@@ -103,6 +103,9 @@ impl CallEgress {
     }
 
     /// Admits and sends many messages as one request. Returns a result for each, in their order.
+    ///
+    /// `ids` has the message IDs that this call has used. An ID that is used twice is refused,
+    /// because a broker that deduplicates would confirm the second message and drop it.
     pub async fn send_all_to_broker(
         &self,
         name: &str,
@@ -180,12 +183,16 @@ impl CallEgress {
         sent
     }
 
-    /// Waits until pacing allows a send, and records that it has started. Sends with the same
-    /// `paced_as` may share a pace. Pass the result to `end_send`.
+    /// Waits until pacing allows a send, and records that it has started. `paced_as` is the
+    /// destination, or an email's first recipient, so that pacing can slow just that one. Pass the
+    /// result to `end_send`.
     async fn begin_send(&self, name: &str, paced_as: &str) -> (PendingResponse, Option<RequestId>) {
-        let destination_for_key = |key: Option<&str>| Destination::new(Dependency::broker(name), None, paced_as, key);
+        // Pacing has its own `Destination`: the broker, `paced_as` and the outbox message's key.
+        let credential = None;
+        let destination_for_key = |key: Option<&str>| Destination::new(Dependency::broker(name), credential, paced_as, key);
         let is_write = true;
-        let pacing_id = self.wait_for_pacing(destination_for_key, is_write, None).await;
+        let request_deadline = None;
+        let pacing_id = self.wait_for_pacing(destination_for_key, is_write, request_deadline).await;
         self.contacts.lock().add(Dependency::broker(name));
         // The call may end before the result arrives, so the send counts as having changed something
         // at the broker (an *effect*) until it is known that it hasn't.
@@ -257,6 +264,7 @@ impl CallEgress {
         if is_from_settings {
             return self.record_denial(why);
         }
+        // Unlike `note`, `remember` saves the error for the call's outcome without blaming anyone.
         self.remember(&EgressError::Denied(why.clone()));
         self.culprit.lock().get_or_insert(Culprit::Message);
         SendError::Denied(why)
@@ -290,7 +298,8 @@ fn pacing_reply(sent: &[Result<(), SendError>], is_one_per_message: bool) -> Rep
     }
 }
 
-/// Returns what the result of a send says about the broker's health.
+/// Returns what the result of a send says about the broker's health. `Unseen` means that it says
+/// nothing.
 fn broker_health(sent: &Result<(), SendError>) -> Target {
     match sent {
         Ok(()) => Target::Answered,

@@ -66,6 +66,8 @@ pub fn tunnel_status(bytes: &[u8]) -> Result<Option<u16>, &'static str> {
 pub fn filled_url(written: &str, secret: &str, bound_to: HostPattern) -> Result<Uri, String> {
     let policy = EgressPolicy { secrets: [("KEY".into(), vec![bound_to])].into(), ..EgressPolicy::default() };
     let secrets = [("KEY".into(), secret.into())].into_iter().collect();
+    // Only the grant and the secret matter here. The gateway has no credentials, settings, open
+    // connections or brokers, and the call has no message or endpoint.
     let gateway = Gateway::new(
         policy,
         secrets,

@@ -3,6 +3,10 @@
 //! A grant names a host and a port, but a guest connects to an IP address. So outboxd resolves
 //! granted names for the guest, checks the addresses, and remembers them for this call. The guest
 //! may then connect to those addresses, and to addresses that the grant names literally.
+//!
+//! Errors are also recorded in the call's state (`note`, `noted`, `remember`), so that its outcome
+//! can show them even if the guest ignores them. `target_status` tracks whether the target has
+//! failed, which decides whether the message's key is paused.
 
 use std::fmt;
 use std::net::{IpAddr, SocketAddr};
@@ -28,8 +32,7 @@ impl CallEgress {
         !self.gateway.policy.tcp.is_empty()
     }
 
-    /// Checks that the plugin may open sockets at all. Here and below, an error is also noted for
-    /// the call's outcome.
+    /// Checks that the plugin may open sockets at all.
     pub fn admit_socket(&self) -> Result<(), EgressError> {
         let why = if !self.grants_tcp() {
             "no TCP is granted; to allow it, add \"host:port\" to [grants] tcp of the plugin's manifest"
@@ -55,7 +58,8 @@ impl CallEgress {
         let (call, pending) = (self.clone(), PendingResponse::new(&self.target_status));
         Ok(AbortOnDropHandle::new(tokio::spawn(async move {
             let found = call.resolve_and_check(host).await.inspect_err(|error| call.note_connection(Err(error)));
-            // A failure was just noted, and a successful lookup doesn't show that the target works.
+            // `Unseen` adds nothing to the target's status. A failure was just noted, and a
+            // successful lookup doesn't show that the target works.
             pending.end(Target::Unseen);
             found
         })))
@@ -88,8 +92,9 @@ impl CallEgress {
     /// call resolved to it.
     pub fn admit_connection(&self, address: SocketAddr) -> Result<(), EgressError> {
         let admitted = self.try_admit_connection(address).inspect_err(|error| self.note(error));
-        // The connection is recorded like a request, but without headers and without a status.
-        let record = self.record_request(&Method::CONNECT, &address.to_string(), None, false);
+        // The call's transcript shows the connection as a request without headers or a status.
+        let (headers, is_for_endpoint) = (None, false);
+        let record = self.record_request(&Method::CONNECT, &address.to_string(), headers, is_for_endpoint);
         record.end(admitted.clone().map(|()| None));
         if admitted.is_ok() {
             // The connection counts as failed until it is open, because the call may end first.

@@ -1,4 +1,7 @@
 //! The bytes that make up a plugin version, and their digest.
+//!
+//! An operator can *pin* a plugin, which allows only certain digests. So a digest must not change
+//! when outboxd is upgraded.
 
 use bytes::Bytes;
 use sha2::{Digest, Sha256};
@@ -22,9 +25,11 @@ pub struct Content {
     /// The version's ID: the SHA-256 of component and manifest, in hex. For a built-in component it covers only the
     /// manifest, so that upgrading outboxd does not break pins.
     pub digest: String,
+    /// The hash of `component`, without the manifest. For a source file it includes the extension.
     pub component_sha256: [u8; 32],
     /// Whether the manifest names a built-in component.
     pub is_built_in: bool,
+    /// What is compiled: the component without its code section, or the JavaScript engine.
     pub executable: Executable,
     /// The content of the component's code section, or the files that the source file imports. Empty if it has none.
     pub code: Bytes,

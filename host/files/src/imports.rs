@@ -24,6 +24,7 @@ pub(crate) struct Import {
     /// Relative to the plugin's folder.
     pub(crate) path: String,
     pub(crate) text: String,
+    /// The content of the file's signature file, if it has one. The caller of [`read`] adds it.
     pub(crate) signature: Option<String>,
 }
 

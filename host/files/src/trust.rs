@@ -71,6 +71,7 @@ fn check_signatures(key: &PublicKey, name: &str, content: &Content) -> Result<()
     let Some(file) = &content.source_file else {
         return check_signature(key, &format!("{name}.wasm"), "component", &content.component, signature);
     };
+    // For a source file, `component` holds its text, and `code` holds the files that it imports.
     check_signature(key, file, "source file", &content.component, signature)?;
     imports::decode(&content.code).iter().try_for_each(|Import { path, text, signature }| {
         let checked = check_signature(key, path, "source file", text.as_bytes(), signature.as_deref());

@@ -134,8 +134,9 @@ impl Plan {
             _ => action.states(),
         };
         let Filter { mut query, mut recipients, in_doubt } = filter.within(states).ok_or(wrong_state_error)?;
-        // A discard includes an event's copies only if the filter names a recipient. Otherwise,
-        // commands that were written for a released version would discard more than they did.
+        // An *event* is a message as it was published, and a *recipient* is a plugin or customer
+        // that gets a copy of it. A discard includes the copies only if the filter names a
+        // recipient. Otherwise, commands written for a released version would discard more now.
         if action == Action::Discard && !terms.names_recipient() {
             recipients.copies = Copies::None;
         }
@@ -147,13 +148,13 @@ impl Plan {
         search.oldest_first = true;
         search.not_due = action == Action::RetryNow;
         if search.reasons.is_empty() {
-            // `failed` excludes discarded messages, so they are selected only if the filter names
-            // their reason.
+            // Setting `failed` leaves out discarded messages. They are selected only by a filter on
+            // the reason `discarded`.
             if search.states == [State::Dead] {
                 search.failed = true;
             }
-            // A redriven message keeps the reason of its last failure. Requiring any reason
-            // therefore skips the new messages of a backlog.
+            // A redriven message keeps the reason of its last failure, while a new message has
+            // none. Listing all reasons therefore skips the new messages of a backlog.
             if query.redriven {
                 search.reasons = Reason::ALL.into();
             }
@@ -243,7 +244,8 @@ impl Plan {
     async fn statuses_without_in_doubt(&self, store: &dyn OutboxAdmin, ids: &[MessageId]) -> Result<Vec<MessageStatus>, StoreError> {
         let mut statuses = store.statuses(ids).await?;
         if self.skips_in_doubt() {
-            // Other dead letters have this reason too, so it only narrows down which ones to load.
+            // Every message in doubt has this reason, but so do some other dead letters. The
+            // messages that have it must be loaded to tell them apart.
             let maybe_in_doubt = statuses.iter().filter(|status| status.reason.as_deref() == Some(in_doubt::REASON.as_str()));
             let skipped = self.in_doubt_among(store, maybe_in_doubt.map(|status| status.id).collect()).await?;
             statuses.retain(|status| !skipped.contains(&status.id));
@@ -421,13 +423,15 @@ impl Plan {
             Action::RetryNow => Change::RetryNow,
             Action::Discard => Change::Discard,
         };
-        // With a filter, a message that has left the filter's states since must stay unchanged.
+        // A message may have changed its state since it was selected. If the filter no longer
+        // matches that state, the message must stay unchanged.
         let selection = match self.query() {
             Some(query) => Selection::InStates { ids: selected.ids.clone(), states: query.search.states.clone() },
             None => Selection::Ids(selected.ids.clone()),
         };
+        let no_limit = u64::MAX;
         // `changes` writes an entry to the audit log, and only then awaits the work.
-        let work = bulk::change(store, change, &selection, u64::MAX, progress);
+        let work = bulk::change(store, change, &selection, no_limit, progress);
         let done = person.changes(store, self.action.as_str(), &self.audit_description, work).await?;
         Ok(Done { more: selected.more, ..done })
     }

@@ -4,6 +4,9 @@
 //! An *exchange* is one request, broker send, email or TCP connection, with its result. The history
 //! stores an attempt's exchanges as a compact [`Transcript`], which this module expands into an
 //! [`AttemptRecord`].
+//!
+//! A [`Story`] is a message with its plugin, its checkpoint and its related messages. A *repair* is
+//! an operator's change to a message's payload.
 
 use std::collections::BTreeMap;
 
@@ -154,8 +157,8 @@ impl AttemptRecord {
         Ok(history_details(store, id, message).await?.into_iter().map(record).collect())
     }
 
-    /// Converts a transcript. `payload` is the message's payload, or `None` if it is too large to
-    /// show.
+    /// Converts a transcript. `payload` is the message's current payload, or `None` if it is too
+    /// large to show. `payload_bytes` is its size in either case.
     pub fn of(transcript: Transcript, payload: Option<&[u8]>, payload_bytes: u64) -> AttemptRecord {
         let exchanges =
             transcript.exchanges.into_iter().map(|exchange| RecordedExchange::of(exchange, payload, payload_bytes));
@@ -200,10 +203,10 @@ impl RecordedExchange {
         let content = exchange.content.map(|content| {
             // A body that equalled the payload is stored only as a checksum. Show the payload in
             // its place, unless a repair has changed the payload since.
-            let is_unchanged =
+            let matches_current_payload =
                 |sum| content.body_bytes == payload_bytes && payload.is_none_or(|payload| checksum(payload) == sum);
             let payload_checksum = content.payload;
-            let body_is_payload = payload_checksum.is_some_and(is_unchanged);
+            let body_is_payload = payload_checksum.is_some_and(matches_current_payload);
             let was_repaired = payload_checksum.is_some() && !body_is_payload;
             let payload_text = match payload {
                 Some(payload) if body_is_payload => str::from_utf8(payload).ok(),
@@ -243,7 +246,8 @@ impl RecordedExchange {
         self.broker.as_ref().map_or(self.destination.clone(), |broker| format!("{broker} {}", self.destination))
     }
 
-    /// Returns the error, the HTTP status, or a word for a success that has no status.
+    /// Returns the error or the HTTP status. A success without a status is `confirmed` for a send,
+    /// and `allowed` for a TCP connection.
     pub fn result(&self) -> String {
         let without_status = if self.broker.is_some() { "confirmed" } else { "allowed" };
         self.error.clone().or(self.http_status.map(|status| status.to_string())).unwrap_or(without_status.into())

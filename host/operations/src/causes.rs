@@ -1,7 +1,8 @@
 //! Groups failures by their cause, such as `503 from hooks.example.com`.
 //!
-//! Each group combines two sources. The failed attempts of a period come from the rollups, through
-//! [`Activity`]. The dead letters and the waiting retries come from a limited search of the outbox.
+//! Each group combines two sources. The failed attempts of a period come from [`Activity`], which
+//! sums the *rollups* ([`Tallies`]): counts of attempts for each *slot*, or interval, of a chart.
+//! The dead letters and the waiting retries come from a limited search of the outbox.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,8 +18,8 @@ use super::filter::{Filter, UNDELIVERED};
 use super::find::{COUNT_MAX, WINDOW};
 use super::format::counted;
 
-/// The smallest limit of a search for failed messages. So this many waiting messages are grouped
-/// however many dead letters there are.
+/// Each search for failed messages may return at least this many. Without this minimum, dead
+/// letters could use up all of `COUNT_MAX`, and no waiting message would be shown.
 const SEARCH_LIMIT_MIN: usize = 1000;
 
 /// The failures of one cause.
@@ -91,9 +92,11 @@ pub async fn causes_of(store: &dyn OutboxAdmin, activity: &Activity, filter: &Fi
 
 /// Returns the activity of a filter's topics and plugins. A topic includes its subscribers' copies.
 /// It does not include endpoints' copies, because their rollups don't record the event's topic.
+/// `is_of_fleet` says whether `tallies` cover all relays, or only this one.
 #[doc(hidden)]
 pub fn activity_of(filter: &Filter, mut tallies: Tallies, period: Period, is_of_fleet: bool) -> Activity {
-    // Whether the store left out rollups depends on their number, so ask before removing any.
+    // `is_cut` means that the store reached its limit of rows and left out old rollups. It counts
+    // the rows, so call it before removing any.
     let is_cut = tallies.is_cut();
     let wanted_topics = &filter.query.search.topics;
     let plugin_topics = &filter.recipients.topics;
@@ -105,12 +108,14 @@ pub fn activity_of(filter: &Filter, mut tallies: Tallies, period: Period, is_of_
             plugin_topics.is_empty() || plugin_topics.iter().any(|pattern| pattern.matches(&tally.topic));
         matches_topics && matches_plugins
     });
-    Activity { is_cut, ..Activity::new(&tallies, period, &[], is_of_fleet) }
+    let all_topics: &[String] = &[];
+    Activity { is_cut, ..Activity::new(&tallies, period, all_topics, is_of_fleet) }
 }
 
 /// Continues a search for dead letters that stopped at its limit, but only for the reasons that
 /// have few matches so far. Otherwise one reason could hide all the others: a single disabled
-/// endpoint can have any number of dead letters.
+/// endpoint can have any number of dead letters. A [`Reason`] is the host's category for a failed
+/// attempt, and is coarser than a cause.
 async fn add_other_reasons(
     store: &dyn OutboxAdmin,
     search: Search,

@@ -8,6 +8,10 @@
 //!
 //! Timestamps and random values never match the record. To recognize them, a *control* run calls
 //! the old version again with another clock and other random numbers. See `reproduction.rs`.
+//!
+//! A [`Run`] has two views of what the plugin sent. Its `transcript` is redacted like a record, so
+//! it is checked against the record. Its `script` holds the mock targets, which have the requests
+//! without redaction, so the two versions are compared by that.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -65,6 +69,7 @@ pub async fn choose(
     mut filter: Filter,
     limit: usize,
 ) -> Result<Vec<MessageId>, StoreError> {
+    // A filter on an event's topic or key also matches the copies of that event.
     filter.recipients.copies = Copies::All;
     let query = &mut filter.query;
     if query.search.states.is_empty() {
@@ -159,6 +164,7 @@ async fn compare_one(
     let redactor = Redactor::default();
     let mut differences = Differences::new(RecordRedactor::new(&redactor, Some(&claim.message)));
     let Some(new_run) = new_run else {
+        // The new version no longer handles this topic.
         differences.compare_values("topics", Some(&summary.topic), None);
         return Ok(differences.by_field);
     };
@@ -166,10 +172,10 @@ async fn compare_one(
     // The requests up to and including that one are still compared.
     let missing_response = [&old_run, &new_run].into_iter().filter_map(|run| first_missing_response(run, playback)).min();
     let comparable = missing_response.map_or(usize::MAX, |(position, _)| position + 1);
-    differences.compare_lists("request", &requests(&old_run, comparable), &requests(&new_run, comparable));
+    differences.compare_lists("request", &mock_requests(&old_run, comparable), &mock_requests(&new_run, comparable));
     if missing_response.is_none() {
         differences.compare_values("signing keys", signing_keys(&old_run).as_deref(), signing_keys(&new_run).as_deref());
-        differences.compare_lists("send", &sends(&old_run), &sends(&new_run));
+        differences.compare_lists("send", &mock_sends(&old_run), &mock_sends(&new_run));
         differences.compare_results(&old_run.invoked, &new_run.invoked);
     }
 
@@ -193,7 +199,7 @@ async fn reproduce_record(old: &OnePlugin, claim: &Claim, playback: &Playback, r
     // control, which excuses no value as a timestamp or as random.
     if check_against_record(&old_run, &old_run, playback).is_err() {
         // The control run has another clock and attempt number. Its salt is arbitrary, and gives it
-        // other signatures, secrets and stand-ins.
+        // other signatures, secrets and stand-ins for masked values.
         let later = Replay { time_ms: replay.time_ms + CONTROL_DELAY_MS, step_ms: CONTROL_STEP_MS, salt: "z" };
         let control = run_plugin(old, &Claim { attempt: Attempt(2), ..claim.clone() }, playback, later).await?;
         check_against_record(&old_run, &control, playback)?;
@@ -201,11 +207,12 @@ async fn reproduce_record(old: &OnePlugin, claim: &Claim, playback: &Playback, r
     Ok(old_run)
 }
 
-/// Calls the plugin with the recorded responses, in which stand-ins replace the masked values.
+/// Calls the plugin with the recorded responses. A made-up *stand-in* replaces each masked value.
 async fn run_plugin(plugin: &OnePlugin, claim: &Claim, playback: &Playback, replay: Replay) -> Result<Run, String> {
     let replies = playback.with_distinct_stand_ins(replay.salt);
+    let checkpoint = None;
     plugin
-        .run(claim, None, Responses::Recorded { replies: &replies, confirms: &playback.confirms, replay: Some(replay) })
+        .run(claim, checkpoint, Responses::Recorded { replies: &replies, confirms: &playback.confirms, replay: Some(replay) })
         .await
 }
 
@@ -221,8 +228,9 @@ fn check_against_record(old: &Run, control: &Run, playback: &Playback) -> Result
         let reply = reply.ok_or("the old version makes a request that was not recorded")?;
         let (_attempt, recorded) = &playback.requests[reply];
         check_exchange(recorded, &old_requests, &control_requests, index)?;
-        // After a response that may have had an ID masked, the plugin may have behaved differently,
-        // so only an exact match is trusted.
+        // An earlier response may have had an ID masked that the plugin knows, for example from a
+        // setting. The plugin can't recognize it now and may behave differently, so only an exact
+        // match is trusted.
         if may_have_masked_id && !old_requests.get(index).is_some_and(|replayed| is_identical(recorded, replayed)) {
             return Err("an ID is masked in a response, and the record can't confirm the requests after it".into());
         }
@@ -278,7 +286,7 @@ fn first_missing_response(run: &Run, playback: &Playback) -> Option<(usize, &'st
 }
 
 /// Returns the first `count` requests as the mock targets received them, without redaction.
-fn requests(run: &Run, count: usize) -> Vec<Output> {
+fn mock_requests(run: &Run, count: usize) -> Vec<Output> {
     run.script.iter().flat_map(|script| script.received()).take(count).map(Output::request).collect()
 }
 
@@ -287,7 +295,7 @@ fn signing_keys(run: &Run) -> Option<String> {
     run.script.as_ref()?.signing_keys().into_iter().reduce(|all, name| format!("{all}, {name}"))
 }
 
-fn sends(run: &Run) -> Vec<Output> {
+fn mock_sends(run: &Run) -> Vec<Output> {
     let sent = run.script.iter().flat_map(|script| script.brokers.sent());
     Vec::from_iter(sent.map(|(broker, message)| Output {
         title: format!("{broker} {}", message.destination),

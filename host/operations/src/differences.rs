@@ -1,4 +1,5 @@
-//! Finds the fields in which two plugin calls differ, for `compare.rs`.
+//! Finds the fields in which two plugin calls differ. `compare.rs` makes those calls, by passing
+//! the same message to an old and a new version of a plugin.
 //!
 //! Values are compared before they are redacted, because a mask could hide a difference. They are
 //! redacted and shortened only for the report.
@@ -31,6 +32,7 @@ pub struct Difference {
 pub(super) struct Output {
     /// What is shown if only one call has it.
     pub title: String,
+    /// Named values, such as the `url`. Outputs of one kind have the same names in the same order.
     pub fields: Vec<(&'static str, Option<String>)>,
     pub headers: BTreeMap<String, String>,
     pub body: Option<Vec<u8>>,
@@ -72,8 +74,8 @@ impl<'a> Differences<'a> {
         Differences { by_field: BTreeMap::new(), redactor }
     }
 
-    /// Compares two lists by position. Fields are named as in `request 2 body.total`, but those of
-    /// the first request have no prefix.
+    /// Compares two lists by position. `kind`, such as "request", starts the name of each field, as
+    /// in `request 2 body.total`. The fields of the first request have no prefix: `body.total`.
     pub fn compare_lists(&mut self, kind: &str, old: &[Output], new: &[Output]) {
         for index in 0..old.len().max(new.len()) {
             let name = format!("{kind} {}", index + 1);
@@ -94,7 +96,8 @@ impl<'a> Differences<'a> {
                 None => name.to_owned(),
             }
         });
-        // The errors are only shown. A different error alone is not a difference.
+        // If the outcomes differ, the report also shows their errors. A different error alone is
+        // not a difference.
         if old_outcome != new_outcome {
             let with_error = |outcome: String, call: &Invoked| match call.outcome.parts() {
                 (_, Some(error), _) => format!("{outcome}: {error}"),
@@ -152,9 +155,10 @@ impl<'a> Differences<'a> {
         }
         let texts = [old, new]
             .map(|body| body.map(|body| str::from_utf8(body).map_or_else(|_| binary::to_base64(body), Into::into)));
+        let is_idempotency_key = false;
         match texts.each_ref().map(|text| text.as_ref()?.parse::<ExactJson>().ok()) {
             [Some(old), Some(new)] => self.compare_json(field, Some(&old), Some(&new)),
-            _ => self.add(field, false, texts),
+            _ => self.add(field, is_idempotency_key, texts),
         }
     }
 

@@ -3,6 +3,10 @@
 //!
 //! Each message is handled as in its first attempt after a redrive. No result, follow-up or
 //! checkpoint is written, and requests are really sent only with [`ResponseSource::Live`].
+//!
+//! A *recording* is a stored message with its history and checkpoint. A *playback* has the
+//! responses from that history. A *reply* is a mock HTTP response, and a *confirm* is a mock
+//! broker's response.
 
 use std::collections::BTreeMap;
 
@@ -109,8 +113,9 @@ pub async fn choose_by(
     mut filter: Filter,
     limit: usize,
 ) -> Result<Vec<MessageId>, StoreError> {
-    // Narrow the search to this plugin's topics. That isn't needed for a plain `Query`, or for a
-    // store that can't compare patterns, because neither finds other plugins' copies.
+    // A filter that finds copies would also find those of other plugins, so narrow it to this
+    // plugin's topics. That isn't needed for a store without `contents`, which can't compare topic
+    // patterns and so finds no such copies.
     let finds_copies = filter.recipients.copies != Copies::None;
     let can_compare_patterns = store.contents().is_ok();
     if finds_copies && can_compare_patterns && filter.recipients.topics.is_empty() {
@@ -121,7 +126,7 @@ pub async fn choose_by(
     if search.states.is_empty() && !search.failed {
         search.states = vec![State::Dead];
     }
-    // `failed` excludes discarded messages. Skip those unless the query names a reason or an ID.
+    // Leave out discarded messages, as `failed` does, unless the query names a reason or an ID.
     if search.states == [State::Dead] && search.reasons.is_empty() && query.id.is_none() {
         search.failed = true;
     }
@@ -181,12 +186,12 @@ pub async fn try_with_record(
     id: MessageId,
     response_source: &mut ResponseSource,
 ) -> Result<DryRun, StoreError> {
-    let skipped = Tried { id: id.to_string(), result: "skipped", ..Tried::default() };
+    let base = Tried { id: id.to_string(), result: "skipped", ..Tried::default() };
     let Some(recording) = Recording::load(store, id).await? else {
-        return Ok(DryRun::skipped(skipped, "there is no such message".into()));
+        return Ok(DryRun::skipped(base, "there is no such message".into()));
     };
     let summary = &recording.message.summary;
-    let skipped = Tried { topic: summary.topic.clone(), error_before: summary.last_error.clone(), ..skipped };
+    let base = Tried { topic: summary.topic.clone(), error_before: summary.last_error.clone(), ..base };
     let call_result = match response_source {
         ResponseSource::Live => call(plugin, id, &recording, Responses::Live).await.map(|run| (run, RecordedPositions::new())),
         ResponseSource::Recorded => {
@@ -201,11 +206,13 @@ pub async fn try_with_record(
     };
     let (Run { invoked, transcript, .. }, recorded_positions) = match call_result {
         Ok(call_result) => call_result,
-        Err(why) => return Ok(DryRun::skipped(skipped, why)),
+        Err(why) => return Ok(DryRun::skipped(base, why)),
     };
-    // What a relay would do with the message after this call.
+    // What a relay would do with the message after this call, ignoring any `Retry-After`.
     let transition = decide(invoked.outcome, None, Attempt(1), &plugin.manifest.retry, Jitter::new(0.0));
 
+    // Find out whether the last request got a 2xx whose body was missing or partial. The plugin may
+    // then have failed only because the response was simulated.
     let may_lack_bodies = match &*response_source {
         ResponseSource::Live => false,
         ResponseSource::Recorded => true,
@@ -213,8 +220,8 @@ pub async fn try_with_record(
     };
     let ends_with_incomplete_success = invoked.requests.last().is_some_and(|last| {
         let is_success = last.answer.starts_with('2');
-        let is_complete = recorded_positions.get(&(invoked.requests.len() - 1)) == Some(&true);
-        is_success && !is_complete
+        let is_recorded_in_full = recorded_positions.get(&(invoked.requests.len() - 1)) == Some(&true);
+        is_success && !is_recorded_in_full
     });
 
     let is_live = matches!(response_source, ResponseSource::Live);
@@ -239,7 +246,7 @@ pub async fn try_with_record(
         error: transition.cause().map(|(_, error)| error.into()),
         requests: invoked.requests.iter().enumerate().map(describe_request).collect(),
         published: invoked.published.into_iter().map(|draft| draft.topic).collect(),
-        ..skipped
+        ..base
     };
     let record = AttemptRecord::of(transcript, recording.payload().ok().as_deref(), recording.message.payload_bytes);
     Ok(DryRun { tried, record })
@@ -267,8 +274,8 @@ async fn call(
     plugin.run(&simulated_claim(plugin, id, recording)?, recording.checkpoint.clone(), responses).await
 }
 
-/// Maps the position of each request that got a recorded response to whether that response was
-/// complete.
+/// The requests that got a recorded response. The key is the request's position among the call's
+/// HTTP requests, and the value says whether the response was recorded in full.
 type RecordedPositions = BTreeMap<usize, bool>;
 
 /// Calls the plugin with the responses that were recorded for the message.
@@ -286,6 +293,7 @@ async fn call_as_recorded(
     let allowed_requests = Vec::from_iter(
         requests.filter(|(_, exchange)| exchange.failure.as_ref().is_none_or(|failure| failure.kind != "denied")),
     );
+    // For each allowed request, the index of the recorded reply that it got, if any.
     let used_replies = first_run.script.as_ref().map(|script| script.used()).unwrap_or_default();
     let mut positions = RecordedPositions::new();
     for ((position, _), used_reply) in allowed_requests.iter().zip(used_replies) {

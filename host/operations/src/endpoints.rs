@@ -1,8 +1,9 @@
 //! The operations on customers' webhook endpoints: list, add, update, rotate, disable, enable, test
 //! and delete.
 //!
-//! [`Person::changes`] records every change in the audit log, which names the endpoint and its
-//! tenant but never a URL, a header or a secret. Only [`add`] and [`rotate`] return a secret.
+//! A [`Person`] is the operator who acts. [`Person::changes`] runs a change and records it in the
+//! audit log, which names the endpoint and its tenant but never a URL, a header or a secret. Only
+//! [`add`] and [`rotate`] return a secret.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -299,17 +300,21 @@ pub async fn resend(
     // The resend is a replay of the endpoint's dead letters and waiting retries.
     let terms = [("state", "dead"), ("state", "pending")].into_iter().collect();
     let request = Request { terms, endpoint: Some(endpoint.id.clone()), missed: true, spacing, ..Request::default() };
-    let replay = Replay::new(store, request, Vec::new(), now_ms()).await?.with_types(types);
+    // It selects only existing copies, so it needs no manifests.
+    let no_plugins = Vec::new();
+    let replay = Replay::new(store, request, no_plugins, now_ms()).await?.with_types(types);
     let selection = replay.select(store, usize::MAX).await?;
     let blocker_ids = blockers_not_resent(store, endpoint, &selection.ids()).await?;
     let count = replay.carry_out(store, &selection, person, &|_| {}).await?.changed;
 
-    // Let the endpoint continue past the dead letters that still block it. A message in doubt keeps
-    // blocking it, because an operator may yet redrive it, and later events must not overtake it.
+    // In an ordered topic, a dead letter at the head of the queue blocks the endpoint. Skip those
+    // that were not resent. A message in doubt keeps blocking it, because an operator may yet
+    // redrive it, and later events must not overtake it.
     let blockers = store.listed(&blocker_ids, Extent::CAUSES).await?;
     for blocker in blockers.into_iter().filter(|message| !is_in_doubt(&message.summary)) {
         person.switches(store, &blocker.summary.topic, Switch::Skip(&endpoint.id)).await?;
     }
+    // In ordered topics, this also ends the pause from above.
     close_circuit_breaker(store, endpoint).await?;
     Ok(Resent { count, in_doubt_skipped: selection.in_doubt_skipped() })
 }

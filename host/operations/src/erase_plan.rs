@@ -50,6 +50,7 @@ pub struct ToErase {
     /// Dead-letter events. They are deleted in any state, because they could not be found once the
     /// matches are gone.
     events: Vec<MessageId>,
+    /// The keys and endpoints of the matches, by which their remnants are found.
     keys_and_endpoints: KeysAndEndpoints,
     /// The number of matches that are waiting or in flight, whether or not they are deleted.
     pub waiting: u64,
@@ -112,6 +113,8 @@ impl ErasePlan {
         for _ in 0..PASSES_MAX {
             let changed_before = changed;
             remnants.collect_from(store, &found.matches, &found.keys_and_endpoints).await.map_err(|error| ChangeError { changed, error })?;
+            // A later replace finds waiting copies through the replace key, so erase the replace
+            // keys only if no message is left waiting.
             let leaves_none_waiting = self.includes_waiting || found.waiting == 0;
             if leaves_none_waiting {
                 remnants.add_replace_keys(&found.matches);
@@ -188,7 +191,8 @@ impl ErasePlan {
         if message_id.is_some_and(|id| matches.contains(&id)) {
             return true;
         }
-        // Only the topic, the key and the tenant are compared, which is not enough for these filters.
+        // Otherwise compare the payload's topic, key and tenant. They can't show whether the
+        // message matches a filter by header, plugin or endpoint.
         if !search.headers.is_empty() || self.recipients.narrows() {
             return false;
         }

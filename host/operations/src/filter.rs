@@ -149,8 +149,8 @@ impl Terms {
     /// name one of `plugins`.
     #[doc(hidden)]
     pub fn filter_at(&self, now_ms: i64, plugins: &[Routing]) -> Result<Filter, String> {
-        // A delivered event already represents its delivered copies, so those match only if the
-        // terms ask about recipients.
+        // A search for a key lists a delivered event once, and not again for each delivered copy.
+        // Those copies match only if the terms ask about recipients.
         let is_about_recipients = self.names_recipient() || !self.values("state").is_empty();
         let copies = if is_about_recipients { Copies::All } else { Copies::Undelivered };
         let mut recipients = RecipientSearch { copies, ..RecipientSearch::default() };
@@ -182,8 +182,8 @@ impl Terms {
                 }
                 "plugin" => recipients.topics.extend(topics_of(find_plugin(value, plugins)?)),
                 "endpoint" => recipients.endpoints.push(value.into()),
-                // The cause of a message in doubt is shown without its stored reason, so add that
-                // again.
+                // The cause of a message in doubt is `exhausted: TEXT` in full, but operators see
+                // and type only the text.
                 "cause" if value.starts_with(in_doubt::PREFIX) => {
                     query.causes.push(format!("{}: {value}", in_doubt::REASON.as_str()));
                 }
@@ -233,8 +233,9 @@ pub fn find_plugin<'a>(name: &str, plugins: &'a [Routing]) -> Result<&'a Routing
     })
 }
 
-/// Returns the topics that a plugin handles. For a subscriber, one pattern covers all of its
-/// copies, because it may have subscribed to other topics in the past.
+/// Returns the topics that a plugin handles. For the subscriber `lake`, the pattern `lake/*`
+/// replaces topics such as `lake/orders.paid`, because it may have subscribed to other topics in
+/// the past.
 pub(crate) fn topics_of(plugin: &Routing) -> Vec<TopicPattern> {
     let mut topics = plugin.topics.clone();
     let is_subscriber = !plugin.subscriptions.is_empty();
@@ -253,8 +254,9 @@ pub(crate) fn delivered_topics_of(plugin: &Routing) -> Vec<TopicPattern> {
     if !has_endpoints {
         return topics_of(plugin);
     }
-    // The plugin really delivers only `NAME/@endpoints`. If it was renamed, it may also own that topic
-    // under its former name, so try every `NAME` from its topics of the form `NAME/TOPIC`.
+    // The plugin `hooks` really delivers only `hooks/@endpoints`. If it used to be called `old`, it
+    // may also own `old/@endpoints`. So collect its names from the part of each topic before the
+    // `/`.
     let names = plugin.topics.iter().filter_map(|pattern| Some(pattern.to_string().split_once('/')?.0.to_owned()));
     let topics = BTreeSet::from_iter(names.map(|name| endpoint_topic(&name)));
     topics.into_iter().filter(|topic| plugin.owns(topic)).map(TopicPattern::Exact).collect()

@@ -4,6 +4,9 @@
 //! examines a limited number of messages, called a *window*, and reports the ID at which it
 //! stopped. [`page`] searches one window, for a list. [`all`] continues until it has examined the
 //! whole outbox.
+//!
+//! An *event* is a message that fan-out copies. A [`Filter`] is a [`Query`] plus conditions on the
+//! recipients of such copies. The query's [`Search`] is the part that the database evaluates.
 
 use std::collections::HashSet;
 use std::fmt;
@@ -69,7 +72,8 @@ pub async fn page(
     after: Option<MessageId>,
     limit: usize,
 ) -> Result<Found, StoreError> {
-    page_of(Rows::Messages, store, &query.clone().into(), after, limit, Duration::ZERO).await
+    let time_for_more_windows = Duration::ZERO;
+    page_of(Rows::Messages, store, &query.clone().into(), after, limit, time_for_more_windows).await
 }
 
 /// Whether a page lists every message, or groups copies under their event.
@@ -89,6 +93,7 @@ impl Rows {
         ids: Vec<MessageId>,
         enough: usize,
     ) -> Result<Vec<MessageId>, StoreError> {
+        // A store without `contents` can't match a copy with its event.
         let can_find_originals = store.contents().is_ok();
         match self {
             Rows::Events if can_find_originals => without_copies(store, &ids, enough).await,
@@ -110,6 +115,8 @@ pub async fn page_of(
     let started = Instant::now();
     let filter = resolve_filter(store, filter).await?;
     let query = &filter.query;
+    // One match more than `COUNT_MAX` shows that the count is "more than" that. `stopped_at` is
+    // `None` once no message is left to examine.
     let (Scanned { mut ids, mut stopped_at }, mut searched) = scan_window(store, &filter, after, COUNT_MAX + 1).await?;
     while ids.len() < limit && stopped_at.is_some() && started.elapsed() < time_limit {
         let (scanned, window_size) = scan_window(store, &filter, stopped_at, COUNT_MAX + 1).await?;
@@ -251,6 +258,7 @@ async fn scan_window(
     if *in_doubt && search.reasons.is_empty() {
         search.reasons = vec![in_doubt::REASON];
     }
+    // This is set for a text such as `payload.order=7`.
     let field_search = search.text.as_deref().and_then(FieldSearch::parse);
     let filters_by_failure = !query.causes.is_empty() || query.redriven || *in_doubt;
     if !filters_by_failure {
@@ -268,6 +276,7 @@ async fn scan_window(
         (scanned, listed, size)
     } else {
         let (scanned, listed) = recipients.scan_failures(store, &search, size, COUNT_MAX as u32).await?;
+        // A scan that stops at its limit has not examined the whole window.
         let has_ended_early = scanned.ids.len() == COUNT_MAX;
         (scanned, listed, if has_ended_early { COUNT_MAX as u32 } else { size })
     };
@@ -309,8 +318,8 @@ async fn resolve_filter(store: &dyn OutboxAdmin, given: &Filter) -> Result<Filte
         filter.recipients.outbox_has_no_endpoints = !store.schema().await?.has_endpoints
             || store.list_endpoints(&EndpointFilter::default(), None, 1).await.is_ok_and(|found| found.is_empty());
     }
-    // A routed event is delivered or deleted. So if the filter names its ID together with other
-    // states, the operator means its copies, and those are searched for instead.
+    // Once an event has been copied, its own row is delivered or deleted. So if a filter has its ID
+    // and a state such as `dead`, the operator means its copies, which are searched for instead.
     if !includes_delivered
         && let Some(part) = &query.id
         && let Some(id) = identified_id(store, part).await?
@@ -343,7 +352,8 @@ async fn resolve_id(store: &dyn OutboxAdmin, query: &Query) -> Result<Query, Sto
     let text_as_id = || query.search.text.as_ref()?.parse::<IdPart>().ok();
     let Some(part) = query.id.clone().or_else(text_as_id) else { return Ok(query) };
     let by_prefix = Search { ids: id_range(store, &part).await?, ..Search::default() };
-    let is_prefix = !store.scan(&by_prefix, 1, 1).await?.ids.is_empty();
+    let (window, limit) = (1, 1);
+    let is_prefix = !store.scan(&by_prefix, window, limit).await?.ids.is_empty();
     let ids_with_prefix = overlap(&query.search.ids, &by_prefix.ids);
     match query.id.take() {
         Some(_) if is_prefix || part.whole().is_some() => query.search.ids = ids_with_prefix,
@@ -355,8 +365,8 @@ async fn resolve_id(store: &dyn OutboxAdmin, query: &Query) -> Result<Query, Sto
     Ok(query)
 }
 
-/// Returns the range of the IDs that start with `part`. For a full ID, which may be a copy's stable
-/// ID, the range has only its row.
+/// Returns the range of the IDs that start with `part`. For a full ID, the range has only its row.
+/// The ID that a target sees for a copy differs from that of its row, and `row_id` accepts both.
 async fn id_range(store: &dyn OutboxAdmin, part: &IdPart) -> Result<RangeInclusive<Uuid>, StoreError> {
     let Some(id) = part.whole() else { return Ok(part.as_start()) };
     row_id(store, id).await.map(|row| row.0..=row.0)

@@ -1,4 +1,8 @@
 //! Formats numbers, states and payloads for operators.
+//!
+//! A failure has a stored *reason*, which is one word such as `deadline`, and an error text. Its
+//! *cause* groups it with similar failures. That is either a phrase such as `503 from
+//! hooks.example.com`, or `REASON: ERROR` with `#` in place of values that contain digits.
 
 use std::str::Chars;
 
@@ -130,12 +134,12 @@ pub fn error_with_reason(reason: Option<&str>, error: &str) -> String {
 #[doc(hidden)]
 pub fn cause_title(cause: &str) -> String {
     match cause.split_once(": ") {
-        // A cause doesn't include the status, so this can't tell which of the two it was.
+        // The endpoint's response disabled it. A cause doesn't include the status, so this can't
+        // tell a 410 from lasting failures.
         Some((_, error)) if is_disabled_endpoint(cause) && error.starts_with("responded") => {
             "endpoint disabled by a 410 or by lasting failures".into()
         }
         Some(_) if is_disabled_endpoint(cause) => "endpoint disabled".into(),
-        // A cause has `#` in place of the values that differ between messages.
         Some((reason, error)) => error_with_reason(Some(reason), &error.replace('#', "…")),
         None => cause.into(),
     }

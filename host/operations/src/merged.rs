@@ -1,5 +1,5 @@
 //! Merges the results of several outboxes into one: searches, keys, failure causes and the audit
-//! log. `across.rs` runs the queries.
+//! log. [`Across`] is a set of outboxes, and its method `each` runs a query in all of them.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -29,8 +29,11 @@ impl HasStore for Store {
 pub struct Matches {
     /// Newest first.
     pub messages: Vec<Named<Listed>>,
-    /// A preview of matches beyond `next`, so that a busy outbox does not hide the match in a quiet one.
+    /// A preview of matches that are older than `next`. The search of a busy outbox may stop at a
+    /// recent message, and the page ends there. Without the preview, that would hide an older match
+    /// in a quiet outbox.
     pub older: Vec<Named<Listed>>,
+    /// The number of matches in all outboxes, up to [`COUNT_MAX`].
     pub count: Count,
     /// The count of each outbox that has matches.
     pub counts: BTreeMap<String, Count>,
@@ -134,7 +137,8 @@ impl<S: HasStore> Across<S> {
         self.first(limit as usize, |change: &Intervention| Reverse(change.at_ms), changes).await
     }
 
-    /// Adds up the groups that `causes` finds.
+    /// Adds up the outboxes' failures by cause, such as `503 from hooks.example.com`. The cause
+    /// with the most dead and waiting messages comes first.
     pub async fn causes<Work>(&mut self, causes: impl Fn(S) -> Work) -> Result<Causes, StoreError>
     where
         Work: Future<Output = Result<Causes, StoreError>>,
@@ -158,6 +162,7 @@ fn add_group(sum: &mut Group, outbox: &str, group: Group) {
     sum.cause = group.cause;
     sum.attempts += group.attempts;
     sum.since_ms = sum.since_ms.into_iter().chain(group.since_ms).min();
+    // A curve has the number of failed attempts in each interval of the period.
     sum.curve.resize(sum.curve.len().max(group.curve.len()), 0);
     sum.curve.iter_mut().zip(group.curve).for_each(|(sum, count)| *sum += count);
     sum.dead += group.dead;

@@ -4,6 +4,9 @@
 //! A message's *children* are its copies and its follow-ups. No index leads to them. But they are
 //! inserted when the message is delivered, and an ID begins with the time of its insert. So this
 //! module scans a short range of the primary key around that time.
+//!
+//! A subscriber's copy has two IDs: its row's, and a *stable ID* that its handler sees and that
+//! survives a failover. Follow-ups name their cause by the ID that its handler saw.
 
 use std::ops::RangeInclusive;
 
@@ -99,8 +102,6 @@ impl Story {
             story.cause = load_parent(store, story.message.headers[Draft::CAUSE_HEADER].as_str(), id).await?;
         }
         if let Some(at_ms) = story.message.summary.delivered_at_ms {
-            // A follow-up's header has the ID that the handler saw. For a copy, that is its stable
-            // ID.
             let stable = Lineage::stable_id(&story.message.summary.topic, |name| story.message.headers[name].as_str());
             story.children = Children::of_delivered(store, id, stable.unwrap_or(id), at_ms).await?;
         }
@@ -197,8 +198,8 @@ fn lineage(message: &MessageDetail) -> Lineage<'_> {
     Lineage::decode(&message.summary.topic, message.summary.key.as_deref(), |name| message.headers[name].as_str())
 }
 
-/// Loads the message that a header of `child` refers to. `id` is the header's value, which may be a
-/// stable ID.
+/// Loads the message that a header of `child` refers to. `id` is the header's value. If that is a
+/// stable ID, the row that has it is searched for first.
 async fn load_parent(store: &dyn OutboxAdmin, id: Option<&str>, child: MessageId) -> Result<Option<Parent>, StoreError> {
     let Some(id) = id.and_then(|id| id.parse().ok()).map(MessageId) else { return Ok(None) };
     // A parent is older than its child, so the search for its row can end around the child's time.

@@ -1,5 +1,5 @@
-//! Pauses and resumes topics and plugins. A [`Person`] makes the change, which records it in the
-//! audit log.
+//! Pauses and resumes topics and plugins. Each change goes through [`Person::switches`] or
+//! [`Person::changes`], which make it and record it in the audit log under that operator's name.
 //!
 //! Pausing a plugin stores two kinds of [`PluginPause`] records:
 //!
@@ -65,7 +65,8 @@ pub async fn check_is_topic(
     plugins: &[Routing],
     command: &str,
 ) -> Result<(), OperationError> {
-    // A plugin that handles every topic is no evidence that `name` is a topic.
+    // `name` is a topic if a plugin handles it. A plugin with the pattern `*` doesn't count,
+    // because it handles any name.
     let is_handled = plugins.iter().any(|plugin| {
         let handles = |topic| plugin.owns(topic) || plugin.subscribes_to(topic);
         handles(name) && !handles("*")
@@ -110,8 +111,10 @@ pub async fn extend_to_new_topics(store: &dyn OutboxAdmin, plugins: &[Routing]) 
     Ok(())
 }
 
-/// Stores a plugin's pause, and returns whether anything was added. For a plugin with endpoints, it
-/// pauses only the endpoints' copies. Those are still made, so that they can be found by tenant.
+/// Stores a plugin's pause, and returns whether anything was added.
+///
+/// For a plugin with endpoints, `delivered_topics_of` returns only the topic of the endpoints'
+/// copies. So its messages are still copied, and an operator can find the waiting copies by tenant.
 async fn add_pauses(store: &dyn OutboxAdmin, plugin: &Routing) -> Result<bool, StoreError> {
     let deploys = store.deploys()?;
     let existing = deploys.plugin_pauses().await?;
@@ -169,8 +172,9 @@ async fn load_pauses(store: &dyn OutboxAdmin) -> Result<Vec<PluginPause>, StoreE
     }
 }
 
-/// Returns the known topics that match the patterns and aren't paused. It also reads the rollups,
-/// because a topic whose messages are deleted on delivery may have no rows.
+/// Returns the known topics that match the patterns and aren't paused. It also reads the counts for
+/// the charts (the *rollups*), because a topic whose messages are deleted on delivery may have no
+/// rows.
 async fn unpaused_topics(store: &dyn OutboxAdmin, patterns: &[TopicPattern]) -> Result<BTreeSet<String>, StoreError> {
     let topic_stats = store.bounded_stats().await?;
     let rollups = match store.tallies(Period::Day).await {

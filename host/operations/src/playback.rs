@@ -1,6 +1,8 @@
 //! Turns the recorded exchanges of a message's attempts into mock responses for a test case, a dry
 //! run or a comparison.
 //!
+//! - An *exchange* is one HTTP request or broker send, with its result. An attempt's *record*, or
+//!   [`Transcript`], lists its exchanges.
 //! - A *reply* is a mock HTTP response, and a *confirm* is the mock result of a broker send. Both
 //!   have the JSON format of a test case.
 //! - A *step* is the part of a handler's work that follows one checkpoint. The *prelude* is what
@@ -33,14 +35,14 @@ const DROPPED_HEADERS: [&str; 6] =
 pub struct Playback {
     /// The replies, each with the method and URL of its request.
     pub replies: Vec<(String, Value)>,
-    /// For each reply, whether it is incomplete.
+    /// For each reply, whether it may differ from the real response, as a truncated one does.
     pub are_incomplete: Vec<bool>,
     pub confirms: Vec<Value>,
     /// For each reply, the index of its attempt in the history, and the recorded exchange.
     pub(super) requests: Vec<(usize, Exchange)>,
     /// For each confirm, the recorded exchange.
     pub(super) sends: Vec<Exchange>,
-    /// The number of replies that the record has left out before the last one.
+    /// How many exchanges the record has dropped to save space. They came just before its last one.
     omitted: usize,
 }
 
@@ -138,6 +140,8 @@ impl Playback {
         };
         self.replies.push((line, reply));
         let has_truncated_header = exchange.response_headers().iter().any(is_truncated_header);
+        // `cut` means that the response was truncated or dropped. `content_cut` means that the
+        // details which `record = "full"` adds, such as the headers, were dropped.
         let is_incomplete = exchange.cut || exchange.content_cut || has_truncated_header;
         self.are_incomplete.push(is_incomplete);
     }
@@ -212,7 +216,8 @@ fn reply(status: u16, exchange: &Exchange) -> Value {
     });
     let mut reply = json!({ "status": status, "body": body });
     let headers = exchange.response_headers();
-    // Many clients parse JSON only if the response declares it, so guess the content type.
+    // A record without `content` is a summary, which often has no headers. Many clients parse JSON
+    // only if the response declares it, so guess the content type.
     let are_headers_unknown = exchange.content.is_none() && headers.is_empty();
     if are_headers_unknown && status < 300 && body.as_deref().is_some_and(is_json) {
         reply["headers"]["content-type"] = json!("application/json");

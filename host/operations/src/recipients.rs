@@ -1,5 +1,7 @@
 //! Applies an action on fanned-out events to their recipients.
 //!
+//! An *event* is a published message that fan-out has copied for its *recipients*, which are
+//! subscribers and endpoints. The event's own row is `delivered` as soon as the copies are made.
 //! An operator may name an event by its ID, but it is the event's copies that are dead or waiting.
 //! This module finds those copies. It also describes the copies that an action leaves out.
 
@@ -61,7 +63,7 @@ pub async fn replace_events_with_copies(
     states: &[State],
 ) -> Result<Vec<MessageId>, StoreError> {
     let mut result = BTreeSet::from_iter(ids.iter().copied());
-    // Only a message that is delivered or deleted can be a routed event.
+    // Only a message that is delivered or deleted can be an event that has copies.
     let mut possible_events = result.clone();
     let mut delivered = Vec::new();
     for status in store.statuses(ids).await? {
@@ -75,8 +77,8 @@ pub async fn replace_events_with_copies(
     let mut searches_left = SEARCHES_MAX;
     for event in possible_events {
         let mut copies: Vec<MessageSummary> = Vec::new();
-        // `load_recipients` misses copies whose IDs are outside the usual range, and all copies of
-        // an event that was deleted.
+        // `load_recipients` finds only copies whose time-ordered IDs are close to when the event
+        // was copied, and counts the others as `unknown`. It finds none if the event was deleted.
         let may_lack_copies = match recipients_by_event.remove(&event.to_string()) {
             Some(recipients) => {
                 copies.extend(recipients.copies.into_iter().map(|copy| copy.summary));

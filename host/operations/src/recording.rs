@@ -1,5 +1,8 @@
 //! Loads a real message with its checkpoint, and turns it into a plugin's test case. Dry runs and
 //! comparisons load their messages this way too.
+//!
+//! A test case is a JSON document with a message, the mock responses of its target (*replies*), and
+//! the expected outcome.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -112,9 +115,10 @@ impl Recording {
     ) -> Result<(ExactJson, BTreeSet<String>), String> {
         // Turn each part that may contain private data into JSON.
         let id = self.message.summary.id.parse().map_err(|_| "its ID is not a UUID")?;
-        let handled = self.message_for_plugin(MessageId(id))?;
+        let plugin_message = self.message_for_plugin(MessageId(id))?;
         let bytes = self.payload()?;
         let is_binary = self.message.content_type.is_some();
+        // `usual` asks to redact what is commonly private, such as credentials and email addresses.
         let wants_redaction = redaction.usual || !redaction.fields.is_empty();
         if is_binary && wants_redaction {
             return Err("its payload is binary and cannot be redacted; record it without redaction".into());
@@ -125,13 +129,14 @@ impl Recording {
         } else {
             String::from_utf8_lossy(&bytes).parse().map_err(|error| format!("its payload is not JSON: {error}"))?
         };
-        let mut headers = BTreeMap::from_iter(handled.headers);
+        let mut headers = BTreeMap::from_iter(plugin_message.headers);
         let content_type = headers.remove(binary::CONTENT_TYPE_HEADER);
         let mut checkpoint = match &self.checkpoint {
+            // `structured` parses text that holds JSON, so that its fields can be redacted.
             Some(saved) => ExactJson::structured(str::from_utf8(&saved.bytes).map_err(|_| "its checkpoint is not text")?),
             None => ExactJson::default(),
         };
-        let (mut key, mut headers) = (ExactJson::of(json!({ "key": handled.key })), ExactJson::of(headers));
+        let (mut key, mut headers) = (ExactJson::of(json!({ "key": plugin_message.key })), ExactJson::of(headers));
         let mut replies: Vec<Reply> = replies.iter().map(Reply::of).collect();
 
         // Redact those parts. Secrets are always removed from the checkpoint, because a handler may
@@ -155,10 +160,10 @@ impl Recording {
             None => ExactJson::object([("payload", payload)]),
         };
         let message = ExactJson::object([
-            ("id", ExactJson::of(handled.id.to_string())),
-            ("topic", ExactJson::of(&*handled.topic)),
+            ("id", ExactJson::of(plugin_message.id.to_string())),
+            ("topic", ExactJson::of(&*plugin_message.topic)),
             ("headers", headers),
-            ("created_at_ms", ExactJson::of(handled.created_at_ms)),
+            ("created_at_ms", ExactJson::of(plugin_message.created_at_ms)),
         ]);
         let test_case = ExactJson::object([
             ("message", message.merged(Some(key)).merged(Some(payload_fields))),

@@ -2,7 +2,7 @@
 //! outside their own rows.
 //!
 //! These are the rows of their keys and replace keys, the last errors of their endpoints, filters
-//! in the audit log, failure causes in the rollups, and the WAL.
+//! in the audit log, failure causes in the rollups (the charts' counts), and the WAL.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -64,11 +64,12 @@ impl Remnants {
         if let Some((tenant, _)) = tenant {
             keys.insert(tenant.clone());
         }
-        if keys.is_empty() && search.headers.is_empty() {
+        let is_impersonal = keys.is_empty() && search.headers.is_empty();
+        if is_impersonal {
             return Ok(Remnants::default());
         }
         let audit_log = match store.interventions(AUDIT_ENTRIES_MAX).await {
-            // Schema 4 has no audit log.
+            // An old schema (version 4) has no audit log.
             Err(StoreError::Broken(_)) => Vec::new(),
             entries => entries?,
         };
@@ -77,9 +78,7 @@ impl Remnants {
         Ok(Remnants { is_personal: true, keys, audit_log, audit_filters, ..Remnants::default() })
     }
 
-    /// Collects what is needed from messages that are about to be deleted. An operator may have
-    /// searched for text from them, which the audit log then quotes. So their content is read too,
-    /// for as long as some search in the audit log has not matched.
+    /// Collects what is needed from messages that are about to be deleted.
     pub async fn collect_from(
         &mut self,
         store: &dyn OutboxAdmin,
@@ -91,6 +90,9 @@ impl Remnants {
             self.keys.extend(keys_and_endpoints.keys.iter().cloned());
             self.audit_filters.add_names(&keys_and_endpoints.keys);
         }
+        // An operator may have searched for text from these messages, which the audit log then
+        // quotes. So compare their content with the logged searches, until all of those have
+        // matched.
         for ids in ids.chunks(PAYLOADS_AT_ONCE) {
             if !self.audit_filters.needs_content() {
                 break;
@@ -167,12 +169,14 @@ pub struct LiveCauses(BTreeSet<String>);
 
 impl LiveCauses {
     pub async fn load(store: &dyn OutboxAdmin) -> Result<LiveCauses, StoreError> {
-        // Without any activity, the groups come only from the messages that exist, in all topics.
-        let groups = causes(store, &Activity::empty(Period::Hour), &[]).await?.groups;
+        // Without the counts of past attempts, the causes come only from the messages that exist.
+        let (no_past_attempts, all_topics) = (Activity::empty(Period::Hour), &[]);
+        let groups = causes(store, &no_past_attempts, all_topics).await?.groups;
         Ok(LiveCauses(groups.into_iter().map(|group| group.cause).collect()))
     }
 
-    /// If `cause` must be erased, returns its reason, which is the part that may stay.
+    /// If `cause`, such as `cancelled: no user ann`, must be erased, returns its reason
+    /// (`cancelled`), which is the part that may stay.
     pub fn reason_if_erased<'a>(&self, cause: &'a str) -> Option<&'a str> {
         let is_live = self.0.contains(cause);
         if is_live { None } else { reason_of_quoting_cause(cause) }

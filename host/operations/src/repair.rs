@@ -42,12 +42,14 @@ pub async fn repair(
     id: MessageId,
     payload: &[u8],
 ) -> Result<Repaired, OperationError> {
+    // `id` may be the stable ID that targets see for a copy, which differs from the ID of its row.
     let id = super::stable_ids::row_id(store, id).await?;
     let message = dead_letter(store, id).await?;
     let contents = store.contents()?;
     let stored = stored_form(&message, payload, contents.payload_bytes_max()).map_err(OperationError::Invalid)?;
     let warnings = warnings(store, id).await?;
     let change = async { Ok(contents.repair(id, &stored).await?.into()) };
+    // `changes` runs the change, and writes its entry in the audit log.
     let done = person.changes(store, "repair", &format!("the payload of {id}"), change).await?;
     if done.changed == 0 { Err(not_dead(id)) } else { Ok(Repaired { warnings }) }
 }
@@ -57,7 +59,8 @@ fn stored_form(message: &MessageDetail, payload: &[u8], bytes_max: u64) -> Resul
     if payload.len() as u64 > bytes_max {
         return Err(format!("the payload has {} bytes, but payload_max is {bytes_max}", payload.len()));
     }
-    if message.content_type.is_some() {
+    let is_binary = message.content_type.is_some();
+    if is_binary {
         return Ok(binary::encode(payload));
     }
     let text = without_bom(str::from_utf8(payload).map_err(|_| "the payload is not UTF-8")?);

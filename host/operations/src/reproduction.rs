@@ -4,6 +4,9 @@
 //! That *replay* has another clock, other random numbers and stand-ins for secrets, so parts of its
 //! requests can never match the record. To find those parts, a second replay, the *control*, varies
 //! all of these again. Whatever differs between the two replays is not compared with the record.
+//!
+//! An *exchange* is a request or a send to a broker, with its response. Redaction has replaced
+//! secrets with [`MASK`], and parts of URLs with `***`.
 
 use outboxd_base::redact::{MASK, is_missing_credential};
 use outboxd_core::transcript::{Content, Exchange};
@@ -20,7 +23,7 @@ pub(super) fn mismatch(recorded: &Exchange, replayed: &Exchange, control: &Excha
     let all = [recorded, replayed, control];
     // Split each URL into words, so that its segments are compared one by one.
     let destinations = all.map(|exchange| exchange.to.replace(['/', '?'], " "));
-    // A replay doesn't know an endpoint's URL, so that is not compared.
+    // A replay doesn't know the URL of a customer's endpoint, so that is not compared.
     let has_same_url = recorded.endpoint || texts_match(destinations.each_ref().map(String::as_str));
     if recorded.broker != replayed.broker || !has_same_url {
         return Some("destination");
@@ -36,6 +39,7 @@ pub(super) fn mismatch(recorded: &Exchange, replayed: &Exchange, control: &Excha
     let all = [recorded, replayed, control];
     let texts =
         |field: fn(&Content) -> &Option<String>| all.map(|content| field(content).as_deref().unwrap_or_default());
+    // A body that equals the message's payload is not stored. `payload` has its checksum instead.
     let is_body_unknown = recorded.body_cut && recorded.body.is_none();
     if !is_body_unknown && (recorded.payload != replayed.payload || !texts_match(texts(|content| &content.body))) {
         return Some("body");

@@ -1,5 +1,5 @@
 //! Finds a subscriber's copy by its *stable ID*, which is the ID that its handler and its target
-//! see.
+//! see. It stays the same if the copy is made again after a failover.
 //!
 //! That ID differs from the ID of the copy's row, and is stored in a header, which has no index.
 //! But it begins with the time of the original, and the copy's row is usually inserted soon after
@@ -28,7 +28,7 @@ pub async fn row_ids(store: &dyn OutboxAdmin, ids: &[MessageId]) -> Result<Vec<M
     Ok(rows)
 }
 
-/// Like [`row_id`], but the search for later rows ends at `last`.
+/// Like [`row_id`], but the forward search ends at the row ID `last`.
 pub(crate) async fn row_id_before(store: &dyn OutboxAdmin, id: MessageId, last: Uuid) -> Result<MessageId, StoreError> {
     // A producer's own IDs may look like stable IDs, so first check whether a row has this ID.
     if !id.may_be_stable() || !store.statuses(&[id]).await?.is_empty() {
@@ -36,12 +36,13 @@ pub(crate) async fn row_id_before(store: &dyn OutboxAdmin, id: MessageId, last: 
     }
     // The oldest match is the copy. Endpoint copies that were made from it inherit its header.
     let search = Search { headers: [Lineage::header_of_stable_id(id)].into(), oldest_first: true, ..Search::default() };
-    // The lowest ID with that time. An ID starts with 48 bits of time.
-    let published = Uuid::from_u128((id.time_ms() as u128) << 80);
-    let mut next = Some(published);
+    // An ID has 48 bits of time, followed by 80 other bits.
+    let lowest_id_at_time = Uuid::from_u128((id.time_ms() as u128) << 80);
+    let mut next = Some(lowest_id_at_time);
     let mut window = WINDOW_MIN;
     while let Some(first) = next {
-        let scanned = store.scan(&Search { ids: first..=last, ..search.clone() }, window, 1).await?;
+        let matches_max = 1;
+        let scanned = store.scan(&Search { ids: first..=last, ..search.clone() }, window, matches_max).await?;
         if let Some(row) = scanned.ids.first() {
             return Ok(*row);
         }
@@ -50,7 +51,7 @@ pub(crate) async fn row_id_before(store: &dyn OutboxAdmin, id: MessageId, last: 
     }
     // Finally, search backward: a producer may have written a creation time that was ahead of the
     // database's clock. This search lists the newest first, so the copy is its last match.
-    let earlier = Search { ids: Uuid::nil()..=published, oldest_first: false, ..search };
+    let earlier = Search { ids: Uuid::nil()..=lowest_id_at_time, oldest_first: false, ..search };
     Ok(store.scan(&earlier, WINDOW_MAX, WINDOW_MAX).await?.ids.pop().unwrap_or(id))
 }
 

@@ -17,9 +17,9 @@ use super::format::counted;
 /// The most IDs that are read at once.
 const IDS_MAX: u32 = 100_000;
 
-/// Discards the topic's messages that were added after `since` and have had no attempt. It discards
-/// nothing if the topic had attempts in the second half of that time, because another relay then
-/// still has the subscriber.
+/// Discards the surplus copies in `topic`: those that have had no attempt, and were added after
+/// `since`, when the subscriber disappeared. It discards nothing if the topic had attempts in the
+/// second half of the time since then, because another relay then still has the subscriber.
 pub async fn discard(store: &dyn OutboxAdmin, topic: &str, since: Instant) -> Result<(), StoreError> {
     if had_attempts(store, topic, since.elapsed() / 2).await? {
         info!("the copies in {topic:?} are not discarded, because another relay delivers them");
@@ -30,7 +30,8 @@ pub async fn discard(store: &dyn OutboxAdmin, topic: &str, since: Instant) -> Re
         if ids.is_empty() {
             return Ok(());
         }
-        let done = bulk::change(store, Change::Discard, &Selection::Found(ids), u64::MAX, &|_| {}).await;
+        let (no_limit, ignore_progress) = (u64::MAX, |_: u64| {});
+        let done = bulk::change(store, Change::Discard, &Selection::Found(ids), no_limit, &ignore_progress).await;
         match done.map_err(|failure| failure.error)?.changed {
             0 => return Ok(()),
             count => write_audit_entry(store, topic, count).await,
@@ -38,8 +39,8 @@ pub async fn discard(store: &dyn OutboxAdmin, topic: &str, since: Instant) -> Re
     }
 }
 
-/// Returns whether the rollups show an attempt for the topic in the last `within`, rounded down to
-/// whole minutes. Returns false if the outbox has no rollups, as on schema 4.
+/// Returns whether the rollups (the charts' counts) show an attempt for the topic in the last
+/// `within`, rounded down to whole minutes. Returns false if the schema is too old to have them.
 async fn had_attempts(store: &dyn OutboxAdmin, topic: &str, within: Duration) -> Result<bool, StoreError> {
     let rollups = match store.tallies(Period::Hour).await {
         Err(error) if error.is_missing_object() => return Ok(false),

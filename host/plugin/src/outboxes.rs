@@ -3,8 +3,11 @@
 //! This crate runs no SQL. The daemon implements [`PluginStore`] and attaches each outbox when it
 //! opens it. The plugin host keeps two kinds of records there:
 //!
-//! - A *proof* says that a plugin version has delivered a message (see `serving/proof.rs`).
-//! - A *sighting* says that a relay has recently seen a subscriber (see `sightings.rs`).
+//! - A *proof* says that a plugin version has delivered a message, so that it doesn't look like a
+//!   bad deploy if it fails after a restart (see `serving/proof.rs`). Its ID is a hash of the
+//!   plugin's name, version and overrides.
+//! - A *sighting* says that a relay has recently seen a subscriber, so that relays which don't have
+//!   that plugin make copies for it too (see `sightings.rs`).
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::{Arc, Weak};

@@ -32,12 +32,14 @@ pub struct PluginOptions {
     pub watch: Watch,
     /// By default, any file in the folder may be loaded.
     pub trust: Trust,
+    /// The global allowlist and limits of `[sandbox]`, which no manifest can exceed.
     pub ceiling: Ceiling,
     /// The policy of plugins whose manifest has no `[retry]`.
     pub default_policy: RetryPolicy,
     /// The concurrency of plugins whose manifest has none.
     pub default_concurrency: usize,
-    /// Checks the insert privilege for each plugin that publishes or subscribes. Default: no check.
+    /// Checks, for each plugin that publishes or subscribes, that the relay's database role may
+    /// insert messages. Default: no check.
     pub missing_insert: Option<MissingInsert>,
     pub sandbox: SandboxOptions,
 }
@@ -69,7 +71,9 @@ pub struct FolderCheck {
 
 /// The plugins of one folder.
 pub struct PluginHost {
+    /// Scans the folder, and loads and validates its files.
     loader: Arc<Loader>,
+    /// Has the live versions, and routes messages to them.
     registry: Arc<Registry>,
     watch: Watch,
 }
@@ -84,6 +88,7 @@ impl PluginHost {
     /// Loads a folder as a new relay would, and reports on it.
     pub async fn check(options: PluginOptions) -> Result<FolderCheck, String> {
         let cache = Cache::open(options.cache_dir.as_deref(), options.sandbox.compiler.clone());
+        // A rejected file must not fall back to the last version that worked on a relay.
         let host = PluginHost::with_cache(options, cache.without_last_good())?;
         host.scan_once().await;
         let (errors, warnings) = host.loader.errors_and_warnings().await;
@@ -166,7 +171,8 @@ impl PluginHost {
     }
 
     /// Calls [`Self::sync_subscribers`] whenever the folder's subscribers change, and at the
-    /// interval `every` while the folder has any. Returns when `end` is cancelled.
+    /// interval `every` while the folder has any. Failures are reported through `outage`, and
+    /// retried. Returns when `end` is cancelled.
     #[doc(hidden)]
     pub async fn sync_subscribers_until(
         &self,
@@ -183,6 +189,7 @@ impl PluginHost {
             outage.track(&synced);
             let wait = match synced {
                 Ok(()) if has_subscribers => every,
+                // Wait only for a change of the roster.
                 Ok(()) => Duration::MAX,
                 Err(_) => READ_INTERVAL_MIN,
             };
@@ -193,7 +200,8 @@ impl PluginHost {
         }
     }
 
-    /// Returns the guard that blocks plugins which may have lost their overrides.
+    /// Returns the guard that blocks a plugin which seems to have been renamed. It would have lost
+    /// its overrides in `[plugin.NAME]` of outboxd.toml, and might send to another environment.
     #[doc(hidden)]
     pub fn override_guard(&self) -> &watch::Sender<OverrideGuard> {
         &self.registry.override_guard
@@ -232,7 +240,8 @@ impl PluginHost {
         let mut loading = self.loader.progress.borrow().upcoming.clone();
         let set = self.registry.set.load_full();
         let mut problems = self.loader.problems.all();
-        // A rollback is a problem too. Problems are listed under `NAME.wasm`.
+        // A version that was rolled back is a problem too. Problems are listed by file name, so it
+        // is added as `NAME.wasm`.
         for (name, (digest, why)) in self.registry.rolled_back.lock().iter() {
             let file = format!("{name}.wasm");
             let problem = Problem { file: file.clone(), digest: Some(digest.clone()), error: why.clone() };

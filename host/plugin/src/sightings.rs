@@ -30,13 +30,15 @@ const RENEWED_WITHIN: Duration = Duration::from_secs(240);
 #[derive(Clone, Debug, Deserialize, Serialize, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Subscriber {
     pub(crate) name: String,
+    /// The subscription's topic pattern, such as `orders.*`.
     topics: String,
     order: StoredOrder,
     /// The plugin's name before a rename, which relays with the older folder still use.
     pub(crate) former_name: Option<String>,
 }
 
-/// A subscriber's order as it is stored. A per-key concurrency limit is stored as `None`, since
+/// A subscriber's order as it is stored. `Block` and `Skip` are both ordered by key, and say
+/// whether a dead letter blocks its key. A per-key concurrency limit is stored as `None`, since
 /// only a strict order has to be kept while copies are made.
 #[derive(Clone, Copy, Debug, Deserialize, Serialize, PartialEq, Eq, PartialOrd, Ord)]
 #[serde(rename_all = "lowercase")]
@@ -132,8 +134,9 @@ impl SightingsSync {
         Ok(SightingsSync { roster, at: Instant::now(), remembered, seen_at, outage_ended_at, error })
     }
 
-    /// Returns when an outage ended, if that was less than [`RENEWED_WITHIN`] before `now`. A relay
-    /// with subscribers syncs regularly, so a long break since this sync means that one ends now.
+    /// Returns when an outage of the database ended, if that was less than [`RENEWED_WITHIN`]
+    /// before `now`. `self` is the previous sync. A relay with subscribers syncs regularly, so if
+    /// that sync is old, the database was unavailable until now.
     fn recent_outage_end(&self, now: Instant) -> Option<Instant> {
         let had_outage = !self.roster.present.is_empty() && now > self.at + RENEWED_WITHIN;
         if had_outage { Some(now) } else { self.outage_ended_at.filter(|at| now < *at + RENEWED_WITHIN) }

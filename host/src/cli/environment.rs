@@ -88,8 +88,9 @@ async fn adopt_all(global: &Global, args: &AdoptArgs) -> anyhow::Result<()> {
         outboxd_store::name_connections(configured);
     }
     let mut outboxes = guard.open_explicitly_selected().await?;
-    // A discovered outbox without a stamp inherits that of the others from the same query. It
-    // counts as a copy only until one of those is adopted, so outboxes without a stamp come first.
+    // A discovery query can find many outboxes, and one without a stamp inherits the stamp of the
+    // others. Once those are adopted, it would no longer be recognized as a copy. So adopt the
+    // outboxes without a stamp first.
     let mut stamped = BTreeSet::new();
     for target in &outboxes.targets {
         let (_, store) = &target.handle;
@@ -129,6 +130,7 @@ async fn adopt(
     args: &AdoptArgs,
 ) -> anyhow::Result<()> {
     let configured = guard.config.environment.as_deref();
+    // The outbox's stamp, if it names another environment than the configured one.
     let other_stamp = guard.owner(outbox, store).await?.other();
     // Messages are discarded only if the outbox is clearly a copy. Otherwise, running this with
     // production's own configuration, or without its environment variable, would discard
@@ -141,7 +143,8 @@ async fn adopt(
         );
     }
     let options = outbox::command_options(&guard.config, outbox)?;
-    // An outbox that another environment's relay is connected to may be the original.
+    // An outbox that another environment's relay is connected to may be the original. With
+    // `[outboxes]`, one connection can serve many, so it counts whichever outbox it used last.
     let may_share_connections = !guard.config.outboxes.is_empty();
     if configured.is_some()
         && let Some(address) = outboxd_store::foreign_relay(&options, may_share_connections).await?
@@ -167,8 +170,8 @@ async fn adopt(
             output::line(format!("disabled {}", counted(environment::disable_endpoints(store).await?, "endpoint")));
         }
         if let Some(configured) = configured {
-            // What the original has delivered says nothing about this environment's plugins. So
-            // start an empty record of the plugins that have run here.
+            // The outbox lists the plugins that have run in each environment. What the original has
+            // delivered says nothing about ours, so start our list empty (`None` adds no plugin).
             store.deploys()?.add_loaded_plugin(configured, None).await?;
         }
         store.stamp(configured).await?;

@@ -89,13 +89,15 @@ pub async fn list(global: &Global, args: ListArgs) -> anyhow::Result<()> {
     // JSON lists every message, and a table groups copies under their event. JSON has no place to
     // say how far the search got, so it waits for a full page.
     let (rows, time_limit) = if args.json { (Rows::Messages, Duration::MAX) } else { (Rows::Events, SEARCH_TIME_MAX) };
-    // A search for text is expensive, so it doesn't continue until the page is full.
+    // The outbox is searched in windows of messages, until the page is full or the time is up. A
+    // search for text is expensive, so it gets no time, and stops after the first window.
     let time_limit = if query.search.text.is_some() { Duration::ZERO } else { time_limit };
     let started = Instant::now();
     let page = |store: Store| async move { find::page_of(rows, &*store.admin, filter, after, limit, time_limit).await };
     let found = outboxes.search(limit, page).await?;
     // `older` is a preview of matches beyond this page, which a flood of newer messages would hide.
     let listed = found.messages.iter().chain(&found.older).cloned().collect();
+    // An *event* is a message with its type and a summary of its copies, one for each recipient.
     let messages = Event::across(&mut outboxes, listed, &filters::event_types(global)?).await?;
     outbox::note_unavailable(&outboxes.unavailable);
     if args.json {
@@ -111,6 +113,7 @@ pub async fn list(global: &Global, args: ListArgs) -> anyhow::Result<()> {
     } else {
         output::line(format_table(&messages));
     }
+    // `searched` is the number of searched messages, and is set only if older ones were left out.
     let has_stopped_early = found.searched.is_some();
     let was_slow = started.elapsed() >= Duration::from_secs(1);
     if (has_stopped_early || was_slow)

@@ -1,4 +1,8 @@
 //! `outboxd migrate`: creates or updates the outbox table, or prints the SQL for that.
+//!
+//! An entry of `[outboxes]` is one fixed outbox, a Citus cluster, or a query that *discovers*
+//! outboxes. An outbox's *stamp* is the name of the environment that it belongs to, such as
+//! production. `ChangeGuard` keeps a command from changing an outbox of another environment.
 
 use anyhow::Context as _;
 use clap::Args;
@@ -98,6 +102,7 @@ async fn migrate_cluster(config: &Config, cluster: &Cluster, args: &MigrateArgs)
     let Cluster { coordinator, colocate_with, .. } = cluster;
     let options = outbox_options(config, coordinator)?;
     let migrated = citus::migrate(&options, colocate_with).await.context("cannot migrate")?;
+    // Version 0 means that there was no outbox yet.
     let done = match migrated.from {
         0 => format!("was created, co-located with {colocate_with}"),
         from if from < migrated.to => format!("was updated from version {from}"),
@@ -173,7 +178,7 @@ async fn migrate_one(guard: &ChangeGuard<'_>, outbox: &OutboxConfig, args: &Migr
 }
 
 /// Gives a new discovered outbox the environment stamp of the other outboxes from the same query,
-/// and returns that stamp.
+/// and returns that stamp. `Owner::Us` means that they have the configured environment's stamp.
 async fn inherit_stamp(guard: &ChangeGuard<'_>, outbox: &OutboxConfig) -> anyhow::Result<Option<String>> {
     let stamp = match guard.inherited_owner(outbox).await? {
         Owner::Nobody => return Ok(None),

@@ -52,7 +52,8 @@ pub async fn record(global: &Global, args: RecordArgs) -> anyhow::Result<()> {
         playback.accept();
     }
     // The responses come from the flags, else from the recorded exchanges, else from the one
-    // response in the message's history.
+    // response in the message's history (`golden`). `lacks_body` says that a response's body is
+    // missing or truncated, which could make the test fail.
     let (recorded, lacks_body) = match args.response.simulated(&*store).await? {
         Some(mut simulated) => {
             let replies = simulated.replies(&*store, topic).await?;

@@ -32,17 +32,19 @@ pub async fn run(global: &Global, args: RunArgs) -> anyhow::Result<ExitCode> {
     }
     allow_many_files();
     if let Some(environment) = config.environment.as_deref() {
+        // The database then shows these connections as "outboxd (ENVIRONMENT)".
         outboxd_store::name_connections(environment);
     }
-    // An outbox that a query has discovered may inherit its environment from its *siblings*, the
-    // other outboxes from that query. A relay for just that outbox never opens them, so their
-    // environment is checked here.
+    // A relay must not deliver from another environment's outbox. An outbox that a query has
+    // discovered may inherit its environment from its *siblings*, the other outboxes from that
+    // query. A relay for just that outbox never opens them, so their environment is checked here.
     if let Some(selected) = outbox::single_selected(config)?.filter(|outbox| outbox.discovered_as.is_some()) {
         ChangeGuard::new(global)?.check_siblings(&selected).await?;
     }
     let shutdown = shutdown::on_signal()?;
     let required = if args.require_plugins { RequiredPlugins::All } else { RequiredPlugins::None };
     if args.once {
+        // Without `[outboxes]`, the configuration has a single database.
         let stopped = if config.outboxes.is_empty() {
             deliver_once(&settings, &options, required, &shutdown).await?
         } else {

@@ -20,6 +20,8 @@ pub fn parse_argument<T: FromStr<Err = String>>(text: &str) -> anyhow::Result<T>
 }
 
 /// Reads the configuration. A file that was named must exist; `outboxd.toml` may be absent.
+/// `overrides` has the command's own flags. With `Purpose::Plugins` every secret must have a value,
+/// and with `Purpose::Outbox` secrets may be unavailable.
 pub fn load(global: &Global, overrides: Overrides, purpose: Purpose) -> anyhow::Result<Config> {
     Ok(load_all(global, overrides, purpose)?.config)
 }
@@ -40,6 +42,7 @@ pub fn load_all(global: &Global, overrides: Overrides, purpose: Purpose) -> anyh
 /// Reads the configuration for `plugin check DIR` and `plugin test`, which send nothing. Database
 /// URLs may be unavailable, and missing secrets get dummy values.
 pub fn load_for_checks(global: &Global) -> anyhow::Result<Config> {
+    // Act as if `--database` named the default, so that the configured URLs aren't needed.
     let global = Global { database: Some(config::DATABASE_DEFAULT.into()), outbox: None, ..global.clone() };
     let (Settings { config, .. }, _) = read(&global, Overrides::default(), Purpose::Outbox)?;
     Ok(Config { secrets: config.secrets.for_checks(), ..config })

@@ -46,6 +46,7 @@ pub async fn stats(global: &Global, args: StatsArgs) -> anyhow::Result<()> {
     let is_exact = args.exact;
     let count =
         |Store { admin, .. }| async move { if is_exact { admin.stats().await } else { admin.bounded_stats().await } };
+    // This moves each outbox that fails to `outboxes.unavailable`, and fails only if all do.
     let counted = outboxes.all(count).await;
     // If there are several outboxes and all have failed, list their errors before failing.
     let (counted, deferred_error) = match counted {
@@ -62,7 +63,8 @@ pub async fn stats(global: &Global, args: StatsArgs) -> anyhow::Result<()> {
     }
     let mut lines = Vec::new();
     for Target { name, handle: topics, .. } in counted {
-        // The table lists a named outbox even if it is empty.
+        // The table lists a named outbox even if it is empty. With a single database, the outbox
+        // has no name.
         if topics.is_empty() && !name.is_empty() && !args.json {
             lines.push(Named { outbox: name.clone(), item: Line::Empty });
         }
@@ -142,13 +144,15 @@ fn cells(row: &Row) -> Vec<String> {
     if row.parked == Some(true) {
         notes.push("parked: its plugin keeps failing".to_owned());
     }
-    if row.unrouted && stats.live() > 0 {
+    let has_unfinished = stats.live() > 0;
+    if row.unrouted && has_unfinished {
         notes.push("unrouted: no plugin handles it".to_owned());
     }
     let has_undelivered = stats.live() + stats.dead > 0;
     if has_undelivered && let Some(error) = &stats.last_error {
         notes.push(format!("last error: {error}"));
     }
+    // This count has `~` in front if it is an estimate.
     let delivered = stats.delivered_told();
     let longest_wait = stats.oldest_due_ms.map(output::span).unwrap_or_default();
     let [pending, processing, held, dead] =

@@ -19,6 +19,7 @@ pub fn correction(cli: Command, args: &[OsString], error: &Error) -> Option<Stri
         ("migrate", ErrorKind::UnknownArgument) if context(ContextKind::InvalidArg) == "up" => {
             Some("to apply every migration, use \"outboxd migrate\"".into())
         }
+        // "failed" is the only value that clap rejects for `--state`. Others are checked later.
         ("replay", ErrorKind::ValueValidation) if context(ContextKind::InvalidArg).starts_with("--state") => {
             Some("there is no state \"failed\"; to send dead letters again, use \"outboxd redrive\"".into())
         }

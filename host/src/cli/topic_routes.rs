@@ -40,7 +40,7 @@ impl TopicRoutes {
             |names: Option<Vec<String>>| names.into_iter().flatten().filter_map(|name| TopicPattern::parse(&name).ok());
         self.owned.extend(patterns(topics).map(|pattern| (pattern, plugin.into())));
         // A plugin also owns the topics of the copies that fan-out makes for its endpoints and for
-        // its subscriptions.
+        // its subscriptions. One with endpoints also owns the topic of their test events.
         if reader.has("endpoints") {
             let topics = [endpoint_topic(plugin), TEST_TOPIC.to_owned()];
             self.owned.extend(topics.map(|topic| (TopicPattern::Exact(topic), plugin.to_owned())));
@@ -51,7 +51,8 @@ impl TopicRoutes {
         }
     }
 
-    /// The name of the plugin that owns `topic`. A topic that is copied to subscribers has none.
+    /// The name of the plugin that owns `topic`. If `lake` only subscribes to `orders`, it owns the
+    /// topic of its copies, `lake/orders`, but not `orders` itself.
     pub fn plugin(&self, topic: &str) -> Option<String> {
         self.owned.iter().find(|(pattern, _)| pattern.matches(topic)).map(|(_, name)| name.clone())
     }

@@ -9,6 +9,13 @@
 //! A relay later calls [`complete`], which deletes the message, frees its key, and cancels its
 //! copies. Each step is idempotent and the record is deleted last, so any number of relays can do
 //! this at once, without a transaction.
+//!
+//! - To *free a key* is to take the key's slot from the cancelled message, so that the next message
+//!   with that key can be claimed.
+//! - A *series* is a chain of follow-ups with the same topic and key, such as a reminder that
+//!   schedules the next one. A cancel by that key ends the series.
+//! - A *maximum wait* limits how long replacing can postpone a delivery. A message that has reached
+//!   it still gets one attempt if it is replaced.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -96,8 +103,10 @@ impl Cancellation {
     /// Returns the cancellation that this one implies for a copy or a follow-up, if any.
     fn implied_for(&self, descendant: &Descendant) -> Option<Cancellation> {
         let Ancestors { original, via, series } = descendant.ancestors;
+        // In a copy for an endpoint, `via` is the subscriber's copy that it was made from.
         let is_copy = original == Some(self.id) || via == Some(self.id);
-        // A copy of the series' first message names that message as its original, not as its series.
+        // `series` is the ID of the series' first message. A copy of that first message has the ID
+        // in `original` instead.
         let is_in_series = series.or(original) == Some(self.id);
         let kind = match self.kind {
             Kind::Started | Kind::PastMaxWait if is_copy => self.kind.clone(),
@@ -146,8 +155,8 @@ pub(crate) struct PastMaxWait {
 pub(crate) enum Step {
     /// Deletes the messages, unless they are locked.
     DeleteMessages,
-    /// Frees the keys that have one of the messages as their head. A limited key drops the other
-    /// slots of these messages when its slots are next assigned.
+    /// Frees each key that has one of the messages at the head of its queue. If a key has several
+    /// slots and a message holds another one, that is freed when the slots are next assigned.
     FreeKeys,
     /// Marks the delivered messages as expired. A replay then skips them unless it is given their
     /// IDs. That also works with the replay of an older binary.
@@ -199,7 +208,8 @@ pub(crate) async fn complete(store: &impl CancellationOperations, limit: u32) ->
     let to_expire = select(&records, |record, fate| is_delivered(fate) && !record.is_series());
     perform(store, Step::Expire, &to_expire).await?;
 
-    // 3. Find their copies and series members, which are cancelled too.
+    // 3. Find their copies and series members, which are cancelled too. A copy can't have died
+    // before it was made, so the earliest fan-out limits the search among the dead letters.
     let fanned_out_at = |record: &Cancellation, fate| earliest_fan_out_ms(record, fate, &to_delete);
     let parents = select(&records, |record, fate| fanned_out_at(record, fate).is_some() || record.is_series());
     let first_fan_out_ms = records.iter().filter_map(|(record, fate)| fanned_out_at(record, *fate)).min();
@@ -250,7 +260,7 @@ fn earliest_fan_out_ms(record: &Cancellation, fate: Fate, just_deleted: &[Cancel
     }
 }
 
-/// Returns each cancellation that one of `parents` implies for one of `descendants`, after that parent.
+/// Returns pairs of a parent and a cancellation that it implies for one of `descendants`.
 fn implied_cancellations<'a>(parents: &'a [Cancellation], descendants: &[Descendant]) -> Vec<(&'a Cancellation, Cancellation)> {
     let mut parents_by_id: BTreeMap<MessageId, Vec<&'a Cancellation>> = BTreeMap::new();
     for parent in parents {

@@ -2,7 +2,8 @@
 //!
 //! A settlement is the core's decision about one attempt. A [`Change`] is the same decision as
 //! plain column values, with a new history entry whose strings and transcript are truncated to size
-//! limits.
+//! limits. A settlement may have a *note*, which adds the transcript, the handler's log, and the
+//! *carryover*: the state that the next attempt needs.
 
 use std::time::Duration;
 
@@ -117,12 +118,14 @@ impl Change {
         let wait = note.and_then(|note| note.wait);
         let carryover = note.map(|note| note.carryover).unwrap_or_default();
 
-        // Decide what happens to the key. After a failed call, a message may wait a long time. It
-        // frees its slot in a limited key, so that the key's other messages don't wait with it.
+        // Decide what happens to the key. After a failed call, a message may wait a long time. If
+        // its key has a concurrency limit instead of a strict order, it frees its slot, so that the
+        // key's other messages don't wait with it.
         let waits_after_failed_call =
             wait.is_some() && reason_and_error.is_some_and(|(reason, _)| !NOT_CALLED_REASONS.contains(&reason));
         let has_limited_key = settlement.has_key && matches!(settlement.order, Order::Limited { .. });
         let frees_key = settlement.order.frees_key(transition) || (waits_after_failed_call && has_limited_key);
+        // `throttled` counts the message's calls that were throttled and used no attempt.
         let is_throttled = waits_after_failed_call && carryover.throttled > 0;
         // The key gets the pause that the core has decided (`rest`). The exception is a released
         // message that keeps its slot and was not throttled: it already holds up its key until its

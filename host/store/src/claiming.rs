@@ -43,9 +43,11 @@ pub(crate) struct ClaimState {
     /// Whether any key changed when keys were last arranged. If so, more new keys probably follow,
     /// and they should get slots before the relay runs out of work.
     found_new_keys: AtomicBool,
-    /// Where to start reading each topic, in order to skip dead index entries.
+    /// Where to start reading each topic. Delivered messages leave dead entries (old row versions)
+    /// at the start of the index of due messages, which are slow to read through.
     pub(crate) bounds: Mutex<DueBounds>,
-    /// Set once the rollups have been read into `bounds` (see `polling.rs`).
+    /// Set once `polling.rs` has told `bounds` which topics were busy before this relay started. It
+    /// learns that from the rollups, which are the counts for the charts.
     pub(crate) rollups_read: tokio::sync::OnceCell<()>,
     pub(crate) lookahead: Mutex<Lookahead>,
 }
@@ -59,7 +61,7 @@ impl ClaimState {
     /// Counts the messages that a settle has claimed, since they too leave dead index entries.
     pub(crate) fn count_successors(&self, successors: &[ClaimedMessage]) {
         for (topic, count) in count_by_topic(successors) {
-            // A settle takes only the next messages of its own keys.
+            // A settle takes only the next messages of its own keys. See step 5 of `claim`.
             let takes_any = false;
             self.bounds.lock().claimed(&topic, count, takes_any);
         }
@@ -87,7 +89,7 @@ pub(crate) trait ClaimOperations: Sync {
     fn state(&self) -> &ClaimState;
 }
 
-/// Claims messages for these lanes.
+/// Claims messages for these lanes. The result's `more` says whether another claim may find more.
 ///
 /// Once any message is leased, later errors are ignored. Returning an error would drop that
 /// message, which would then be stuck until its lease expires.
@@ -100,7 +102,7 @@ pub(crate) async fn claim(store: &impl ClaimOperations, lanes: &[Lane], terms: C
 
     // 1. From time to time, first read one lane beyond its oldest window.
     let first_lane = state.lookahead.lock().next_lane(&lookahead_lanes);
-    let (mut claims, _) = match first_lane {
+    let (mut claims, _may_find_more) = match first_lane {
         Some(lane) => claim_ahead(store, lane, terms, ArrangeMode::Busy, starts.of(&lane.topic)).await,
         None => (Vec::new(), false),
     };
@@ -139,10 +141,12 @@ pub(crate) async fn claim(store: &impl ClaimOperations, lanes: &[Lane], terms: C
         }
     }
 
-    // 5. Report the claims to `bounds`. It also needs to know whether this claim would have taken any
-    // due message, because it moves a topic's start past a message that such a claim has left behind.
+    // 5. Report the claims to `bounds`. `takes_any` says that nothing restricted which due messages
+    // this claim could take. If the oldest one is still there at the next poll, claims must be
+    // skipping it, as they do a locked row, so `bounds` moves the topic's start past it.
     let mut bounds = state.bounds.lock();
-    let skips_some_messages = terms.only_first() || terms.lapses_max == 0;
+    let skips_messages_that_lost_a_lease = terms.lapses_max == 0;
+    let skips_some_messages = terms.only_first() || skips_messages_that_lost_a_lease;
     for lane in lanes.iter().filter(|lane| lane.slots > 0) {
         // A poll may have moved the start back meanwhile, to messages that this claim didn't read.
         let current_start = bounds.starts([&lane.topic].into_iter()).of(&lane.topic);
@@ -175,7 +179,7 @@ async fn claim_oldest(
         return Ok((claims, false));
     }
     // While the relay is saturated, a retry that gets a slot might not start for a long time. So if
-    // the terms allow any message, first attempts are preferred.
+    // a key has one slot left over, a first attempt gets it. `Pick::OLDEST` would favor a retry.
     let prefers_first_attempts = mode == ArrangeMode::Busy && terms.pick == Pick::OLDEST;
     let pick = if prefers_first_attempts { Pick::Any { favors_retries: false } } else { terms.pick };
     let keys_changed = match store.arrange(&to_arrange, mode, pick, starts).await {
@@ -205,7 +209,8 @@ fn choose_lanes_to_arrange(state: &ClaimState, lanes: &[Lane], claims: &[Claimed
     let counts = count_by_topic(claims);
     let claimed_in = |lane: &Lane| counts.get(&lane.topic).copied().unwrap_or(0);
     let is_unfilled = |lane: &Lane| claimed_in(lane) < lane.slots;
-    // Lanes that yielded fewer messages than could start at once come first.
+    // A lane is *idle* if it yielded fewer messages than could start at once, and otherwise *busy*.
+    // If any lanes are idle, only those are arranged.
     let keyed_lanes = lanes.iter().filter(|lane| has_key_limits(lane));
     let (idle, mut busy): (Vec<Lane>, Vec<Lane>) = keyed_lanes.cloned().partition(|lane| claimed_in(lane) < lane.idle);
     if !idle.is_empty() {

@@ -71,6 +71,8 @@ pub(crate) struct Pool<C: DatabaseConnection> {
     open: Opener<C>,
     /// The most recently used connection is at the end.
     idle: Mutex<Vec<(C, ConnectionTimes)>>,
+    /// Decides which idle connections are still usable. Once one connection breaks, none of the
+    /// idle ones is used again.
     health: ConnectionHealth,
     /// One permit for each connection that may be in use.
     permits: Semaphore,
@@ -128,6 +130,8 @@ impl<C: DatabaseConnection> Pool<C> {
         let now = Instant::now();
         let (mut connection, opened_at) = match self.take_idle(now) {
             Some(idle) => {
+                // Connections are replaced regularly (see `rotate`). When that is due, this is true
+                // for one caller.
                 if self.health.starts_rotation(now) {
                     tokio::spawn(self.clone().rotate());
                 }
@@ -176,8 +180,9 @@ impl<C: DatabaseConnection> Drop for Pool<C> {
     }
 }
 
-/// Replaces old connections (see `connection_health.rs`). It opens a new one and passes it to
-/// `add_to_pool`. The old connections expire only if that succeeds within `timeout`.
+/// Replaces the old connections, which is done regularly so that none stays on a former primary.
+/// It opens a new one and passes it to `add_to_pool`. The old ones expire only if that succeeds
+/// within `timeout`, so a DNS outage doesn't stop a relay that is already connected.
 pub(crate) async fn rotate<C: DatabaseConnection>(open: &Opener<C>, health: &ConnectionHealth, timeout: Duration, add_to_pool: impl FnOnce(C, Instant)) {
     let started_at = Instant::now();
     let open_writable = async {

@@ -1,4 +1,7 @@
 //! The interface through which a relay claims and settles messages.
+//!
+//! The type [`Held`] identifies a lease. It is unrelated to the state `held`, in which a message
+//! waits for others with its key.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -15,8 +18,8 @@ use crate::{ClaimTerms, Due, SleeperPage, StoreError, Wake};
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Claimed {
     pub claims: Vec<(Claim, Previous)>,
-    /// Whether another claim may find more. Messages without a per-key slot were hiding the ones
-    /// behind them, and are now held.
+    /// Whether another claim may find more. This one came across messages whose keys had no free
+    /// slot. They are now held, so the next claim reaches the messages behind them.
     pub more: bool,
 }
 
@@ -25,8 +28,9 @@ pub struct Claimed {
 pub struct Note {
     /// Why a retried or released message waits.
     pub wait: Option<Wait>,
+    /// The state that the next attempt needs, such as a smaller batch size.
     pub carryover: Carryover,
-    /// The events to publish for a dead letter.
+    /// The messages to publish that announce a dead letter.
     pub events: Vec<Draft>,
     /// The last lines that the handler has logged.
     pub log: Option<String>,
@@ -94,8 +98,9 @@ pub trait DeliveryStore: Send + Sync {
     /// The same transaction publishes the follow-ups of delivered messages in order, and deletes their checkpoints. A
     /// permanent error of the follow-ups is `Refused`.
     ///
-    /// With `successors`, it also claims those next messages of ordered keys. If the database rejects one of them, the
-    /// settle is `Refused` and must be repeated without `successors`.
+    /// With `successors`, it also claims the messages to which ordered keys' slots have just
+    /// passed. If the database rejects one of them, the settle is `Refused` and must be repeated
+    /// without `successors`.
     async fn settle(
         &self,
         settlements: &[Settlement],
@@ -143,8 +148,9 @@ pub trait DeliveryStore: Send + Sync {
     /// the relay delays no message beyond its backoff.
     fn can_wake(&self) -> bool;
 
-    /// Waits until something may be due, or for `at_most`. Spurious wakeups are harmless. A wait under 25 ms is not
-    /// announced to producers, so they don't send notifications for it.
+    /// Waits until something may be due, or for `at_most`. Spurious wakeups are harmless. Producers
+    /// send notifications only to a relay that has registered as idle, which it doesn't do for a
+    /// wait under 25 ms.
     ///
     /// This is safe to cancel, because it waits for the listener task and not for the database. A signal that arrives
     /// between waits is kept for the next one.

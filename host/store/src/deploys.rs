@@ -42,7 +42,8 @@ pub trait OutboxDeploys: Send + Sync {
 
     async fn remove_plugin_pause(&self, pause: &PluginPause) -> Result<(), StoreError>;
 
-    /// Returns the IDs of the plugin versions that have delivered a message.
+    /// Returns the IDs of the plugin versions that have a *proof*: a record that the version has
+    /// delivered a message.
     async fn proofs(&self) -> Result<Vec<String>, StoreError>;
 
     /// Records that a plugin version has delivered a message. Only the plugin's latest few versions
@@ -52,8 +53,8 @@ pub trait OutboxDeploys: Send + Sync {
     /// Returns the plugins that have run in `environment`, or `None` if nothing was ever recorded for any environment.
     async fn loaded_plugins(&self, environment: &str) -> Result<Option<Vec<String>>, StoreError>;
 
-    /// Records that a plugin has run in `environment`. With `None`, it only records that tracking
-    /// has started.
+    /// Records that a plugin has run in `environment`. Without a `plugin`, it only makes
+    /// `loaded_plugins` return a list instead of `None`.
     async fn add_loaded_plugin(&self, environment: &str, plugin: Option<&str>) -> Result<(), StoreError>;
 
     /// Returns the database's time in milliseconds since the epoch, and the *sightings*: the
@@ -64,7 +65,7 @@ pub trait OutboxDeploys: Send + Sync {
     async fn change_sightings(&self, add: &[String], remove: &[String]) -> Result<(), StoreError>;
 
     /// Checks whether a key of an ordered topic has unfinished messages whose ID is less than
-    /// `before`.
+    /// `before`. This keeps the key's order across the rename of a plugin.
     async fn key_backlog(&self, topic: &str, key: &str, before: MessageId) -> Result<KeyBacklog, StoreError>;
 
     /// Returns at most `limit` waiting messages that have had no attempt and became due in the last

@@ -43,6 +43,7 @@ async fn query_postgres(options: &StoreOptions, query: &str, rows_max: usize) ->
     // Local settings also work behind a pooler.
     let begin = format!("begin read only; set local statement_timeout = {}", options.statement_timeout.as_millis());
     sqlx::raw_sql(AssertSqlSafe(begin)).execute(&mut connection).await?;
+    // The line break keeps a `--` comment at the query's end from hiding the parenthesis.
     let query = format!("select left(found.name::text, 200) from ({query}\n) as found (name) limit {rows_max}");
     let names: sqlx::Result<OutboxNames> =
         sqlx::query_scalar(AssertSqlSafe(query)).persistent(false).fetch_all(&mut connection).await;
@@ -55,8 +56,8 @@ async fn query_postgres(options: &StoreOptions, query: &str, rows_max: usize) ->
 async fn query_mysql(options: &StoreOptions, query: &str, rows_max: usize) -> Result<OutboxNames, StoreError> {
     let mut connection = mysql::connector(options)?.open().await?.connection;
     let ms = options.statement_timeout.as_millis();
-    // As in `set_up_session.sql`, setting a variable keeps a proxy from sharing this session with
-    // another client.
+    // Setting a user variable keeps a proxy from sharing this session with another client. Only
+    // MySQL runs the text in `/*!80000 … */`, and only MariaDB that in `/*M! … */`.
     let settings = format!(
         "set @outboxd_session = 1; set session transaction read only; set sql_select_limit = {rows_max} \
          /*!80000 , max_execution_time = {ms} */ /*M! , max_statement_time = {ms} / 1000 */"

@@ -73,7 +73,8 @@ pub async fn examine(options: &StoreOptions, snapshot_max: Duration) -> Result<V
     examine_for(options, snapshot_max, &[]).await
 }
 
-/// Like [`examine`], for a relay whose plugins use these features.
+/// Like [`examine`], but also checks the privileges for what the plugins use, such as schedules. A
+/// [`Feature`] is anything that needs privileges of its own.
 pub async fn examine_for(
     options: &StoreOptions,
     snapshot_max: Duration,
@@ -89,17 +90,18 @@ pub async fn examine_for(
     let Some(schema_index) = findings.iter().position(|finding| finding.check == "schema") else { return Ok(findings) };
     let is_schema_usable = findings[schema_index].verdict != Verdict::Fail;
     let is_citus_shard = options.shard.is_some();
-    // The checks of features open the outbox. On SQLite that sets the file's journal mode, and so
-    // might change the very thing that a failed finding has reported.
+    // The checks below open the outbox. On SQLite that sets the file's journal mode, and so might
+    // change the very thing that a failed finding has reported.
     let has_failure = findings.iter().any(|finding| finding.verdict == Verdict::Fail);
     let may_open = kind != DatabaseKind::Sqlite || !has_failure;
 
     let mut shared_findings = Vec::new();
-    let mut has_features = false;
+    // Whether cancel, replace and binary payloads are enabled, which older relays don't support.
+    let mut are_features_enabled = false;
     if is_schema_usable && may_open && !is_citus_shard {
         match crate::connect::schema(options).await {
             Ok(schema) => {
-                has_features = schema.has_features;
+                are_features_enabled = schema.has_features;
                 shared_findings.push(check_features(schema));
                 shared_findings.extend(check_stable_ids(options).await);
                 let endpoints = check_endpoints(schema, options).await;
@@ -109,9 +111,11 @@ pub async fn examine_for(
         }
     }
 
-    let optional = if has_features { &[Feature::Records, Feature::ReplaceKeys][..] } else { &[Feature::Records] };
-    // Check the privileges without a shard. A shard's statements lock it, which needs one of the
-    // privileges that are being checked.
+    // A relay can deliver without the privileges for the audit log and the charts (`Records`), and
+    // for purging replace keys.
+    let optional = if are_features_enabled { &[Feature::Records, Feature::ReplaceKeys][..] } else { &[Feature::Records] };
+    // On Citus, connect as if the outbox weren't a shard. Otherwise the statements would lock the
+    // shard, which needs one of the privileges that are being checked.
     let unsharded = StoreOptions { notify: Notify::PollOnly, shard: None, ..options.clone() };
     match kind {
         DatabaseKind::Postgres => {
@@ -163,7 +167,8 @@ async fn check_privileges(database: &impl Database, used: &[Feature], optional: 
     }
 }
 
-/// Returns a finding if copies don't get stable IDs yet.
+/// Returns a finding if fan-out copies don't get stable IDs yet. A stable ID stays the same when a
+/// failover makes the relay create the copy again.
 async fn check_stable_ids(options: &StoreOptions) -> Option<Finding> {
     const CHECK: &str = "stable IDs";
     let found = format!("a fan-out copy that a failover repeats gets a new ID; to prevent that, {ENABLE_ADVICE}");

@@ -19,7 +19,8 @@ use crate::delivery::Notes;
 use crate::row::fence;
 use crate::{OutboxAdmin, StoreError};
 
-/// The effects of a batch, each with the lease of its message.
+/// The effects of a batch of results. Each has the [`Held`] of its message, which is the message ID
+/// and the lease ID that fence it. It is unrelated to the state `held`.
 #[derive(Clone, Default)]
 pub(crate) struct Effects {
     pub(crate) copies: Vec<(Held, NewCopy)>,
@@ -43,6 +44,7 @@ pub(crate) struct NewCopy {
 }
 
 impl Effects {
+    /// Collects the effects of these results. Their dead-letter events come from `notes`.
     pub(crate) fn of(settlements: &[Settlement], notes: &Notes) -> Effects {
         let mut effects = Effects::default();
         for settlement in settlements {
@@ -89,8 +91,9 @@ impl Effects {
     }
 }
 
-/// Rejects binary follow-ups until the outbox's features are enabled. Features are never disabled
-/// again, so the schema is no longer read once a check has passed.
+/// Rejects binary follow-ups until the outbox allows binary payloads. An upgraded outbox needs
+/// `outboxd migrate --enable-features` for that. Features are never disabled again, so the schema
+/// is no longer read once a check has passed.
 #[derive(Default)]
 pub(crate) struct BinaryGate {
     is_open: AtomicBool,

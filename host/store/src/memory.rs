@@ -35,6 +35,7 @@ pub struct MemoryStore {
     table: Mutex<Table>,
     payload_max: u64,
     on_delivered: OnDelivered,
+    /// Wakes a relay that waits for work.
     signal: Signal,
     claim_state: ClaimState,
 }
@@ -49,11 +50,12 @@ pub(crate) struct Table {
     /// The paused topics.
     paused: BTreeSet<String>,
     keys: keys::StoredKeys,
-    /// The topics of cancelled messages, by ID and kind of record.
+    /// The records of producers' cancellations. Each maps a message ID and a kind to the topic.
     cancellations: BTreeMap<(MessageId, crate::cancellations::Kind), String>,
     /// By topic and replace key.
     replacements: BTreeMap<(String, String), cancel::Replacement>,
     audit_log: Vec<Intervention>,
+    /// The aggregated counts for the charts.
     rollups: TallySheet,
     schedules: BTreeMap<String, StoredSchedule>,
     /// The revision and the state of each shared limit.
@@ -88,7 +90,8 @@ pub(crate) struct Row {
     delivered_at: Option<i64>,
     dead_at: Option<i64>,
     history: Vec<HistoryEntry>,
-    /// The databases store `wait` and `carryover` in the last entry of `history`.
+    /// `wait` says why a retry waits, and `carryover` is what one attempt passes to the next. The
+    /// databases store both in the last entry of `history`.
     wait: Option<Wait>,
     carryover: Carryover,
     checkpoint: Option<Checkpoint>,

@@ -53,7 +53,8 @@ pub struct StoreOptions {
     pub listen_url: Option<String>,
     /// Replaces `listen_url` for each new connection.
     pub listen_url_reader: Option<UrlReader>,
-    /// The files that the two readers read. Outboxes share connections only if these are the same.
+    /// The files that `url_reader` and `listen_url_reader` read. Outboxes share connections only if
+    /// these are the same.
     pub url_files: [Option<PathBuf>; 2],
     /// The time after which the server cancels a statement. If it has not responded 2 s later,
     /// outboxd closes the connection. Default 5 s.
@@ -120,7 +121,7 @@ pub enum SqliteSynchronous {
 
 impl StoreOptions {
     /// Returns the options for the single connection that runs long sweeps. Those are polls that
-    /// read through all dead rows, and need more than the usual timeout.
+    /// read past all old row versions that await a vacuum, and need more than the usual timeout.
     pub(crate) fn for_long_sweeps(&self) -> StoreOptions {
         let statement_timeout = self.statement_timeout.saturating_mul(outboxd_core::due_bounds::LONG_SWEEP_FACTOR);
         StoreOptions { statement_timeout, connections_max: 1, ..self.clone() }

@@ -3,7 +3,8 @@
 //! While any session holds a snapshot, each claimed message leaves dead index entries, and a poll
 //! that reads through them gets slow. So a poll can start each busy topic at a *bound* behind those
 //! entries. [`DueBounds`] decides which bounds to use, and this module feeds it the results and
-//! durations of the polls.
+//! durations of the polls. A *sweep* is a poll without bounds. The *rollups* are the counts of
+//! attempts that relays store for the charts.
 
 use std::collections::BTreeMap;
 
@@ -23,8 +24,9 @@ use crate::{OutboxRecords, Period, StoreError};
 from_row! {
     /// A row of `due_topics.sql`, which is usually a topic's first unfinished message.
     ///
-    /// A row without an ID is either the topic's first free key, or the time up to which a bounded
-    /// poll has read the topic. One row has no topic, and only carries the current time.
+    /// A row without an ID has one of two times: when the first of the topic's keys has a free
+    /// slot, or where a bounded poll stopped reading the topic, which is a second from now. One row
+    /// has no topic, and only carries the current time.
     pub(crate) struct OldestRow {
         topic: Option<Vec<u8>>,
         due_us: Option<i64>,
@@ -48,7 +50,8 @@ pub(crate) async fn run(
         }
     })?;
     let (took, now_us) = (began.elapsed(), rows.first().map_or(0, |row| row.now_us));
-    // A topic can have several rows. Find its earliest position, and how long it has been due.
+    // A topic can have several rows. Find its earliest position (due time and ID), which can become
+    // its next bound, and how long it has been due.
     let mut oldest = Starts::default();
     let mut overdue_us_by_topic = BTreeMap::new();
     for OldestRow { topic, due_us, id, is_paused, .. } in rows {
@@ -56,7 +59,8 @@ pub(crate) async fn run(
         if let Ok(name) = str::from_utf8(&topic) {
             let position = match due_us {
                 Some(due_us) if due_us > 0 => Position { due_us, id: MessageId(id.unwrap_or_default()) },
-                // Only a read from the topic's start finds a time that is unknown, or before 1970.
+                // The time is unknown, or before 1970. Any bound would skip such a row, so the
+                // topic must be read from its start.
                 _ => Starts::FIRST,
             };
             oldest.0.entry(name.into()).and_modify(|first| *first = position.min(*first)).or_insert(position);
@@ -76,14 +80,16 @@ pub(crate) async fn run(
 /// Returns the next poll of the delivery loop.
 pub(crate) async fn plan(state: &ClaimState, records: &impl OutboxRecords) -> Poll {
     let poll = state.bounds.lock().plan(Instant::now().into_std());
-    // A long poll reads through all dead entries. The rollups show which topics have many.
+    // A long poll is a sweep with a longer timeout, after a poll has timed out. It reads through
+    // all dead entries. The rollups show which topics have many, so that later polls can skip them.
     if poll.is_long() {
         read_rollups_once(state, records).await;
     }
     poll
 }
 
-/// Returns the poll for [`crate::delivery::DeliveryStore::live_topics`].
+/// Returns the poll for [`crate::delivery::DeliveryStore::live_topics`], which lists topics without
+/// claiming from them. A full scan is a sweep, and a quick one uses the bounds.
 pub(crate) async fn prepare_scan(state: &ClaimState, records: &impl OutboxRecords, scan: Scan) -> Poll {
     match scan {
         Scan::Full => {
@@ -114,9 +120,10 @@ async fn count_earlier_claims(bounds: &Mutex<DueBounds>, records: &impl OutboxRe
     let mut bounds = bounds.lock();
     for (_, rollup) in rollups.rows.into_iter().filter(|(_, rollup)| !rollup.topic.is_empty()) {
         let claims = u32::try_from(rollup.delivered.saturating_add(rollup.failed)).unwrap_or(u32::MAX);
-        // The rollups don't say whether those claims would have taken any due message.
-        let takes_any = false;
-        bounds.claimed(&rollup.topic.into(), claims, takes_any);
+        // After a claim that could take any due message, a bound moves past a message that it left
+        // behind. The rollups don't say whether these claims could.
+        let could_take_any_message = false;
+        bounds.claimed(&rollup.topic.into(), claims, could_take_any_message);
     }
     Ok(())
 }

@@ -59,7 +59,8 @@ pub(crate) enum Dialect {
 /// name, as in `keys` for `outbox_keys`. It is empty for that table itself.
 #[derive(Clone, Copy)]
 pub(crate) enum Object {
-    /// `column` is any column of the table. The check on MySQL needs one to try out a privilege.
+    /// `column` is any column of the table. The check on MySQL needs one to try out a privilege. It
+    /// is empty for a table that isn't checked there.
     Table {
         name: &'static str,
         column: &'static str,
@@ -104,6 +105,7 @@ const NEEDS: &[Need] = &[
     need(Delivery, &[Postgres, Citus], ALL, CONTROL),
     need(Delivery, &[MySql], "select, insert, delete", CONTROL),
     need(Delivery, EVERYWHERE, ALL, Table { name: "keys", column: "head" }),
+    // Idle relays record in `sleepers` and `asleep` that producers have to notify them.
     need(Delivery, &[Postgres], ALL, Table { name: "sleepers", column: "" }),
     need(Delivery, EVERYWHERE, "select", VERSIONS),
     need(Delivery, &[Postgres], "update", Sequence("asleep")),

@@ -27,7 +27,7 @@ pub struct ClaimTerms {
     pub pick: Pick,
 }
 
-/// Selects a page of a topic's delayed messages.
+/// Selects a page of a topic's delayed messages ("sleepers"), which are pending but not due yet.
 #[derive(Clone, Copy, Debug)]
 pub struct SleeperPage<'a> {
     pub topic: &'a str,
@@ -38,6 +38,7 @@ pub struct SleeperPage<'a> {
 }
 
 impl ClaimTerms {
+    /// Whether the claim takes only first attempts, and no retries.
     pub(crate) fn only_first(self) -> bool {
         self.pick == Pick::FirstAttempts
     }
@@ -57,7 +58,9 @@ struct StoredEntry {
     result: String,
     reason: Option<String>,
     digest: Option<String>,
+    /// Why the retry waits, and for how long.
     wait: Option<Wait>,
+    /// State that one attempt passes to the next, such as the number of throttled calls.
     #[serde(default)]
     carryover: Carryover,
 }
@@ -102,7 +105,8 @@ pub(crate) struct MessageTimes {
     pub(crate) now_ms: i64,
 }
 
-/// Decodes what a claimed row says about the message's earlier attempts. `last_entry` is JSON.
+/// Decodes what a claimed row says about the message's earlier attempts. `is_first` says whether
+/// this is its first attempt, and `last_entry` is JSON.
 pub(crate) fn decode_previous(is_first: bool, last_entry: Option<&str>, times: MessageTimes) -> Previous {
     let MessageTimes { created_at_ms, expires_at_ms, now_ms } = times;
     let entry = StoredEntry::parse(last_entry);
@@ -137,7 +141,8 @@ impl Waiting {
         if self == Waiting::HeldBack { Reason::Overload.as_str() } else { "%" }
     }
 
-    /// Converts the rows of `delayed_messages.sql` to a page of the messages of this kind.
+    /// Converts the rows of `delayed_messages.sql` to a page of the messages of this kind: all that
+    /// wait after a retry or a release (`Failed`), or only those that are held back.
     pub(crate) fn page(self, rows: Vec<DelayedMessageRow>, limit: u32) -> Result<WaitingPage, StoreError> {
         let is_full = rows.len() >= limit as usize;
         let mut page = WaitingPage::default();

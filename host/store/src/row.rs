@@ -1,4 +1,9 @@
 //! The rows that statements return, and their conversion to the store's types.
+//!
+//! `from_row!` reads each field from the column with its name. `= value` is the default for a
+//! column that some statements don't return, and `..field` embeds another row type.
+//!
+//! The type [`Held`] identifies a lease. It is unrelated to the state `held`.
 
 use std::collections::{BTreeMap, HashSet};
 use std::str::FromStr;
@@ -126,9 +131,9 @@ impl ClaimRow {
     }
 }
 
-/// Finishes the result of a claim: decodes each payload, and copies each lane's `order` to its
-/// messages. Statements return rows in any order, so this also sorts them by ID, which approximates
-/// publish order.
+/// Finishes the result of a claim: decodes each payload, and gives each message the `order` of its
+/// *lane*, which is its topic's part of the claim. Statements return rows in any order, so this
+/// also sorts them by ID, which approximates publish order.
 pub(crate) fn finish_claims(mut claims: Vec<ClaimedMessage>, lanes: &[Lane], payload_bytes_max: u64) -> Vec<ClaimedMessage> {
     for (claim, _) in &mut claims {
         claim.message.decode_payload(payload_bytes_max);

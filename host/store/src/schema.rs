@@ -1,4 +1,8 @@
 //! Schema versions and the migrations between them.
+//!
+//! Each row of the versions table has a `version` and a `works_with`. A binary whose own
+//! [`VERSION`] is below `works_with` refuses the outbox. So `works_with` also enables features:
+//! once it is high enough, no relay that would mishandle them can start.
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -80,7 +84,8 @@ pub(crate) fn foreign_table_error(table: &str, missing_column: &str) -> String {
     )
 }
 
-/// The error for an existing table that a migration must not take over.
+/// The error for an application's existing table that a migration must not *adopt*, which means
+/// taking it over as the outbox.
 pub(crate) fn not_adopted(table: &TableName) -> StoreError {
     StoreError::Broken(format!(
         "table {table} already exists, and a discovered outbox never adopts a table; rename it, or run \"outboxd migrate\" with its --database and --table"

@@ -54,12 +54,14 @@ impl CopySource {
     }
 }
 
-/// Derives a tick's ID. `outbox` lists the values that distinguish this outbox from others.
-pub(crate) fn id_of_tick(outbox: &[&str], schedule: &str, at_ms: i64) -> MessageId {
-    derive(Version::SortRand, at_ms, &[&["tick", schedule], outbox].concat())
+/// Derives a tick's ID. `outbox_identity` lists the values that distinguish this outbox from
+/// others: a random seed that is stored in it, its name, its table and its environment.
+pub(crate) fn id_of_tick(outbox_identity: &[&str], schedule: &str, at_ms: i64) -> MessageId {
+    derive(Version::SortRand, at_ms, &[&["tick", schedule], outbox_identity].concat())
 }
 
-/// Returns a UUID that has the time in its first 48 bits, followed by a digest of all arguments.
+/// Returns a UUID that has the time in its first 48 bits, followed by a digest of the time and
+/// `parts`. `Version::SortRand` makes it a UUIDv7, and `Version::Custom` a UUIDv8.
 fn derive(version: Version, at_ms: i64, parts: &[&str]) -> MessageId {
     let mut hash = Sha256::new_with_prefix(at_ms.to_be_bytes());
     for part in parts {

@@ -1,7 +1,8 @@
 //! Lets a settle claim the next message of the ordered keys that it frees, so that a busy key needs one round trip per message.
 //!
-//! Such a *successor* is a first attempt that a claim could take at that moment, and whose lease has never expired. Any other
-//! gets its key's slot as usual, and waits for a claim.
+//! A message that is claimed in this way is a *successor*. It must be due for its first attempt,
+//! and must never have lost a lease. If a key's next message doesn't qualify, it only gets the
+//! key's slot, and waits for an ordinary claim.
 
 use std::time::Duration;
 
@@ -16,8 +17,8 @@ use crate::key_slots::{frees_slot, lanes_with_freed_slots};
 /// Asks a settle to claim successors.
 #[derive(Clone, Debug)]
 pub struct Successors {
-    /// The topics in which to claim, chosen from [`Successors::possible`]. A lane's `slots` is the
-    /// most messages to claim in its topic.
+    /// The topics in which to claim, chosen from [`Successors::possible`]. A [`Lane`] is a topic
+    /// with the most messages to claim in it.
     pub lanes: Vec<Lane>,
     pub lease: Duration,
     /// The lease ID for all successors. The relay chooses it in advance, so that it can release
@@ -28,8 +29,9 @@ pub struct Successors {
 /// The result of a settle.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Settled {
-    /// In the order of the settlements.
+    /// The status of each message's lease, in the order of the settlements.
     pub statuses: Vec<LeaseStatus>,
+    /// The claimed successors, each with what is known about its earlier attempts.
     pub successors: Vec<(Claim, Previous)>,
 }
 
@@ -41,8 +43,9 @@ impl Successors {
     /// Returns the lanes in which a settle of these results may claim successors. Each allows one
     /// message for every key that is freed.
     ///
-    /// An ordered topic qualifies only if all results that free its keys are successful deliveries.
-    /// So a successor's key never has failures.
+    /// An ordered topic qualifies only if all results that free its keys are deliveries that don't
+    /// pause the key and that set its count of failures to zero. So a successor's key never has
+    /// failures.
     pub fn possible(settlements: &[Settlement]) -> Vec<Lane> {
         let is_success = |settlement: &Settlement| {
             let key_pause = &settlement.rest;
@@ -77,7 +80,8 @@ impl From<Vec<LeaseStatus>> for Settled {
     }
 }
 
-/// Implements [`crate::delivery::DeliveryStore::release_successors`].
+/// Releases the successors of a settle whose response was lost. It implements
+/// [`crate::delivery::DeliveryStore::release_successors`].
 pub(crate) async fn release(database: &impl Database, successors: &Successors) -> Result<u64, StoreError> {
     let lease_id = Parameter::Id(Some(successors.lease_id.0));
     let release = query!(database.sql().release_successors, successors.topics(), lease_id, successors.lease);

@@ -97,7 +97,8 @@ impl Names {
         // Index names are not qualified, because `create index` always uses the table's schema.
         let mut names = Names::new(table, qualified, quoted);
         names.set("schema", &*schema);
-        // These literals differ from the default, which is just the slot's value as a string.
+        // By default, `{NAME_literal}` is the value of `{NAME}` as an SQL string. These three need
+        // other values.
         names.set("endpoint_index_literal", literal(&qualified(&table.derived("by_endpoint"))));
         names.set("wake_literal", literal(&format!("{}()", qualified(&table.derived("wake")))));
         names.set("channel_literal", literal(&table.channel()));
@@ -213,10 +214,11 @@ impl Names {
         for (slot, suffix) in INDEXES_AND_TRIGGERS {
             names.set(slot, index(&table.derived(suffix)));
         }
+        // The key of the row in the control table that enables stable IDs for copies.
         names.set("stable_ids_stamp", STABLE_IDS_MARKER);
-        // Whether the running migrations create a new outbox. Versions are recorded after all have
-        // run, so a new outbox has none yet. Version 7 doesn't count, since printed migrations
-        // record it first.
+        // Whether the running migrations create a new outbox. Versions are recorded after all
+        // migrations have run, so a new outbox has none yet. The exception is the SQL that outboxd
+        // prints for other migration tools. It records version 7 first, so only 1 to 6 are checked.
         names.set_fragment("is_new", "not exists (select 1 from {versions} where version between 1 and 6)");
         names.set("is_cancellation", IS_CANCELLATION);
         names.set("is_first_attempt", is_first_attempt());

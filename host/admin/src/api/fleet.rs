@@ -158,6 +158,7 @@ async fn search_messages(
     let after = fields.after()?;
     let found = across
         .search(limit, |admin: Admin| async move {
+            // Each outbox scans one window of rows, even if that doesn't fill the page.
             let time_to_fill_page = Duration::ZERO;
             find::page_of(find::Rows::Messages, &*admin.store, filter, after, limit, time_to_fill_page).await
         })
@@ -205,7 +206,7 @@ async fn list_causes(Extension(selection): Extension<SelectedOutboxes>, fields: 
     let period = fields.period()?;
     let filter = &fields.filter(&selection.routing())?;
     let found = across
-        .causes(|admin: Admin| async move { topics::causes(&admin, period, filter).await.map(|(causes, _)| causes) })
+        .causes(|admin: Admin| async move { topics::causes(&admin, period, filter).await.map(|(causes, _activity)| causes) })
         .await?;
     Ok(partial_response(&across, found))
 }

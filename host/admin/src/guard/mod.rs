@@ -84,9 +84,11 @@ impl Guard {
         let peer = request.extensions().get().map_or(IpAddr::V4(Ipv4Addr::UNSPECIFIED), |Peer(peer)| *peer);
         let (mut head, body) = request.into_parts();
         let (admin_token, credentials) = (self.token.load_full(), Credentials::from_headers(&head.headers));
-        let site = site::check(&head.method, &head.headers, admin_token.is_some())?;
+        let requires_token = admin_token.is_some();
+        let site = site::check(&head.method, &head.headers, requires_token)?;
         let session = match &admin_token {
             Some(admin_token) => self.authenticate(admin_token, &credentials, &head.headers, peer)?,
+            // Without a configured token, every request has full access.
             None => Session::default(),
         };
         if session.access == Access::ReadOnly && !matches!(head.method, Method::GET | Method::HEAD) {
@@ -111,6 +113,8 @@ impl Guard {
         Ok(Request::from_parts(head, Body::from(body)))
     }
 
+    /// Checks the request's token against the admin token and the read-only one. A peer that has
+    /// sent too many wrong tokens is refused without that check.
     fn authenticate(
         &self,
         admin_token: &SecretString,

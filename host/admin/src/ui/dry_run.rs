@@ -51,9 +51,10 @@ pub async fn show(State(admin): State<Admin>, fields: Result<Query<Fields>, Quer
 pub async fn run(State(admin): State<Admin>, SubmittedForm { fields, .. }: SubmittedForm) -> PageResult {
     let (filter, file) = (fields.filter(&admin.handlers.routing())?, fields.get("file").unwrap_or_default());
     let mut responses = parse_responses(&fields).map_err(RequestError::BadRequest)?;
+    // The file is loaded into a separate sandbox, whose lock allows one dry run at a time.
     let loaded = admin.candidates.load(file).await;
     let (_sandbox_lock, plugin) = loaded.map_err(|why| RequestError::BadRequest(format!("cannot try {file:?}: {why}")))?;
-    // The extra ID only shows whether more messages match.
+    // Select the dead letters to try. The extra ID only shows whether more messages match.
     let ids = choose_by(&*admin.store, &plugin, filter, MESSAGES_MAX + 1).await?;
     let started = Instant::now();
     let mut runs = Vec::new();
@@ -61,6 +62,7 @@ pub async fn run(State(admin): State<Admin>, SubmittedForm { fields, .. }: Submi
         if started.elapsed() >= TIME_MAX {
             break;
         }
+        // A run has the outcome in `tried`, and a record of what the plugin would have sent.
         runs.push(try_with_record(&*admin.store, &plugin, *id, &mut responses).await?);
     }
     let outcomes = Vec::from_iter(runs.iter().map(|run| run.tried.clone()));
@@ -92,7 +94,8 @@ pub async fn run(State(admin): State<Admin>, SubmittedForm { fields, .. }: Submi
 }
 
 /// Returns the value of [`RESPONSE_MODES`] that applies. The button in [`sample_response_offer`]
-/// sends `offered`, which overrides `accepts`. Filling in a custom response can override both.
+/// sends the field `offered`, which overrides `accepts`. The custom mode replaces the recorded mode
+/// if any custom field is filled in, and the delivered mode only if the body is.
 fn response_mode(fields: &Fields) -> &str {
     let chosen_mode = fields.get("offered").or(fields.get("accepts"));
     let has_custom_body = fields.get(BODY_FIELD).is_some();

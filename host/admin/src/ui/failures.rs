@@ -1,4 +1,7 @@
-//! The page of failures, grouped by cause.
+//! The page of failures, grouped by cause, such as `503 from hooks.example.com`.
+//!
+//! An [`Activity`] divides the chosen period into time slots, and a [`Group`]'s `curve` has its
+//! failed attempts in each of them. `text(…, N)` shows untrusted text, truncated to N bytes.
 
 use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
@@ -81,11 +84,12 @@ fn topic_title(topic: &str) -> String {
 /// Shows the failures with one cause, and the actions for them.
 fn row(group: &Group, terms: &Terms) -> Markup {
     let terms = terms.with("cause", &[&group.cause]);
-    let page_link = |path: &str, state: Option<&str>| link_with(path, &terms, &[("state", state)]);
+    // Links to a page for this cause's messages, optionally only for those in `state`.
+    let link_in_state = |path: &str, state: Option<&str>| link_with(path, &terms, &[("state", state)]);
     html! {
         li.group {
             div {
-                h2 { a.title href=(url(page_link("/messages", None))) { (text(&cause_title(&group.cause), 500)) } }
+                h2 { a.title href=(url(link_in_state("/messages", None))) { (text(&cause_title(&group.cause), 500)) } }
                 p.hint {
                     (group.how_often().unwrap_or("No attempts in this period".into()))
                     @if !group.topics.is_empty() { " · " (text(&Vec::from_iter(group.topics.iter().map(|topic| topic_title(topic))).join(", "), 300)) }
@@ -101,19 +105,19 @@ fn row(group: &Group, terms: &Terms) -> Markup {
                         @if is_disabled_endpoint(&group.cause) {
                             a.button.primary href=(url("/endpoints?state=disabled")) { "Enable…" }
                         } @else {
-                            a.button.primary href=(url(page_link("/confirm/redrive", None))) { "Redrive…" }
-                            a.button href=(url(page_link("/try", Some("dead")))) { "Try a plugin…" }
+                            a.button.primary href=(url(link_in_state("/confirm/redrive", None))) { "Redrive…" }
+                            a.button href=(url(link_in_state("/try", Some("dead")))) { "Try a plugin…" }
                         }
-                        a.button href=(url(page_link("/confirm/discard", Some("dead")))) { "Discard…" }
+                        a.button href=(url(link_in_state("/confirm/discard", Some("dead")))) { "Discard…" }
                     }
-                    @if group.waiting > 0 { a.button href=(url(page_link("/confirm/retry-now", None))) { "Retry now…" } }
+                    @if group.waiting > 0 { a.button href=(url(link_in_state("/confirm/retry-now", None))) { "Retry now…" } }
                 }
             }
             div.side {
                 (sparkline(&group.curve, "bad"))
-                @if group.dead > 0 { a.tag.bad href=(url(page_link("/messages", Some("dead")))) { (counted(group.dead, "dead letter")) } " " }
+                @if group.dead > 0 { a.tag.bad href=(url(link_in_state("/messages", Some("dead")))) { (counted(group.dead, "dead letter")) } " " }
                 @if group.waiting > 0 {
-                    a.tag.warn href=(url(page_link("/messages", Some("pending,processing,held")))) { (number(group.waiting)) " waiting" }
+                    a.tag.warn href=(url(link_in_state("/messages", Some("pending,processing,held")))) { (number(group.waiting)) " waiting" }
                 }
             }
         }

@@ -66,6 +66,8 @@ impl SubmittedForm {
     }
 }
 
+/// Applies an action, such as a redrive, to the messages that the form names by ID or by filters.
+/// The field `selection` limits it to the messages that a confirmation page has counted.
 pub async fn act_on_messages(
     State(admin): State<Admin>,
     Extension(operator): Extension<Person>,
@@ -86,9 +88,11 @@ pub async fn act_on_messages(
         ids: fields.get_all("id").iter().flat_map(|ids| ids.split(' ')).map(Into::into).collect(),
         all: field("all").is_some(),
         filters: filters.collect(),
-        // The default rate counts as no choice, because the notice words it differently.
+        // The default rate is treated as absent, so the notice gets `spacing_ms` only for another
+        // rate.
         rate: field("rate").filter(|rate| rate != RATE_DEFAULT),
         include_expired: field("include_expired").is_some(),
+        // A discard of an event also covers its copies, as the other actions always do.
         include_recipients: true,
         selection: field("selection"),
         ..ActionRequest::default()
@@ -120,6 +124,7 @@ pub async fn act_on_topic(
     Ok(Redirect::to(&form.redirect_url(done)))
 }
 
+/// Pauses or resumes a plugin. Those are the same actions as for a topic.
 pub async fn act_on_plugin(
     State(admin): State<Admin>,
     Extension(operator): Extension<Person>,

@@ -2,6 +2,10 @@
 //!
 //! A message that was fanned out is called an *event*. Its page shows the progress of its
 //! *recipients*, which are the subscribers and endpoints that got a copy.
+//!
+//! A message's *story* is the message with its context, such as its plugin and its *children*,
+//! which are its copies and follow-ups. In the markup, `text(value, n)` shows at most `n` bytes of
+//! untrusted text, and `data-live` marks the parts that the browser refreshes.
 
 use axum::extract::rejection::PathRejection;
 use axum::extract::{Path, State};
@@ -38,14 +42,13 @@ pub async fn show(
 ) -> Result<Response, ErrorPage> {
     // The ID that a target saw for a copy may differ from the ID of the copy's row.
     let id = row_id(&*admin.store, parse_id(&id?.0)?).await?;
-    let Some(loaded) = admin.load_message(id).await? else { return deleted_message_page(&admin, id).await };
-    // The story is the message with its context, such as its plugin and its related messages.
-    let story = &loaded.story;
+    let Some(full_story) = admin.load_message(id).await? else { return deleted_message_page(&admin, id).await };
+    let story = &full_story.story;
     let (message, summary) = (&story.message, &story.message.summary);
-    let is_event = loaded.recipients.is_some();
+    let is_event = full_story.recipients.is_some();
     // Each refresh searches for related messages, so the page only refreshes while it may change.
-    let needs_refresh = shows_undelivered_message(&loaded);
-    let (progress, children) = match &loaded.recipients {
+    let needs_refresh = shows_undelivered_message(&full_story);
+    let (progress, children) = match &full_story.recipients {
         Some(recipients) => (related::progress(recipients), recipients::list(&admin, recipients).await?),
         None => (state_tag(&summary.state), related::children(&story.children)),
     };
@@ -53,25 +56,26 @@ pub async fn show(
     // If this message is a copy, the page shows the topic and key of its event.
     let copy_info = CopyInfo::of(message);
     let topic = copy_info.as_ref().map_or(&summary.topic, |info| &info.topic);
-    let disabled_endpoint = find_disabled_endpoint(&admin, copy_info.as_ref(), loaded.recipients.as_ref()).await?;
+    let disabled_endpoint = find_disabled_endpoint(&admin, copy_info.as_ref(), full_story.recipients.as_ref()).await?;
     // An event's own attempts only make its copies, so they matter only if there were several.
     let shows_attempts = !is_event || message.history.len() > 1;
+    // The list of attempts uses this to replace a long text that recurs with "(shown above)".
     let mut shown_texts = ShownOnce::default();
     let body = html! {
         div.head {
             h1 { (related::name(topic, copy_info.as_ref(), &summary.id)) }
-            (actions(summary, loaded.recipients.as_ref(), disabled_endpoint.as_deref()))
+            (actions(summary, full_story.recipients.as_ref(), disabled_endpoint.as_deref()))
         }
-        p #live-state data-live[needs_refresh] { (progress) " " (sentence(&loaded.headline())) "." }
+        p #live-state data-live[needs_refresh] { (progress) " " (sentence(&full_story.headline())) "." }
         div #live-waits data-live[needs_refresh] { (waits) }
         div.split.even {
-            section #live-facts .panel.pad data-live[needs_refresh] aria-label="Details" { (facts(story, loaded.event_type.as_deref(), copy_info.as_ref(), is_event)) }
+            section #live-facts .panel.pad data-live[needs_refresh] aria-label="Details" { (facts(story, full_story.event_type.as_deref(), copy_info.as_ref(), is_event)) }
             section #live-content .panel.pad data-live[needs_refresh] aria-label="Content" { (content(story)) }
         }
         div #live-related data-live[needs_refresh] { (related::parents(story)) (children) }
         @if shows_attempts {
             h2 { @if is_event { "Routing" } @else { "Attempts, newest first" } }
-            div #live-attempts .panel data-live[needs_refresh] { (attempts::list(message, &loaded.records, &mut shown_texts)) }
+            div #live-attempts .panel data-live[needs_refresh] { (attempts::list(message, &full_story.records, &mut shown_texts)) }
         }
         @if !is_event {
             p.hint { "To save this message as a test case, run " code { "outboxd messages record " (summary.id) " --redact" } }
@@ -146,6 +150,7 @@ fn actions(summary: &MessageSummary, recipients: Option<&Recipients>, disabled_e
                     }
                     @if summary.reason.as_deref() != Some("discarded") { button.harsh formaction=(url("/do/messages/discard")) { "Discard" } }
                 },
+                // An event is "delivered" once its copies exist, so its recipients may still fail.
                 "delivered" => {
                     a.button href=(url(super::replay::link_for_message(&summary.id))) { "Replay…" }
                     @if has_failing_recipients {

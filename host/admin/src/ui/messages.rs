@@ -36,6 +36,7 @@ pub struct MessageSearch {
     pub terms: Terms,
     /// The same filters, parsed.
     pub filter: Filter,
+    /// The cursor: this page lists the messages that are older than this one.
     pub after: Option<MessageId>,
     hides_discarded: bool,
 }
@@ -72,9 +73,11 @@ pub async fn show(State(admin): State<Admin>, fields: Result<Query<Fields>, Quer
     let discarded_link = search.discarded_link();
     let MessageSearch { title, terms, filter, after, .. } = search;
     let query = &filter.query;
+    // A search reads only a limited number of messages. With no extra time, it stops there even if
+    // the page isn't full, and `found.searched` is then that number.
     let time_to_fill_page = Duration::ZERO;
     let found = find::page_of(Rows::Events, &*admin.store, &filter, after, PAGE_SIZE, time_to_fill_page).await?;
-    // The text in the search field may be a tenant's name too.
+    // The text in the search field may be a tenant's name. If so, its endpoints are shown too.
     let possible_tenant = fields.get("tenant").or(query.search.text.as_deref());
     let tenant_endpoints = endpoints::of_tenant(&admin, possible_tenant).await;
     let has_stopped_early = found.searched.is_some();
@@ -82,6 +85,8 @@ pub async fn show(State(admin): State<Admin>, fields: Result<Query<Fields>, Quer
     let page_link = |after: Option<&str>| link_with("/messages", &terms, &[("after", after)]);
     let is_empty = found.messages.is_empty() && found.older_undelivered.is_empty();
     let events = Event::all(&*admin.store, found.messages, &admin.event_types()).await?;
+    // Undelivered matches from beyond that limit are listed too, so that a flood of deliveries
+    // doesn't hide a stuck message.
     let older = Event::all(&*admin.store, found.older_undelivered, &admin.event_types()).await?;
     let body = html! {
         h1 { (title) }
@@ -129,8 +134,8 @@ fn actions_on_all(terms: &Terms, filter: &Filter) -> Markup {
         div.actions role="group" aria-label="Actions on all matches" {
             @if can_apply(Action::Redrive, filter) { a.button href=(url(link_with("/try", terms, &[]))) { "Try a plugin…" } }
             @if filter.query.search.states == [MessageState::Delivered] {
-                // A replay to an endpoint keeps the state filter, so that it sends only the listed
-                // messages. Without it, the endpoint would also get those that it missed.
+                // The link drops the state filter, unless the list is filtered by endpoint. Without
+                // the state, that endpoint would also get the messages that it missed.
                 @let states = if terms.values("endpoint").is_empty() { vec![] } else { terms.values("state") };
                 a.button href=(url(link_with("/confirm/replay", &terms.with("state", &states), &[]))) { "Replay all…" }
             }

@@ -27,6 +27,7 @@ const CAUSES_MAX: usize = 3;
 pub async fn show(State(admin): State<Admin>, fields: Result<Query<Fields>, QueryRejection>) -> PageResult {
     let Query(fields) = fields?;
     let (period, sort) = (fields.period()?, fields.get("sort"));
+    // In this activity, making a message's copies doesn't count as a delivery.
     let (activity, paused_plugins) = tokio::join!(activity_without_fan_out(&admin, period), plugins::paused_names(&admin));
     let loaded_plugins = (admin.plugins)();
     let brokers = admin.brokers.list();
@@ -80,8 +81,9 @@ pub async fn show(State(admin): State<Admin>, fields: Result<Query<Fields>, Quer
 }
 
 fn most_common_failures(activity: &Activity, period: Period) -> Markup {
-    // Only the failed attempts are grouped. Passing messages too would need a query.
-    let failures = causes::group(activity, &[]);
+    // Only the counts of failed attempts are grouped, since loading failed messages needs a query.
+    let failed_messages = &[];
+    let failures = causes::group(activity, failed_messages);
     let page_link = |cause| link("/failures", &[("period", Some(period.as_str())), ("cause", cause)]);
     html! {
         h3 { "Most common failures" }

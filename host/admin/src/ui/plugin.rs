@@ -28,10 +28,13 @@ pub async fn show(
     let plugin = (admin.plugins)().into_iter().find(|plugin| plugin.name == name);
     let plugin = &plugin.ok_or_else(|| RequestError::NotFound(format!("this relay has no plugin {name:?}")))?;
     let period = fields.period()?;
+    // The traffic in that period, in which making a message's copies doesn't count as a delivery.
     let activity = &activity_without_fan_out(&admin, period).await;
     let is_paused = plugins::paused_names(&admin).await.contains(&name);
+    // `plugin` describes what is loaded, and `status` has the limits that apply at the moment.
     let status = plugins::statuses(&admin).into_iter().find(|status| *status.plugin == name);
     let path = &plugins::path(&name);
+    // The table lists this plugin's topics, with the most urgent first unless `sort` is given.
     let table = Table { activity, routing: &admin.handlers.routing(), period, path, sort: fields.get("sort") };
     let topics = table.take_topics_of(&name, &mut by_urgency(&admin, activity));
     // Only a plugin that delivers to endpoints says where a message names its tenant.

@@ -1,4 +1,7 @@
-//! The lists of messages that a message's page links to: its original or cause, and its copies or follow-ups.
+//! The lists of messages that a message's page links to.
+//!
+//! Its *parents* are the *event*, which is the original that fan-out copied it from, and the
+//! *cause*, whose handler published it. Its *children* are its own copies and follow-ups.
 
 use maud::{Markup, html};
 use outboxd_store::MessageSummary;
@@ -10,7 +13,7 @@ use crate::operations::events::Recipients;
 use crate::operations::format::{fate, short_id};
 use crate::operations::message_context::{Children, Story};
 
-/// Shows the event that this message is a copy of, and the message whose handler published it.
+/// Shows the event and the cause of the message that `story` describes.
 pub fn parents(story: &Story) -> Markup {
     html! {
         @for (title, parent, is_event) in [("Event", &story.original, true), ("Caused by", &story.cause, false)] {
@@ -41,8 +44,9 @@ pub fn children(children: &Children) -> Markup {
     }
 }
 
-/// Shows one message. An event's state `delivered` only means that its copies were made, so it is
-/// shown as `routed`.
+/// Shows one message, and its *fate*: how it ended or what it waits for.
+///
+/// An event's state `delivered` only means that its copies were made, so it is shown as `routed`.
 fn row(message: &MessageSummary, is_event: bool) -> Markup {
     html! {
         li { div {

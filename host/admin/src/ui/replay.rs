@@ -2,6 +2,8 @@
 //!
 //! Its form includes the IDs that it counted, in the field `selection`. Messages that start to
 //! match after the page was shown are therefore not sent.
+//!
+//! In the markup, `text(value, N)` shows untrusted text, truncated to N bytes.
 
 use axum::Extension;
 use axum::extract::rejection::QueryRejection;
@@ -33,6 +35,7 @@ fn parse_request(fields: &Fields) -> ReplayRequest {
     // Here `endpoint` names the recipient, so remove it from the filters.
     let filters = fields.terms().with("endpoint", &[]);
     ReplayRequest {
+        // A request without any filter is allowed, and selects every delivered message.
         all: true,
         filters: filters.pairs().map(|(name, value)| (name.to_owned(), FilterValue::One(value.into()))).collect(),
         subscriber: field("subscriber"),
@@ -50,6 +53,7 @@ fn parse_request(fields: &Fields) -> ReplayRequest {
 pub async fn show(State(admin): State<Admin>, fields: Result<Query<Fields>, QueryRejection>) -> PageResult {
     let Query(fields) = fields?;
     fields.reject_unknown(&[&Terms::ALL_NAMES, &OPTIONS])?;
+    // `terms` are the search filters. `prepare` selects the messages, and changes nothing.
     let (terms, prepared) = (fields.terms(), parse_request(&fields).prepare(&admin).await?);
     let (count, breakdown) = (prepared.selection.count(), prepared.selection.counts());
     let retention_note = describe_reach(oldest_delivery(&*admin.store).await?);
@@ -79,9 +83,11 @@ pub async fn show(State(admin): State<Admin>, fields: Result<Query<Fields>, Quer
                 @if let Some(kinds) = breakdown.describe_kinds() { dt { "messages" } dd { (kinds) } }
             }
             @if prepared.is_too_large { p.caveat { (sentence(&too_large_error())) "." } }
+            // Fanned-out messages are skipped until the operator chooses who should get them.
             @if let Some(note) = breakdown.describe_fanned_out() {
-                @let for_skipped_plugins = prepared.selection.left_out().named();
-                p.caveat { (sentence(&note)) (text(&for_skipped_plugins, 2000)) ". Choose a subscriber, an endpoint or every recipient above." }
+                // This is a suffix such as " for acme, crm".
+                @let for_recipients = prepared.selection.left_out().named();
+                p.caveat { (sentence(&note)) (text(&for_recipients, 2000)) ". Choose a subscriber, an endpoint or every recipient above." }
             }
             @for note in [breakdown.describe_expired(), breakdown.describe_expired_skipped()].into_iter().flatten() { p.caveat { (sentence(&note)) "." } }
             (in_doubt_caveat(prepared.selection.in_doubt_skipped(), "/confirm/replay", &terms, &[("subscriber", fields.get("subscriber"))]))
@@ -94,6 +100,7 @@ pub async fn show(State(admin): State<Admin>, fields: Result<Query<Fields>, Quer
                 }
                 // Submit the same request again, without the parameter `_` that bypasses caches.
                 @for (name, value) in fields.pairs().filter(|(name, _)| *name != "_") { (hidden(name, value)) }
+                // The token encodes the selected IDs.
                 (hidden("selection", &prepared.token()))
                 (hidden("back", &back))
                 label { "Rate " select name="rate" {

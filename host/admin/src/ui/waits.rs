@@ -1,5 +1,7 @@
 //! The "Waits for" section of a message's page, which explains why the message has not been
 //! delivered yet.
+//!
+//! Each reason continues that heading, as in "Waits for: A free slot of its key."
 
 use std::time::Duration;
 
@@ -35,7 +37,8 @@ pub async fn section(admin: &Admin, id: MessageId, message: &MessageDetail) -> R
     if admin.store.statuses(&[id]).await?.iter().any(|status| !status.is_due) {
         reasons.push(delay_reason(message));
     }
-    // The plugin's limits matter only if nothing above keeps the message waiting.
+    // The plugin's limits matter only if nothing above keeps the message waiting. `shared_limit`
+    // names a limit that all relays share, if the plugin is waiting for one.
     let plugin_status = plugins::statuses(admin)
         .into_iter()
         .find(|status| route.as_ref().is_some_and(|route| route.plugin == status.plugin));
@@ -61,6 +64,8 @@ pub async fn section(admin: &Admin, id: MessageId, message: &MessageDetail) -> R
 fn delay_reason(message: &MessageDetail) -> Markup {
     let (summary, next_attempt) = (&message.summary, message.history.len());
     let due = timestamp(summary.available_at_ms);
+    // `next_attempt` is the index that the next attempt will have in the history, so this is true
+    // if the message was redriven or replayed since its last attempt.
     let is_redriven_or_replayed = is_redriven_before(message, next_attempt) || is_replayed_before(message, next_attempt);
     let is_held_back = summary.last_error.as_ref().is_some_and(|error| error.starts_with(outboxd_core::failure::HELD_BACK));
     html! {

@@ -9,6 +9,9 @@
 //! to wait for long, the call is *held back*: the host ends it, and its message waits in the table.
 //! A later request waits within the call instead, because ending the call would repeat the earlier
 //! requests.
+//!
+//! A reply is a *refusal* if the destination throttles the request, as with a 429, or says that it
+//! is busy, as with a 503. A *write* is a request that may change something at its target.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -271,6 +274,7 @@ impl CallPacing {
 impl Drop for CallPacing {
     fn drop(&mut self) {
         // This only reports the replies of a call that ended early. The result is not needed.
-        self.finish(true);
+        let had_other_effects = true;
+        self.finish(had_other_effects);
     }
 }

@@ -1,5 +1,6 @@
-//! The types that this interface shares with the released one in `compat/`. Adding a field or a
-//! variant to them would break programs that embed outboxd.
+//! The types that both interfaces between a relay and its plugins use: the internal one in
+//! `plugins/`, and the released one in `compat/`. Adding a field or a variant to them would break
+//! programs that embed outboxd.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -41,7 +42,7 @@ pub struct Handled {
     pub digest: Option<Arc<str>>,
     pub http_status: Option<u16>,
     pub response_excerpt: Option<String>,
-    /// Further details, if the attempt has failed.
+    /// The last request and the trace ID, if the attempt has failed.
     pub clues: Option<Box<Clues>>,
     /// How long the plugin asked to pause the message's key.
     pub pause_key: Option<Duration>,

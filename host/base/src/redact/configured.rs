@@ -25,8 +25,8 @@ pub fn configure<'a>(secrets: impl IntoIterator<Item = &'a str>) {
 /// Returns the parts and the encodings of secrets that are masked in all text, whether or not a
 /// request contained them.
 pub(super) fn searchable_secrets<'a>(secrets: impl IntoIterator<Item = &'a str>) -> Values {
-    // Leave out a password such as "postgres". It would be masked in ordinary text, which would
-    // also give it away.
+    // Leave out a lowercase word of fewer than `WINDOW` bytes, such as the password "postgres". It
+    // would be masked in ordinary text, which would also give it away.
     let is_word = |value: &str| value.len() < WINDOW && value.bytes().all(|byte| byte.is_ascii_lowercase());
     // For the same reason, leave out a secret URL's path if it is like "/api/orders".
     let is_plain_path = |value: &str| value.starts_with('/') && value.split(['/', '-', '_']).all(is_word);

@@ -13,7 +13,7 @@ use super::patterns::{self, MASK};
 use super::uses::{self, Kind};
 use super::values::Values;
 
-/// Redacts configured secrets, and credentials that their position gives away.
+/// Redacts configured secrets, passwords in URLs, and the value in pairs such as `password=abc`.
 pub fn text(text: &str) -> Cow<'_, str> {
     redact_values(text, &Values::default())
 }
@@ -31,7 +31,8 @@ pub fn stored_by_plugin(text: &str) -> Cow<'_, str> {
 }
 
 /// Redacts a request body that equals the message's payload, for the record of that message.
-/// Suspects stay readable, since they are all in the message.
+/// Only configured secrets and fields such as `access_token` are masked. Suspects stay readable,
+/// since they are all in the message.
 pub fn sent_payload(text: &str) -> Cow<'_, str> {
     let mut field_values = Vec::new();
     uses::find_in_body(text, |kind, value| {
@@ -51,7 +52,8 @@ fn redact_values<'a>(text: &'a str, values: &Values) -> Cow<'a, str> {
     apply_masks(text, &search.find(text, &never_readable))
 }
 
-/// What to look for, besides the configured secrets and the positions of credentials.
+/// What to look for. Every search also masks the configured secrets, and treats passwords in URLs
+/// and the values in pairs such as `password=abc` as suspects.
 pub(super) struct Search<'a> {
     /// Values that are always masked.
     pub credentials: &'a [&'a Values],

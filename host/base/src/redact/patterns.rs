@@ -99,7 +99,8 @@ pub(super) fn may_name_credential(name: &str) -> bool {
     ENDINGS.iter().any(|word| ends_with_word(name, word))
 }
 
-/// Whether a value looks like a generated token, rather than a word or an email address.
+/// Whether a value looks like a generated token, rather than a word or an email address. It needs
+/// [`BYTES_MIN`] (6) bytes, and a digit, an inner capital or more than [`WINDOW`] (12) letters.
 pub(super) fn looks_generated(value: &str) -> bool {
     let has_inner_capital = value.chars().skip(1).any(char::is_uppercase) && value.contains(char::is_lowercase);
     let is_long_run_of_letters = value.len() > WINDOW && value.bytes().all(|byte| byte.is_ascii_alphabetic());

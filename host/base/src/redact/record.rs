@@ -40,7 +40,8 @@ impl<'a> RecordRedactor<'a> {
 
     /// Masks the credentials that the call has used, and the suspects that are not in the message.
     pub fn text(&self, text: &str) -> String {
-        let ranges = self.redactor.find(text, &Values::default(), &|value| self.is_in_message(value));
+        let no_extra_suspects = Values::default();
+        let ranges = self.redactor.find(text, &no_extra_suspects, &|value| self.is_in_message(value));
         apply_masks(text, &ranges).into_owned()
     }
 
@@ -72,6 +73,7 @@ impl<'a> RecordRedactor<'a> {
         let after_prefix = patterns::without_scheme(value).strip_prefix("{{secret:");
         let is_placeholder =
             after_prefix.and_then(|rest| rest.split_once("}}")).is_some_and(|(_, rest)| rest.is_empty());
+        // A missing credential, such as `Bearer undefined`, stays readable too.
         if is_sensitive && !is_placeholder && !uses::is_missing_credential(value) {
             return MASK.into();
         }
@@ -106,8 +108,10 @@ impl<'a> RecordRedactor<'a> {
         let only_adds_a_label = || {
             let (in_message, not_in_message): (Vec<_>, Vec<_>) =
                 value.split(['-', '_', '.', '/', ' ']).partition(|word| contains_value(values, word));
+            // One word must be a value of the message with at least `BYTES_MIN` (6) bytes.
             let has_value_of_message = in_message.iter().any(|word| word.len() >= BYTES_MIN);
-            // A label consists of words and of short parts such as `v2`, and is too short for a token.
+            // The rest is the label. It consists of words and of short parts such as `v2`, and has
+            // fewer than `WINDOW` (12) bytes, which is too short for a token.
             has_value_of_message
                 && not_in_message.iter().all(|word| word.chars().all(char::is_alphabetic) || word.len() <= 2)
                 && not_in_message.concat().len() < WINDOW
@@ -130,8 +134,8 @@ fn normalize(text: &str) -> String {
     unescaped(text).to_ascii_lowercase().replace('+', " ")
 }
 
-/// Whether `text` contains `value`. A short value must be a whole word, or any PIN would be found
-/// in some longer number.
+/// Whether `text` contains `value`. A value that is shorter than [`WINDOW`] must be a whole word,
+/// or any PIN would be found in some longer number.
 fn contains_value(text: &str, value: &str) -> bool {
     let is_whole_word = |at: usize| {
         !text[..at].ends_with(char::is_alphanumeric) && !text[at + value.len()..].starts_with(char::is_alphanumeric)

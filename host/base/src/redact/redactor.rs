@@ -2,7 +2,8 @@
 //!
 //! The host passes each request and response to a `watch_*` method. To *watch* a value is to
 //! remember it, so that it is masked in whatever is redacted later, such as an error that echoes
-//! the request. A *suspect* is a value that only looks like a credential.
+//! the request. Each value has a [`Kind`]: a configured *secret*, a *credential* in a header or a
+//! URL, a credential in a *field* of a body, or a *suspect*, which only looks like a credential.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Range;
@@ -35,7 +36,7 @@ pub struct Redactor(Arc<Mutex<State>>);
 
 #[derive(Default)]
 struct State {
-    /// See [`settings_credentials`].
+    /// The credentials in the plugin's settings, from [`settings_credentials`].
     settings: Arc<Values>,
     /// The ID of the current message. It looks like a token, but operators need it.
     message_id: Option<MessageId>,
@@ -110,8 +111,8 @@ impl Redactor {
         self.watch_suspects(patterns::credential_fields(&text).chain(patterns::jwt_signatures(&text)));
     }
 
-    /// Like [`Self::watch_response`], for a successful response. That is no validation error, so a
-    /// value with spaces may be a password too.
+    /// Like [`Self::watch_response`], but also watches values with spaces. In an error response,
+    /// those are usually sentences about a field, such as `"password": "is too short"`.
     #[doc(hidden)]
     pub fn watch_successful_response(&self, body: &[u8]) {
         let text = String::from_utf8_lossy(&body[..body.len().min(RESPONSE_BYTES_MAX)]);
@@ -122,8 +123,8 @@ impl Redactor {
         values.for_each(|value| self.0.lock().watch(Kind::Suspect, value));
     }
 
-    /// Masks all watched values, the configured secrets, and whatever has the position of a
-    /// credential.
+    /// Masks all watched values, the configured secrets, and whatever its place in the text shows
+    /// to be a credential, such as the password in a URL.
     pub fn redact(&self, text: &str) -> String {
         let never_readable = |_: &str| false;
         apply_masks(text, &self.find(text, &Values::default(), &never_readable)).into_owned()

@@ -2,6 +2,10 @@
 //!
 //! Each `find_in_*` function reads one part of a request. It passes every credential there to a
 //! callback, with its [`Kind`].
+//!
+//! Names are the main evidence. `is_credential_name` accepts those that leave no doubt, such as
+//! `access_token`, and `may_name_credential` those that may also name an ordinary ID, such as
+//! `session`. `is_credential_parameter` extends the first with names such as `key` and `code`.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD_NO_PAD;
@@ -16,16 +20,17 @@ use super::values::BYTES_MIN;
 /// tokens, which would displace the credentials of other requests.
 const FIELDS_MAX: usize = 64;
 
-/// Why a value is masked. The rules are listed in `mod.rs`.
+/// Why a value is masked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
-    /// A configured secret that a request contains (rule 1).
+    /// A configured secret that a request contains.
     Secret,
-    /// A credential in a header or a URL (rule 2).
+    /// A credential in a header or a URL.
     Credential,
-    /// A credential in a field of a body (rule 2).
+    /// A credential in a field of a body.
     Field,
-    /// A value that only looks like a credential (rule 4).
+    /// A value that looks like a credential, but may be an ordinary ID. Unlike the other kinds, it
+    /// stays readable in a message's history if it occurs in that message.
     Suspect,
 }
 
@@ -43,8 +48,8 @@ pub(super) fn kind_of_header(name: &str) -> Option<Kind> {
     }
 }
 
-/// Whether a header holds a signature. A signature is new in each request and comes from no
-/// response, so it is masked only in its own header.
+/// Whether a header holds a signature. A signature is computed anew for each request, so it is
+/// masked in its own header but not searched for in other text.
 pub(super) fn is_signature(header: &str) -> bool {
     ends_with_word(header, "signature")
         || header.split(['-', '_']).any(|word| matches!(word, "signature" | "sig" | "hmac"))
@@ -96,8 +101,8 @@ pub(super) fn find_in_url(url: &str, mut on_found: impl FnMut(Kind, &str)) {
     let values_named = |is_named: fn(&str) -> bool| {
         query_parameters(url).filter(move |(name, _)| is_named(name)).map(|(_, value)| value)
     };
-    // These values only look like credentials. One is certain if it is the URL's password, or if its
-    // parameter has a name such as `token`.
+    // `url_credentials` returns the values that may be credentials. One is certain if it is the
+    // URL's password, or if its parameter has a name such as `token`.
     for value in url_credentials(url) {
         let is_certain = url_password(url) == Some(value) || values_named(is_credential_name).any(|named| named == value);
         on_found(if is_certain { Kind::Credential } else { Kind::Suspect }, value);

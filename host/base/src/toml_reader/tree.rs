@@ -1,4 +1,7 @@
 //! A TOML file as a tree in which every key has its line number.
+//!
+//! A *getter* is a method of `Reader` that reads one key. The tree records which keys the getters
+//! have asked for, so that all others can be reported as unknown.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -18,7 +21,7 @@ pub(super) struct Node {
     pub(super) entries: BTreeMap<String, Entry>,
     /// The keys that getters have asked for, whether or not they are present.
     pub(super) known: RefCell<BTreeSet<String>>,
-    /// Tables that a getter has opened. Their keys are checked too.
+    /// Tables that a getter has opened. They are checked for unknown keys too.
     pub(super) opened: RefCell<BTreeMap<String, Rc<Node>>>,
 }
 

@@ -3,6 +3,10 @@
 //!
 //! Each message becomes an entry of a stream. To skip duplicates, its ID is also stored in a key
 //! that expires.
+//!
+//! A [`Route`] has the broker's settings and its SSRF check. In a [`SendError`], `Denied` needs an
+//! operator, `Refused` blames the message, `Unavailable` means that the message was not stored, and
+//! `Unknown` means that it may have been.
 
 use std::collections::HashMap;
 use std::net::SocketAddr;
@@ -167,13 +171,13 @@ impl Redis {
 
     /// Builds the command that adds a message to its stream.
     fn add_command_for(&self, message: &Outgoing) -> Result<Cmd, SendError> {
-        let (RedisOptions { length, remember, .. }, stream) = (&self.connector.route.options.redis, &message.destination);
+        let (RedisOptions { length: entries_max, remember: dedup_window, .. }, stream) = (&self.connector.route.options.redis, &message.destination);
         let mut add = Cmd::new();
-        match remember.as_millis() as u64 {
+        match dedup_window.as_millis() as u64 {
             // Deduplication is turned off.
-            0 => add.arg(("XADD", stream, "MAXLEN", "~", length, "*")),
+            0 => add.arg(("XADD", stream, "MAXLEN", "~", entries_max, "*")),
             // 2 is the number of the script's `KEYS`.
-            lifetime_ms => add.arg(("EVAL", ADD_ONCE, 2, stream, self.dedup_key(message)?, lifetime_ms, length)),
+            lifetime_ms => add.arg(("EVAL", ADD_ONCE, 2, stream, self.dedup_key(message)?, lifetime_ms, entries_max)),
         };
         for (name, value) in message.wire_headers(Protocol::Redis) {
             add.arg(&*name).arg(value);
@@ -182,8 +186,9 @@ impl Redis {
         Ok(add)
     }
 
-    /// Returns the key that records a message's ID. Its hash tag, in braces, makes a cluster keep
-    /// it on the same node as the stream.
+    /// Returns the key that records a message's ID, such as `{orders}:outboxd:ID` for the stream
+    /// `orders`. A cluster places a key by its *hash tag*, the part in braces, so this key is on
+    /// the same node as the stream.
     fn dedup_key(&self, Outgoing { destination: stream, id, .. }: &Outgoing) -> Result<String, SendError> {
         if matches!(self.nodes, Nodes::Primary(..)) || !stream.contains('}') {
             return Ok(format!("{{{stream}}}:outboxd:{id}"));
@@ -208,6 +213,7 @@ impl Redis {
             (Some("NOPERM" | "NOAUTH" | "WRONGTYPE" | "ERR"), _) => SendError::Denied(why),
             // The node that has the stream is unreachable, probably because of SSRF protection.
             (None | Some("MOVED" | "ASK"), Some(ssrf_denial)) => ssrf_denial,
+            // A server that is out of memory or busy with a script counts as throttling.
             (Some(code), _) => SendError::Unavailable(why).throttled_if(matches!(code, "OOM" | "BUSY")),
             (None, None) => SendError::Unknown(why),
         }
@@ -316,7 +322,7 @@ impl Connector {
     ) -> Result<(), SendError> {
         let reply = cmd("CLUSTER").arg("SLOTS").query_async::<Vec<Vec<Value>>>(&mut connection).await;
         let slot_ranges = reply.map_err(|error| self.classify_error(error))?;
-        let mut primaries: Vec<Server> = slot_ranges.iter().filter_map(|range| primary(range, asked)).collect();
+        let mut primaries: Vec<Server> = slot_ranges.iter().filter_map(|range| primary_of_range(range, asked)).collect();
         primaries.sort_by_key(Server::to_string);
         primaries.dedup();
         if primaries.is_empty() {
@@ -389,7 +395,7 @@ impl AsyncDNSResolver for Connector {
 
 /// Returns the primary of one range of `CLUSTER SLOTS`. If that has no host, it is on the host of
 /// the node that was asked.
-fn primary(range: &[Value], asked: &Server) -> Option<Server> {
+fn primary_of_range(range: &[Value], asked: &Server) -> Option<Server> {
     // A range has its first slot, its last slot, its primary, and then its replicas.
     let [host, port, ..] = range.get(2)?.as_sequence()? else { return None };
     let host = redis::from_redis_value_ref::<String>(host).ok();

@@ -52,7 +52,8 @@ async fn cancel_target<DB: OutboxDatabase>(
     target: Target<'_>,
 ) -> Result<Cancelled, PublishError> {
     let counts = DB::cancel(transaction, outbox, target).await;
-    // Both routines, `cancel` and `cancel_id`, start with this name.
+    // If the database lacks the routine, `with_advice` says how to upgrade the schema. It matches
+    // the start of the routine's name, so "cancel" covers both `cancel` and `cancel_id`.
     let (cancelled, attempted, in_flight) = counts.map_err(|error| with_advice(error, outbox, "cancel"))?;
     Ok(Cancelled {
         cancelled: cancelled.unsigned_abs(),

@@ -1,4 +1,5 @@
-//! The statements that call the routines for endpoints, and that read a tenant's endpoints.
+//! The statements that change and read a tenant's endpoints. Each change calls a *routine* in the
+//! database: a function on PostgreSQL, a procedure on MySQL, and a trigger on SQLite.
 
 use std::future::Future;
 
@@ -21,8 +22,8 @@ pub struct Call {
 
 /// The part of [`crate::OutboxDatabase`] that manages endpoints.
 pub trait CallsEndpoints: Database {
-    /// Calls a routine. Returns the new endpoint's ID for `add`, and the message ID for `test`. For
-    /// other actions, ignore the result.
+    /// Calls a routine. Returns the new endpoint's ID for `add`, and the message ID for `test`,
+    /// which publishes a test event. For other actions, ignore the result.
     #[doc(hidden)]
     fn call_endpoint_routine(
         transaction: &mut Transaction<'_, Self>,
@@ -45,6 +46,8 @@ impl CallsEndpoints for Postgres {
         outbox: &Outbox,
         call: Call,
     ) -> Result<String, PublishError> {
+        // The mark lasts until the transaction ends, and `IN_TRANSACTION` is a `where` clause that
+        // requires it. So the routine doesn't run outside a transaction.
         mark_transaction(transaction).await?;
         // Every value is bound as text, and converted to the parameter's type in SQL.
         let argument_list = call.argument_list(|name, n| match name {
@@ -64,7 +67,6 @@ impl CallsEndpoints for Postgres {
             query = query.bind(value);
         }
         let result: Option<String> = query.persistent(outbox.prepared).fetch_optional(&mut **transaction).await?;
-        // `IN_TRANSACTION` leaves no row if the transaction has ended.
         result.ok_or_else(PublishError::outside_transaction)
     }
 

@@ -1,4 +1,5 @@
-//! Calls each database's routine that replaces messages.
+//! Calls each database's routine `replace`, which publishes a message that supersedes the earlier
+//! ones with the same topic and replace key.
 
 use std::future::Future;
 use std::time::Duration;
@@ -52,6 +53,8 @@ impl Replaces for Postgres {
         max_wait: Option<Duration>,
         message: &NewMessage,
     ) -> Result<String, PublishError> {
+        // The mark lasts only until the transaction ends, and the clause `IN_TRANSACTION` tests for
+        // it. So outside a transaction, the select below calls nothing and returns no row.
         mark_transaction(transaction).await?;
         if let Some(bytes) = needed_payload_max(message) {
             // Raise the limit until the transaction ends, unless the caller's own is higher.
@@ -92,6 +95,7 @@ impl Replaces for MySql {
             sqlx::raw_sql("set @outboxd_payload_max = @outboxd_callers_max").execute(&mut **transaction).await?;
         }
         called?;
+        // The routine leaves the new message's ID in this session variable.
         let id: Vec<u8> = sqlx::query_scalar("select cast(@outbox_id as binary)").fetch_one(&mut **transaction).await?;
         Ok(String::from_utf8_lossy(&id).into_owned())
     }

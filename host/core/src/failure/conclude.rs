@@ -9,6 +9,9 @@
 //! - Waking puts a message ahead of its *plain schedule*, the times at which backoff alone would
 //!   have run its attempts. The message makes up for that before its final attempt, so it is never
 //!   dead-lettered sooner than its retry policy implies.
+//!
+//! For example, a message with a backoff delay of 60 s that is woken after 10 s is 50 s *ahead*. If
+//! it fails again with only its final attempt left, that attempt waits 50 s longer than usual.
 
 use std::time::Duration;
 
@@ -42,6 +45,7 @@ const BREAKER_PAUSE_FACTOR: u32 = 10;
 #[derive(Clone, Copy, Debug)]
 pub struct EndedAttempt<'a> {
     pub claim: &'a Claim,
+    /// What is known from the message's earlier attempts, and when it expires.
     pub past: &'a Past,
     /// The attempt's number, which a new lease may have raised since the claim.
     pub attempt: Attempt,
@@ -133,9 +137,10 @@ impl EndedAttempt<'_> {
             }
             Transition::Released { after, .. } => {
                 *after = self.release_delay(jitter).max(*after);
-                // A release uses no attempt, so it normally doesn't move the plain schedule. But a
-                // message may be woken as a probe once it is due on that schedule. The messages of a
-                // parked version must back off like any retry, so theirs does move.
+                // A release uses no attempt, so it normally doesn't move the plain schedule. But
+                // once a message is due on that schedule, it may be woken to test whether its cause
+                // has recovered. If the plugin is to blame (its version is parked), the message
+                // must back off like any retry, so its schedule does move.
                 plain_delay = if self.is_plugins_fault() { ahead.max(*after) } else { ahead };
                 earliest_wake = if self.is_failure() { required } else { *after };
                 releases_in_a_row = self.past.releases().saturating_add(1);
@@ -176,8 +181,8 @@ impl EndedAttempt<'_> {
     fn key_pause(&self, jitter: Jitter) -> KeyPause {
         let is_fast_error = self.target == Target::Failed && self.has_error_response && self.took < SLOW_RESPONSE;
         // A slow retry doesn't help to open a limited key's circuit breaker, because retries can
-        // only tie up their own share of the key's slots. A call is slow here if it is long enough
-        // to raise the cap of the pause.
+        // only tie up their own share of the key's slots. Slow means more than 300 ms here, which
+        // is where a call's duration starts to raise `breaker_pause_cap`.
         let is_slow_retry = self.past.is_retry && self.took > BREAKER_PAUSE_CAP_MIN / BREAKER_PAUSE_FACTOR;
         let is_limited = matches!(self.claim.order, Order::Limited { .. });
         let is_breaker_closed = self.claim.key_failures < KEY_FAILURES_MAX;
@@ -252,6 +257,7 @@ impl EndedAttempt<'_> {
     /// Returns the delay of a message that is released without using an attempt. It doubles with
     /// each release in a row.
     fn release_delay(&self, jitter: Jitter) -> Duration {
+        // `policy.pause` is the delay after the first release. It is unrelated to a key's pause.
         let max = if self.is_failure() { self.policy.backoff.max } else { OVERLOAD_DELAY_MAX };
         let base =
             if self.is_plugins_fault() { self.policy.pause.max(self.policy.backoff.base) } else { self.policy.pause };
@@ -262,6 +268,7 @@ impl EndedAttempt<'_> {
     /// Returns the delay of a retry during an outage. It grows with the outage, up to the longest
     /// backoff delay that the message's policy would reach. Jitter takes off up to half.
     fn outage_delay(&self, outage: Duration, jitter: Jitter) -> Duration {
+        // This is the delay before the final attempt, with the largest possible jitter value.
         let longest = self.policy.backoff.delay(Attempt(self.policy.max_attempts.saturating_sub(1)), Jitter::new(1.0));
         let delay = outage.saturating_mul(OUTAGE_DELAY_FACTOR).min(longest);
         self.cap_before_expiry(delay.mul_f64(0.5 + jitter.share() / 2.0))

@@ -11,6 +11,10 @@
 //! A scan runs when a known cause has recovered or needs a probe. A *discovery scan* also runs at
 //! the start, for a new plugin version, and periodically. It finds the messages that other relays
 //! have delayed, since those relays may have stopped.
+//!
+//! Each delayed message stores a [`Wait`]. Its *plain schedule* is when its attempts would happen
+//! with backoff alone. It is *slowed* if its delay is longer than that because its cause is down.
+//! It *awaits recovery* if it is slowed, or was released without using an attempt.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -236,14 +240,16 @@ impl EarlyRetries {
         let failed_before = |at: Instant| last.age >= now.saturating_duration_since(at);
         let awaited = self.track_cause(&remaining, now, now);
         match decision {
+            // A message that failed after the recovery keeps its delay, unless it was slowed.
             WakeDecision::Recovered(at) if wait.is_slowed || failed_before(at) => {
                 if !may_wake_now {
                     awaited.schedule_rescan(now + too_early_by.max(SCAN_INTERVAL_MIN));
                 }
                 may_wake_now
             }
-            // A message may only be one attempt ahead of its plain schedule (see `Wait`). If a probe
-            // used that attempt and failed, the recovery could not wake the message.
+            // A message may be at most one attempt ahead of its plain schedule. If a probe used
+            // that early attempt and failed, the recovery could not wake the message. So a probe
+            // must already be due on its plain schedule.
             WakeDecision::Probe if may_wake_now && wait.awaits_recovery() && is_due_on_plain_schedule => {
                 outages.note_probe(&plugin, wait.cause, now);
                 true

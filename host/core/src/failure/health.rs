@@ -11,7 +11,8 @@ use crate::{Blame, MessageId};
 /// A version that has worked is parked after it faults on this many new messages in a row.
 const PARKED_AFTER_MESSAGES: u32 = 3;
 
-/// The interval between final attempts, if the version is parked and its faults have effects.
+/// The interval between final attempts, if the version is parked and its faults have effects. A
+/// *final attempt* is a message's last one, whose failure makes it a dead letter.
 const FINAL_ATTEMPT_EVERY: Duration = Duration::from_secs(1);
 
 /// After a call that exhausted its CPU or memory, a parked version pauses for as long as the call
@@ -26,7 +27,7 @@ pub enum Admission {
     /// The version is parked, but still gets messages. Each call is a probe of whether it works.
     Trial,
     /// The version is parked and keeps exhausting its CPU or memory, so it gets no message until
-    /// this time.
+    /// this time. Any other parked version is in `Trial`.
     Parked { until: Instant },
 }
 
@@ -36,7 +37,7 @@ pub struct Fault {
     pub message: MessageId,
     /// The message's history shows no earlier fault on this version.
     pub is_new_message: bool,
-    /// The call may have changed something outside the relay.
+    /// The call may have changed something outside the relay, for example by sending a request.
     pub had_effects: bool,
     /// The call's last request failed or was rejected. The plugin may simply have thrown that
     /// error.
@@ -172,7 +173,7 @@ impl Health {
     }
 
     /// Returns whether the version keeps exhausting its CPU or memory, and so gets one call at a
-    /// time.
+    /// time. This is unrelated to a target that throttles requests.
     pub fn is_throttled(&self) -> bool {
         let was_last_fault_exhaustion = self.next_call.is_some();
         self.is_parked() && was_last_fault_exhaustion

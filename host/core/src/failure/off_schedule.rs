@@ -5,7 +5,9 @@
 //! - The message is the *head* (the first unfinished message) of an ordered key, and its target is
 //!   down. It is retried more often than backoff would, to *probe* whether the target is back.
 //!
-//! [`Wait`] explains the plain schedule, and what it means to wake a message.
+//! A message's *plain schedule* is the times at which backoff alone would run its attempts. An
+//! attempt that runs earlier puts the message *ahead* of it, and later delays make up for that. To
+//! *wake* a waiting message is to make it due early, at the earliest after [`Wait::earliest_ms`].
 
 use std::time::Duration;
 
@@ -61,7 +63,8 @@ impl EndedAttempt<'_> {
         let policy = RetryPolicy { max_attempts: u32::MAX, ..self.policy.clone() };
         let attempt = Attempt(self.attempt.0.saturating_add(repeats.into()));
         let repeat = EndedAttempt { policy: &policy, attempt, ..*self };
-        let mut conclusion = repeat.limit_backoff_after_probes(repeat.conclude(None, draw_jitter));
+        let no_outage = None;
+        let mut conclusion = repeat.limit_backoff_after_probes(repeat.conclude(no_outage, draw_jitter));
         // Keep the delay, but release the message, so that it uses no attempt.
         if let Transition::Pending { after, reason, error } = conclusion.transition {
             conclusion.transition = Transition::Released { after, reason, error };
@@ -71,6 +74,8 @@ impl EndedAttempt<'_> {
 
     /// Retries the head of an ordered key sooner while its target is down. The key's other messages
     /// are held, so nothing else would notice that the target is back.
+    ///
+    /// `had_effects` says whether the call may have changed something outside the relay.
     ///
     /// A probe that had no effects uses no attempt, as long as the message is ahead of its plain
     /// schedule. Any other probe uses a later attempt early. Probes with effects are therefore
@@ -112,8 +117,9 @@ impl EndedAttempt<'_> {
 
         // Apply that delay.
         if wait.is_slowed {
-            // Many messages are failing, so others serve as probes and this one keeps its long
-            // delay. A recovery must still be able to wake it, however far ahead of schedule it is.
+            // The delay was lengthened for an outage. Many messages are failing, so others serve as
+            // probes and this one keeps that delay. A recovery must still be able to wake it,
+            // however far ahead of schedule it is.
             wait.earliest_ms = wait.earliest_ms.min(milliseconds(probe_after));
         } else {
             *after = probe_after;

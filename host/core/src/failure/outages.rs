@@ -1,11 +1,16 @@
 //! Tracks which of each plugin's dependencies are down, and when they recovered.
 //!
-//! Failures in a row, over at least five seconds, have two thresholds:
+//! A *dependency* is something that many messages need, such as an HTTP origin or a credential. The
+//! one that a failure is attributed to is its *cause*. A *streak* is a dependency's failures in a
+//! row. Once it has lasted five seconds, two thresholds apply:
 //!
 //! - After five failures, a dependency is *down*. Its next success is a recovery, which wakes the
 //!   messages that wait for it. If no call tries it for a while, one of them is woken as a *probe*.
 //! - After the first attempts of twenty messages have failed, it has an *outage*. Retries are then
 //!   *slowed*: they get longer delays than their backoff would give them.
+//!
+//! To *wake* a message is to make its retry due early. A *scan* reads the waiting retries from the
+//! outbox, and asks [`Outages::wake_decision`] which of them to wake.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -82,8 +87,8 @@ impl Outages {
         Outage { lasted: has_outage.then_some(streak.lasted(now)), is_new, is_noisy: streak.is_long() }
     }
 
-    /// Records a success of every dependency in `contacts`. If that ends an outage, returns how
-    /// long the outage lasted.
+    /// Records a success of every dependency that a call has used (`contacts`). If that ends an
+    /// outage, returns how long the outage lasted.
     pub fn succeeded(&mut self, plugin: &str, contacts: &Contacts, now: Instant) -> Option<Duration> {
         self.clean_up(now);
         let (states, mut longest_outage) = (self.plugins.get_mut(plugin)?, None);
@@ -118,9 +123,10 @@ impl Outages {
             |at: Option<Instant>| at.is_some_and(|at| now.saturating_duration_since(at) < last.age);
         let keeps_failing = last.attempt >= DOWN_AFTER_FAILURES;
         let works_for_others = is_after_last_attempt(state.succeeded_at) && !state.is_down(now);
-        // The backlog of an outage may overload the target again, which takes a while to notice. So
-        // a message of that backlog is not blamed. A message belongs to the backlog if it waited
-        // for a recovery. So does any message that wasn't blamed yet, if a recovery came during its wait.
+        // After a recovery, the woken backlog may overload the target again, which takes a while to
+        // notice. So a message of that backlog is not blamed. It belongs to the backlog if it was
+        // waiting for a recovery, or if one came during its wait and it wasn't already blamed.
+        // A message that was blamed has `Dependency::MESSAGE`, its own content, as its cause.
         let was_in_outage = last.wait.is_some_and(|wait| {
             let was_blamed = wait.cause == Dependency::MESSAGE;
             wait.awaits_recovery() || (!was_blamed && is_after_last_attempt(state.recovered_at))
@@ -153,7 +159,8 @@ impl Outages {
         state.last_checked = now;
         let lasted = state.streak.map_or(Duration::ZERO, |streak| streak.lasted(now));
         let probe_interval = (lasted / 60).clamp(PROBE_INTERVAL_MIN, PROBE_INTERVAL_MAX);
-        // A few failures don't end a recovery, since some of the woken messages may be bad.
+        // Only a long streak ends a recovery. A few failures may come from bad messages among those
+        // that were woken.
         let is_failing_again = state.was_down || state.streak.is_some_and(Streak::is_long);
         match state.recovered_at {
             Some(at) if !is_failing_again => WakeDecision::Recovered(at),

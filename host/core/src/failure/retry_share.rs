@@ -55,14 +55,14 @@ pub struct RetryShare {
 }
 
 impl RetryShare {
-    /// Computes the limits for a claim of `slots` messages. The plugin already has `held` claimed
+    /// Computes the limits for a claim of `claim_size` messages. The plugin already has `claimed`
     /// messages, of which `retries` are retries.
     ///
     /// `round` counts the plugin's claims. If the total is odd, the extra slot goes to retries in
     /// odd rounds and to first attempts in even ones.
-    pub fn of(held: usize, retries: usize, slots: usize, round: usize) -> RetryShare {
-        let total = held + slots;
-        let room = |share: usize| share.saturating_sub(retries).min(slots);
+    pub fn of(claimed: usize, retries: usize, claim_size: usize, round: usize) -> RetryShare {
+        let total = claimed + claim_size;
+        let room = |share: usize| share.saturating_sub(retries).min(claim_size);
         let half = (total + round % 2) / 2;
         RetryShare { contended: room(half), spare: room(retry_slots(total)) }
     }

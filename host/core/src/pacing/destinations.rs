@@ -1,4 +1,5 @@
-//! Decides which of a plugin's requests share a pace, and keeps the plugin's paces.
+//! Decides which of a plugin's requests share a pace, and keeps the plugin's paces. A *pace* is the
+//! gap between requests, which grows while the target refuses them, for example with a 429.
 //!
 //! A target's quota may apply to a whole *account*, which is a server and a credential, or only to
 //! one tenant's path or key. A refusal doesn't say which. So each combination of path and message
@@ -6,7 +7,8 @@
 //! the frequent ones keep their own, and the rare ones share the pace of the account.
 //!
 //! A request's *destination* is the one whose pace it follows: its exact destination or its
-//! account. Both are identified by a [`Dependency`], which is a hash.
+//! account. Both are identified by a [`Dependency`], which is a hash. The type [`Destination`]
+//! holds both candidates, and [`Paces::choose`] picks one.
 
 use std::collections::HashMap;
 use std::time::{Duration, Instant};

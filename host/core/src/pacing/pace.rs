@@ -2,9 +2,10 @@
 //! its retries.
 //!
 //! The gap follows a *score*. Each refusal adds points, each request takes one point off, and each
-//! point makes the gap 10% longer. With a score of zero or less there is no gap. The gap is
-//! therefore steady when 33% of the requests are throttled, or when 67% find the target busy. Fewer
-//! refusals than that slow nothing, since they may be caused by single messages.
+//! point makes the gap 10% longer. With a score of zero or less there is no gap. A refusal adds 3
+//! points if the request was throttled, and 1.5 if the target was busy. The gap is therefore steady
+//! when 33% of the requests are throttled, or when 67% find the target busy. Fewer refusals than
+//! that slow nothing, since they may be caused by single messages.
 //!
 //! Even frequent refusals may be caused by the messages and not by the load. So from time to time,
 //! a *test* sends at full speed. The test continues until the share of refusals rises, which shows
@@ -135,11 +136,13 @@ impl Pace {
             // During a test, each request takes off the refusals that are expected for it, and each
             // real refusal adds one.
             Some(excess) => {
-                // Expect the share of accepted requests to be half of what it was before the test.
+                // Allow the share of accepted requests to halve. If 40% were refused before the
+                // test, 60% were accepted, so 30% are now expected to be accepted and 70% refused.
                 // The bounds keep an extreme average from making the test too strict or too lenient.
                 let refused_before = self.refused_share.clamp(1.0 / 3.0, 0.8);
                 let expected_refusals = (1.0 + refused_before) / 2.0;
-                // The requests in flight may all still be refused, so allow credit only for those.
+                // A negative excess is kept only for the requests in flight, whose refusals may yet
+                // arrive. More would let earlier successes hide later refusals.
                 let credit_max = self.in_flight as f64;
                 *excess = (*excess - expected_refusals).max(-credit_max);
             }

@@ -26,10 +26,12 @@ pub async fn deliver_all_once(
     required: RequiredPlugins,
     shutdown: &CancellationToken,
 ) -> anyhow::Result<Stopped> {
-    let mut delivery = Delivery::prepare(config, None, None, required)?;
+    let (single_store, admin_address) = (None, None);
+    let mut delivery = Delivery::prepare(config, single_store, admin_address, required)?;
     let tasks = Tasks::default();
-    delivery.shared_limits(None, &tasks).apply(config, limits);
+    delivery.shared_limits(single_store, &tasks).apply(config, limits);
     let shared = Shared::new(config, &delivery);
+    // Keep plugins from connecting to the database servers.
     shared.protect_all_servers().await;
     let entries = join_all(config.outboxes.iter().map(|source| run_entry(&shared, source, shutdown))).await;
     shutdown.run_until_cancelled(delivery.loading.wait_until_finished()).await;
@@ -48,7 +50,8 @@ pub async fn deliver_all_once(
     }
     // With several outboxes, a schedule that names none can't be published, which is a failure too.
     let schedules = shared.handlers.schedules();
-    log_unpublished(&schedules, &config.outboxes, &[]);
+    let already_logged = &[];
+    log_unpublished(&schedules, &config.outboxes, already_logged);
     let without_outbox = schedules.iter().filter(|schedule| schedule.outbox.is_none());
     failed.extend(without_outbox.map(|schedule| format!("schedule {:?}", schedule.name)));
     logging::say(&format!("outboxd: {}", total.summary()));
@@ -72,12 +75,15 @@ struct OutboxRun {
 /// Discovers the outboxes of one entry of `[outboxes]`, and runs them concurrently.
 async fn run_entry(shared: &Arc<Shared>, source: &OutboxSource, shutdown: &CancellationToken) -> Vec<OutboxRun> {
     let failed_entry = || OutboxRun { name: format!("outboxes.{}", source.name()), outbox: None, result: None };
+    // The watcher finds the entry's outboxes. Its first refresh reports all of them as added.
     let Ok(mut watcher) = shared.watcher(source).inspect_err(|error| error!("{error:#}")) else {
         return vec![failed_entry()];
     };
     let Some(changes) = shutdown.run_until_cancelled(watcher.refresh()).await else { return Vec::new() };
-    // The messages of a skipped shard stay undelivered, so that counts as a failure.
+    // The messages of a skipped Citus shard stay undelivered, so that counts as a failure.
     let skips_shards = matches!(source, OutboxSource::Citus(_)) && !watcher.problems().is_empty();
+    // A *stamp* is the name of an outbox's environment. An outbox without one inherits it from the
+    // entry's other outboxes, so all of them must be registered before any is opened.
     shared.stamps.update(&changes.added, &[]);
     let runs = changes.added.into_iter().map(|outbox| {
         let span = span(&outbox.name);
@@ -99,9 +105,9 @@ async fn run_outbox(shared: Arc<Shared>, settings: OutboxConfig, shutdown: Cance
         let is_shard = settings.placement.is_some();
         let should_publish = |schedule: &Schedule| schedule.names(&settings.name) && !is_shard;
         let relay = shared.relay(open, &settings.name.as_str().into());
-        let (stopped, scheduled) =
+        let (stopped, ticks_published) =
             deliver_due(open, &relay, &*shared.handlers, &shared.loading, should_publish, &shutdown).await?;
-        scheduled?;
+        ticks_published?;
         Ok(stopped)
     }
     .await;

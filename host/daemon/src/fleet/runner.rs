@@ -1,5 +1,8 @@
-//! Runs one outbox of a fleet: opens it, delivers until it is removed or the relay stops, and
-//! closes it.
+//! Runs one of a relay's several outboxes: opens it, delivers until it is removed or the relay
+//! stops, and closes it.
+//!
+//! On Citus, each shard is an outbox. A shard that moves to another node is stopped here, and
+//! started again under the same name.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -142,7 +145,8 @@ impl OutboxRunner {
 
         let (tasks, mut relay) = (Tasks::default(), self.shared.relay(&open, name));
         let is_shard = outbox.placement.is_some();
-        // A Citus shard has no schema recheck and no schedules.
+        // If a table or column turns out to be missing, claims stop until `prepare_schema`
+        // succeeds. A Citus shard has neither that recheck nor schedules.
         if !is_shard {
             let settings = Arc::new((self.shared.clone(), outbox.clone()));
             relay = open.with_schema_recheck(relay, move || {
@@ -162,11 +166,11 @@ impl OutboxRunner {
         let other_outboxes = self.names.lock().len() - 1;
         let maintenance_delay = sleep(MAINTENANCE_SPREAD.mul_f64(other_outboxes as f64 * fastrand::f64()));
         let start_maintenance = async {
-            let is_due = stop.run_until_cancelled(maintenance_delay).await.is_some();
-            if is_due {
+            let has_delay_passed = stop.run_until_cancelled(maintenance_delay).await.is_some();
+            if has_delay_passed {
                 open.start_maintenance(&tasks, self.retention.clone(), Gauges::Fleet);
             }
-            is_due
+            has_delay_passed
         };
         // The store of a moved shard finds the new node when it runs a statement. Run one now,
         // since the old node may soon be shut down.
@@ -204,6 +208,7 @@ impl OutboxRunner {
     fn report_open(&self, name: &Arc<str>, outbox: &OutboxConfig, open: &OpenOutbox) {
         open.snapshot.store(Arc::new(Snapshot {
             answered_at: Some(Instant::now()),
+            // The store reports outages by itself, so an idle outbox doesn't have to be pinged.
             is_watched: true,
             ..Snapshot::default()
         }));

@@ -30,7 +30,11 @@ pub struct Shared {
     pub config: Config,
     pub handlers: Arc<dyn Handlers>,
     pub metrics: Arc<FleetMetrics>,
+    /// Tracks the first load of the plugins.
     pub loading: Loading,
+    /// An outbox's *stamp* is the name of its environment, which is stored in its database. Its
+    /// *siblings* are the other outboxes that the same entry of `[outboxes]` discovers. An outbox
+    /// without a stamp inherits theirs.
     pub stamps: SiblingStamps,
     plugins: Arc<PluginHost>,
     servers: Servers,
@@ -56,6 +60,7 @@ impl Shared {
         })
     }
 
+    /// Returns what lists the outboxes of an entry of `[outboxes]`, and reports their changes.
     pub fn watcher(&self, source: &OutboxSource) -> anyhow::Result<Watcher> {
         Watcher::new(&self.config, source, |options| self.with_address_tracking(options))
     }
@@ -91,8 +96,9 @@ impl Shared {
     /// Tries once to open the outbox. Its table is created or updated first, if its settings allow that.
     pub async fn open(&self, outbox: &OutboxConfig) -> Result<OpenOutbox, StoreError> {
         let connected = self.servers.connect_as(&outbox.name, &self.options(outbox)?).await;
-        // Siblings without a stamp wait for this outbox's stamp (see `environment.rs`). End that
-        // wait if connecting fails, or else once the guard has tried to read the stamp.
+        // The guard refuses an outbox with another environment's stamp. Siblings without a stamp
+        // wait for this one's to be read, and `mark_attempted` ends that wait, even after a failure
+        // to connect.
         let store = connected.inspect_err(|_| self.stamps.mark_attempted(&outbox.name))?;
         let guard = EnvironmentGuard::new(store.admin.clone(), &self.config).with_siblings(&self.stamps, outbox);
         guard.check_before_migrating().await?;

@@ -1,4 +1,4 @@
-//! Starts and stops the outboxes of a fleet.
+//! Starts and stops the outboxes of a *fleet*: the several outboxes that one relay serves.
 //!
 //! Each entry of `[outboxes]` has a task that discovers its outboxes, and each outbox has a task
 //! that delivers from it. SIGHUP can add and remove entries. Dropping the guard of an entry or an
@@ -55,6 +55,7 @@ impl Supervisor {
     ) -> Arc<Self> {
         let (shared, handlers) = (Shared::new(config, delivery), &delivery.handlers);
         let (schedules_sender, schedules) = watch::channel(handlers.schedules());
+        // One task keeps `schedules` up to date as plugins reload, and one exports the gauges.
         tasks.start(|end| scheduler::follow_until(handlers.clone(), schedules_sender, end));
         tasks.start(|end| shared.metrics.clone().export_until(handlers.clone(), end));
         let (outboxes, names) = (Outboxes::default(), Mutex::default());
@@ -106,6 +107,7 @@ impl Supervisor {
         *self.stopped.lock()
     }
 
+    /// Returns whether the schedule publishes to an outbox that is running.
     fn has_outbox_for(&self, schedule: &Schedule) -> bool {
         self.runner.names.lock().iter().any(|name| schedule.names(name))
     }
@@ -144,6 +146,8 @@ impl Supervisor {
             let Some(changes) = stop.run_until_cancelled(watcher.refresh()).await else { break };
             self.runner.outboxes.set_problems(entry, watcher.problems().to_vec());
             gauge.update(&watcher);
+            // An outbox that isn't stamped with an environment inherits that of the entry's other
+            // outboxes. Register all of them before any opens, so that it knows which to wait for.
             self.runner.shared.stamps.update(&changes.added, &changes.removed);
             for name in changes.removed {
                 // Dropping the guard stops the outbox.

@@ -46,7 +46,7 @@ pub fn start() {
         say(&format!("outboxd: OUTBOXD_LOG={filter:?} is not a filter ({error}); using \"info\""));
         EnvFilter::new(format!("{QUIET_CLIENTS},info"))
     });
-    // Plugins can make the engine warn as often as they like, and its lines do not name the plugin.
+    // Plugins can make wasmtime warn as often as they like, and its lines do not name the plugin.
     let filter = filter.add_directive(format!("{ENGINE_NAME}=error").parse().expect("a directive"));
     let lines = tracing_subscriber::fmt().with_env_filter(filter).with_writer(Writer(queue.clone())).with_target(false);
     match FORMAT.as_str() {
@@ -144,7 +144,8 @@ impl Queue {
             if let Some(line) = lines.waiting.pop_front() {
                 lines.bytes -= line.len();
                 lines.writing = true;
-                // The number of dropped lines is written after the lines from before the gap.
+                // Report dropped lines only once the queue is empty, so that the notice follows the
+                // lines that were queued before them.
                 let dropped = if lines.waiting.is_empty() { std::mem::take(&mut lines.dropped) } else { 0 };
                 return (line, dropped);
             }

@@ -3,6 +3,9 @@
 //!
 //! A request body is often just the message's payload, which the outbox already stores. A record
 //! then has a checksum of the payload instead of a second copy.
+//!
+//! Request bodies are stored only in a *full record*, which a manifest asks for with
+//! `record = "full"`.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -71,10 +74,12 @@ impl CapturedBody {
         self.push(data);
     }
 
-    /// Returns 16 bits of the checksum to store in a record, but only if the whole body is known to
-    /// contain no secret. A few checksums would be enough to guess a password.
+    /// Returns 16 bits of the checksum to store in a record, so that a playback can check whether
+    /// it sends the same body. Returns `None` unless the whole body is known to contain no secret,
+    /// since a reader of a few records could test guesses of a password against their checksums.
     pub(super) fn public_checksum(&self, payload: &[u8], has_no_secret: impl Fn(&str) -> bool) -> Option<u16> {
         let checksum = self.checksum(payload)?;
+        // A secret could be hidden in a part that wasn't captured, or by the compression.
         let is_searchable = self.total_bytes <= BODY_BYTES_MAX && self.compression.is_none();
         let is_public = is_searchable && has_no_secret(&String::from_utf8_lossy(&self.prefix));
         is_public.then_some(checksum as u16)

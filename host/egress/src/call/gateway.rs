@@ -25,6 +25,7 @@ pub struct Gateway {
     pub(crate) secrets: Secrets,
     /// The entries of `[credentials]` in outboxd.toml.
     pub(crate) named_credentials: Credentials,
+    /// Separate connection pools for the credentials that are client certificates.
     pub(crate) certificate_pools: Arc<CertificatePools>,
     /// The string values in the manifest's `[settings]`.
     pub(crate) settings: Arc<[String]>,
@@ -38,12 +39,13 @@ pub struct Gateway {
     /// A signature that requests to customer endpoints get in addition to the standard one.
     pub(crate) endpoint_signature: Option<SignatureFormat>,
     pub(crate) brokers: Brokers,
-    /// Lists the requests and broker messages for display. Only the `plugin` commands set it.
+    /// Collects the requests and broker messages for the `outboxd plugin` commands to print.
     pub(crate) exchanges: Option<Arc<Exchanges>>,
-    /// Whether the record of an attempt includes headers and bodies.
+    /// Whether the record of an attempt's requests includes their headers and bodies.
     pub(crate) records_in_full: bool,
     /// The manifest's `retry.at_most_once`.
     pub(crate) at_most_once: bool,
+    /// Caches the redacted method and URL of requests, for those records.
     pub(crate) request_lines: Arc<RequestLineCache>,
 }
 
@@ -112,14 +114,14 @@ impl Gateway {
         Arc::new(Gateway { records_in_full: true, ..self.clone() })
     }
 
-    /// Returns a gateway that never resends a write.
+    /// Returns a gateway that never resends an email, or a request such as a `POST`.
     #[doc(hidden)]
     pub fn at_most_once(&self) -> Arc<Self> {
         Arc::new(Gateway { at_most_once: true, ..self.clone() })
     }
 
-    /// Returns the settings that make a call repeatable, if it is replayed to compare two plugin
-    /// versions.
+    /// Returns the settings that make a call repeatable, such as a fixed clock. They are set when
+    /// two plugin versions are compared on mock responses, and are unrelated to `outboxd replay`.
     #[doc(hidden)]
     pub fn replay(&self) -> Option<crate::Replay> {
         if let Transport::Mock(script) = &self.transport { script.replay } else { None }

@@ -48,6 +48,7 @@ impl LastResponse {
             _ => self.last.lock().clone()?,
         };
         let request = Some(record.masked_line());
+        // If the endpoint accepted its request, another request's missing response doesn't count.
         let unanswered = record.status().is_none() && !was_refused && !endpoint_accepted;
         Some(Box::new(Clues { request, unanswered, trace_id: None }))
     }

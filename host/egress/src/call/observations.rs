@@ -5,7 +5,8 @@
 //! errors itself. `remember` only saves an error. `note` and its variants also update the target's
 //! health, and decide whether the message or the plugin is to blame.
 //!
-//! A *refusal* is a request that the host didn't send, because of a grant or a limit.
+//! A *refusal* is a request that the host didn't send, because of a grant or a limit. The message
+//! is to blame if it supplied the refused part ([`Asked`]), such as the host of a URL.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -94,6 +95,7 @@ impl CallEgress {
     /// Returns whether the host rejected a request of this call, because it wasn't granted,
     /// exceeded a budget or was malformed.
     pub fn has_refused(&self) -> bool {
+        // A malformed request or too large an upload sets only `culprit`, not `last_refusal`.
         self.last_refusal.lock().is_some() || self.culprit.lock().is_some()
     }
 

@@ -6,7 +6,9 @@
 //!
 //! A batch call has several messages, and each gets its own transcript. A broker message goes into
 //! the transcript of the outbox message that its ID names. All other exchanges are *shared*: every
-//! transcript has them, but without details that may belong to another message.
+//! transcript has them, but without details that may belong to another message. This applies only
+//! to a *stored batch*, whose transcripts a relay writes to the history. The `outboxd plugin`
+//! commands store nothing, and show the whole batch.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -30,7 +32,7 @@ const SHARED_MAX: usize = 5;
 
 #[derive(Default)]
 pub(crate) struct Recorder {
-    /// The exchanges in order, each with its `step`.
+    /// The exchanges in order, each with the value that `step` had when it started.
     entries: Vec<(u32, Entry)>,
     /// The number of exchanges that were dropped at the limit.
     omitted: usize,
@@ -42,7 +44,9 @@ pub(crate) struct Recorder {
 }
 
 enum Entry {
+    /// An HTTP request or a TCP connection. `is_for_endpoint` refers to a customer's webhook URL.
     Request { record: Arc<RequestRecord>, is_for_endpoint: bool },
+    /// A broker message or an email.
     Send(Arc<SendRecord>),
 }
 
@@ -63,9 +67,9 @@ impl Transcripts {
         transcript
     }
 
-    /// Removes from the shared exchanges whatever may be about another message of the batch:
-    /// contents, errors, and all but the origin of a destination if the destinations differ or
-    /// may contain an email address.
+    /// Removes from the shared exchanges whatever may be about another message of the batch, such
+    /// as contents and errors. A destination is also cut to its origin (`POST https://host…`) if
+    /// the destinations differ, or if it may contain an email address.
     fn strip_shared_exchanges(&mut self) {
         let exchanges = std::mem::take(&mut self.shared.exchanges);
         let has_one_destination = exchanges.windows(2).all(|pair| pair[0].to == pair[1].to);
@@ -124,7 +128,8 @@ impl CallEgress {
         headers: Option<&HeaderMap>,
         is_for_endpoint: bool,
     ) -> Arc<RequestRecord> {
-        // A placeholder may have a random form. `shown_url` turns it into `{{secret:NAME}}`.
+        // The placeholder for a secret may differ between instances. `shown_url` turns it into
+        // `{{secret:NAME}}`, and works for a header's value too.
         let with_plain_placeholders = |(name, value): (String, String)| (name, self.shown_url(&value).into_owned());
         let mut record = RequestRecord::new(method, url, &self.redactor, self.single_claim().cloned());
         if let Some(headers) = headers {
@@ -143,8 +148,8 @@ impl CallEgress {
     /// Starts the record of a broker message or an email.
     pub(crate) fn record_send(&self, broker: &str, message: &Outgoing) -> Arc<SendRecord> {
         let is_email = self.protocol_of(broker) == Some(Protocol::Smtp);
-        // The message may contain a credential that the handler got from a response. Without an
-        // earlier request, there is no need to search for one.
+        // The message may contain a credential that the handler got from a response, so let the
+        // redactor collect it. Without an earlier request, there can be none.
         if self.last_response.has_request() {
             self.redactor.watch_body(message.body());
             for (name, value) in &message.headers {
@@ -238,9 +243,9 @@ impl CallEgress {
         }
     }
 
-    /// Returns whether this is a batch whose record is stored with each of its messages. The
-    /// `plugin` commands store nothing, so they can show the whole batch.
+    /// Returns whether this is a batch whose record is stored with each of its messages.
     fn is_stored_batch(&self) -> bool {
+        // Only the `plugin` commands set this list, in which they collect exchanges for display.
         let is_plugin_command = self.gateway.exchanges.is_some();
         self.messages().len() > 1 && !is_plugin_command
     }

@@ -6,7 +6,12 @@
 //!
 //! By default, the history gets a summary: the *request line* (method and URL), the status and the
 //! start of the response. With `record = "full"` in the manifest, it gets a *full record*, which
-//! adds the headers and the request body.
+//! adds the headers and the request body. Either is stored as an [`Exchange`].
+//!
+//! Two redactors are used. The [`Redactor`] collects the credentials that pass through a plugin's
+//! instance (its `watch_*` methods), and masks whatever may be one. The [`RecordRedactor`] builds
+//! on it for the history, where a value that merely looks like a credential stays readable if it
+//! occurs in the message.
 
 use std::collections::HashMap;
 use std::sync::{Arc, OnceLock};
@@ -160,20 +165,22 @@ impl RequestRecord {
         // Mask it as a request line without a method. In `//host/path`, the slashes are set aside,
         // because the host would otherwise be read as part of the path.
         let (slashes, url) = location.split_at(if location.starts_with("//") { 2 } else { 0 });
-        let masked = redactor.request_line("", url);
+        let no_method = "";
+        let masked = redactor.request_line(no_method, url);
         Some(safe_text(&format!("{slashes}{}", masked.trim_start()), LINE_BYTES_MAX))
     }
 
     /// Captures the next chunk of the response's body, and lets the redactor find the tokens in its
     /// start.
     pub(crate) fn capture_response_body(&self, data: &[u8]) {
-        // A success is searched more widely, because it has no validation errors that could be
-        // mistaken for passwords.
+        // Values with spaces count as credentials only in a success. In an error, they are usually
+        // sentences, as in `"password": "is too short"`.
         let watch = match self.completion.get() {
             Some((Ok(Some(status)), _)) if status.is_success() => Redactor::watch_successful_response,
             _ => Redactor::watch_response,
         };
         let mut response = self.response_body.lock();
+        // Search again after each chunk, until the excerpt is complete.
         let was_searched = response.prefix.len() >= EXCERPT_BYTES_MAX;
         response.push(data);
         if !was_searched {
@@ -237,7 +244,7 @@ impl RequestRecord {
     pub(super) fn to_exchange(
         &self,
         redactor: &RecordRedactor<'_>,
-        lines: &RequestLineCache,
+        line_cache: &RequestLineCache,
         has_failed: bool,
         position: Position,
     ) -> Exchange {
@@ -256,7 +263,7 @@ impl RequestRecord {
         let has_no_secret = |text: &str| redactor.text(text) == text;
         let body_checksum = self.request_body.lock().public_checksum(self.payload(), has_no_secret);
         let mut exchange = Exchange {
-            to: lines.get_or_redact(redactor.request_line(self.method.as_str(), &self.url), redactor),
+            to: line_cache.get_or_redact(redactor.request_line(self.method.as_str(), &self.url), redactor),
             sent: body_checksum,
             ms: self.ms(),
             status,
@@ -349,7 +356,8 @@ pub(super) fn split_origin(line: &str) -> (&str, &str) {
 fn redact_line(line: &str, redactor: &RecordRedactor<'_>) -> String {
     let (origin, path) = split_origin(line);
     // A plugin that may read a secret can put it into the method or the host too. So that part is
-    // redacted as well, but not for the call's own values, which could hide the host's name.
+    // redacted as well, but not for the credentials that were collected during the call, since one
+    // of them might contain the host's name.
     let mut line = format!("{}{}", outboxd_base::redact::text(origin), redactor.text(path));
     truncate(&mut line, LINE_BYTES_MAX);
     line

@@ -1,5 +1,8 @@
 //! The record of one message to a broker or a mail server, and of its result. It becomes one
 //! exchange in the transcript of the attempt.
+//!
+//! Here, `message` is what the plugin sends, and `payload` belongs to the outbox message that it is
+//! delivering. The two are compared, so that a body that equals the payload isn't stored again.
 
 use std::sync::OnceLock;
 use std::time::{Duration, Instant};

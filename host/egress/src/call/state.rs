@@ -52,6 +52,7 @@ pub struct SharedState {
     pub(crate) recipient: Option<Arc<Recipient>>,
     /// All messages of the call, if it is a batch call.
     pub(crate) batch: OnceLock<Arc<[Arc<Claim>]>>,
+    /// Slows the call's requests to a destination that throttles them. Unset if it isn't paced.
     pub(crate) pacing: OnceLock<Arc<outboxd_base::plugins::pacing::CallPacing>>,
     /// The time at which the call really times out: `ends`, plus any extension.
     call_deadline: OnceLock<CallDeadline>,
@@ -102,7 +103,9 @@ pub struct SharedState {
     /// Tracks whether each write may have arrived. `None` without `retry.at_most_once`.
     pub(crate) at_most_once_writes: Option<Mutex<Writes>>,
     pub(crate) last_response: LastResponse,
+    /// Notes each request and its response, for the attempt's transcript.
     pub(super) recorder: Mutex<Recorder>,
+    /// The health of the call's targets, and any pause that they have asked for.
     pub(crate) target_status: Arc<Mutex<TargetStatus>>,
 }
 
@@ -209,7 +212,8 @@ impl CallEgress {
     pub fn reveal(&self, name: &str) -> Result<String, EgressError> {
         if let Transport::Mock(script) = &self.gateway.transport {
             self.received_placeholders.lock().insert(name.into());
-            // A replay can add a salt, which shows what in a request depends on a secret's value.
+            // `replay` is set when two plugin versions are compared. Running a call again with
+            // another salt shows which parts of its requests depend on a secret's value.
             let salt = script.replay.map_or("", |replay| replay.salt);
             return Ok(plain_placeholder(name) + salt);
         }

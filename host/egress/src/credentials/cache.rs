@@ -37,9 +37,10 @@ pub(super) struct Cache {
     last_failure: Option<(FetchError, Instant)>,
     /// The number of fetches in a row that have failed.
     failure_count: u32,
-    /// The backoff for when the endpoint rejects the secret. Repeating that too often could lock
-    /// the account.
+    /// The backoff for when the token endpoint rejects the credential's secret. Repeating that too
+    /// often could lock the account.
     login_backoff: LoginBackoff,
+    /// Limits how often a target's 401 causes a new token to be fetched.
     pub(super) replacements: Replacements,
     /// When `note_possible_revocation` last requested a refresh.
     revocation_noted_at: Option<Instant>,
@@ -54,8 +55,8 @@ pub(super) enum TokenLookup {
 }
 
 impl Cache {
-    /// Looks for a usable token other than `except`. If this also returns a sender, the caller must
-    /// start a fetch and send its result there.
+    /// Looks for a usable token other than `except`, which is one that the caller wants replaced.
+    /// If this also returns a sender, the caller must start a fetch and send its result there.
     pub(super) fn look_up(
         &mut self,
         except: Option<&Arc<Token>>,
@@ -116,7 +117,8 @@ impl Cache {
         }
     }
 
-    /// Records that `resource` responded 401 to `token`. Returns whether the request should wait for another token.
+    /// Records that `resource`, a target's origin and path, responded 401 to `token`. Returns
+    /// whether the request should wait for another token.
     pub(super) fn reject(&mut self, token: &Arc<Token>, resource: Resource, now: Instant) -> bool {
         // The token has already been replaced.
         if !self.is_current(token) {
@@ -129,8 +131,8 @@ impl Cache {
         self.needs_early_refresh
     }
 
-    /// Records a failure that `token` may or may not have caused. This triggers an early refresh,
-    /// at most once per [`replacements::INTERVAL_MIN`].
+    /// Records a failure that `token` may or may not have caused, such as a 400 or 403 from AWS.
+    /// This triggers an early refresh, at most once per [`replacements::INTERVAL_MIN`].
     pub(super) fn note_possible_revocation(&mut self, token: &Arc<Token>, now: Instant) {
         let has_interval_passed = self.revocation_noted_at.is_none_or(|last| now >= last + replacements::INTERVAL_MIN);
         if self.is_current(token) && has_interval_passed {
@@ -157,7 +159,7 @@ impl Cache {
         if self.needs_early_refresh { self.token.clone() } else { None }
     }
 
-    /// Whether the endpoint rejected the credential's secret in the last fetch.
+    /// Whether the token endpoint rejected the credential's secret in the last fetch.
     pub(super) fn is_rejected(&self) -> bool {
         self.last_failure.as_ref().is_some_and(|(error, _)| error.is_rejection)
     }

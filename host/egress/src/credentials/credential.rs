@@ -5,6 +5,10 @@
 //! endpoint. For a fetched token, `cache.rs` decides when to refresh it, and this file runs the
 //! refresh. Secrets that come from files are read again before each refresh, so they can be rotated
 //! without a restart.
+//!
+//! A target can reject a token, and the token endpoint can reject the credential's own secret. A
+//! 401 from a [`Resource`] (an origin and a path) may mean that the token was revoked, or that no
+//! token would help. So `cache.replacements` backs off from replacing tokens until that helps.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
@@ -74,7 +78,8 @@ impl LoadedCredential {
         static NEXT_REVISION: AtomicU64 = AtomicU64::new(1);
         let auth_data = static_auth_data(&options)?;
         let endpoint = token_endpoint(&options)?;
-        let static_token = auth_data.map(|auth_data| Arc::new(Token::new(auth_data, Duration::MAX, (Instant::now(), SystemTime::now()))));
+        let unlimited_lifetime = Duration::MAX;
+        let static_token = auth_data.map(|auth_data| Arc::new(Token::new(auth_data, unlimited_lifetime, (Instant::now(), SystemTime::now()))));
         let certificate = options.identity.as_ref().map(ClientCertificate::parse).transpose()?.map(Arc::new);
         let revision = NEXT_REVISION.fetch_add(1, Ordering::Relaxed);
         Ok(LoadedCredential { options, revision, static_token, endpoint, certificate })
@@ -205,6 +210,7 @@ impl Credential {
     /// the cache says so.
     async fn cached_or_fetched(self: &Arc<Self>, except: Option<&Arc<Token>>) -> FetchResult {
         let (lookup, sender) = self.cache.lock().look_up(except, Instant::now());
+        // Only the caller that has to start a fetch gets a sender.
         if let Some(sender) = sender {
             tokio::spawn(self.clone().refresh(sender));
         }
@@ -286,13 +292,14 @@ impl Credential {
 
     /// Requests a token, bypassing the cache.
     pub(super) async fn fetch(&self) -> Result<Arc<Token>, FetchError> {
-        let (loaded, requested) = (self.loaded(), (Instant::now(), SystemTime::now()));
+        let (loaded, requested_at) = (self.loaded(), (Instant::now(), SystemTime::now()));
         let mut connector = self.lazy_connector.connector()?;
         if let Some(certificate) = self.certificate()? {
             connector = certificate.connector(&connector);
         }
         if loaded.options.is_from_metadata() {
-            // Through a proxy, the response would be the identity of the proxy's machine.
+            // The token comes from a cloud's metadata service. Through a proxy, the response would
+            // be the identity of the proxy's machine.
             connector.proxies = Arc::default();
         }
         let client = TokenClient { connector, redactor: Redactor::default() };
@@ -316,7 +323,7 @@ impl Credential {
             is_rejection: error.is_rejection && may_lock_account,
             ..error
         })?;
-        Ok(Arc::new(Token::new(auth_data, self.assumed_lifetime(lifetime), requested)))
+        Ok(Arc::new(Token::new(auth_data, self.assumed_lifetime(lifetime), requested_at)))
     }
 
     /// Returns the lifetime to assume for a token whose response says `stated`.
@@ -351,7 +358,8 @@ impl Credential {
         match LoadedCredential::of(last_read.clone()) {
             Ok(loaded) => {
                 self.loaded.store(Arc::new(loaded));
-                // Earlier failures say nothing about the new secrets, so reset both backoffs.
+                // Earlier failures say nothing about the new secrets, so reset the backoffs of
+                // failed fetches and of replacements.
                 let mut cache = self.cache.lock();
                 cache.end_backoff();
                 cache.replacements = Replacements::default();

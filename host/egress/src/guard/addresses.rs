@@ -47,8 +47,9 @@ impl AddressGuard {
     }
 
     /// Returns those addresses of a name that may be tried. Fails if any of them is the relay's own
-    /// listener or its database. One that fails `check` also refuses the whole name, with an
-    /// exception for internal dual-stack names (see [`usable`]).
+    /// listener or its database. One that fails `check` also refuses the whole name, unless
+    /// all addresses of the other IP version are in granted private networks. So granting
+    /// `127.0.0.1` allows `localhost`, although it also resolves to `::1` (see [`usable`]).
     pub(crate) fn usable(
         &self,
         addresses: Vec<SocketAddr>,

@@ -114,6 +114,9 @@ impl CallEgress {
             self.authorize(&mut head, &body, token, scope.as_ref())?;
             Ok::<_, EgressError>(Request::from_parts(head, full(Bytes::clone(&body))))
         };
+        // A 401 may also mean that this *resource* (an origin and a path) is forbidden, and then no
+        // token helps. So the credential tracks which resources accept its tokens, and replaces
+        // tokens less and less often until a replacement helps.
         let (response, resource) = (send_once(authorized_request(&token)?).await?, Resource::of(destination, head.uri.path()));
         if response.status().is_success() {
             credential.note_success(resource);
@@ -171,6 +174,7 @@ impl CallEgress {
     }
 
     /// Sets the `authorization` header from the token. It replaces whatever the guest wrote there.
+    /// Only an AWS signature uses `body` and `scope`.
     fn authorize(
         &self,
         head: &mut Parts,

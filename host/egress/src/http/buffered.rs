@@ -23,16 +23,19 @@ const TRUNCATED_BYTES_MAX: usize = 64 << 10;
 impl CallEgress {
     /// Implements `http.send` of the plugin interface.
     ///
-    /// If the response's body is too large or incomplete, that is an error only if a read
-    /// request, such as a GET, has succeeded. Otherwise the status is enough, so the body is
-    /// truncated and the `outboxd-cut` header gives the reason. `total` is the request's timeout.
+    /// `admitted` is a request that has passed the host's checks, and `total` is its timeout.
+    ///
+    /// If the response's body is too large or incomplete, a successful read request, such as a GET,
+    /// returns an error, because the guest needs that body. For all other responses the status is
+    /// enough, so the body is truncated and the `outboxd-cut` header gives the reason.
     pub async fn send_buffered(
         &self,
         mut admitted: AdmittedRequest,
         body: Bytes,
         total: Option<Duration>,
     ) -> Result<(u16, HeaderMap, Bytes), EgressError> {
-        admitted.record.capture_request_body(&body, true);
+        let is_last_chunk = true;
+        admitted.record.capture_request_body(&body, is_last_chunk);
         let fits_upload_budget = take(&self.upload_left, body.len());
         if !fits_upload_budget {
             let error = self.noted(EgressError::UploadSpent);
@@ -40,12 +43,14 @@ impl CallEgress {
             return Err(error);
         }
         if self.may_have_placeholders() {
-            // This makes `send` check the body for placeholders, whatever its content type is.
+            // A secret's placeholder, such as `{{secret:NAME}}`, is never filled in inside a body.
+            // This makes `send` check the body for one, whatever its content type is.
             admitted.mark_as_buffered();
         }
         let method = admitted.method().clone();
         let waits = Waits::new(Timeouts { total, ..Timeouts::default() }, self.deadline, self.call_deadline().at());
         let (mut head, response_body) = self.send(admitted, full(body), waits).await?.into_parts();
+        // A receipt is a response whose status is enough, as described above.
         let may_truncate = is_receipt(&method, head.status);
         // A body too large for the guest's memory would abort the call, and a delivered message would be sent again.
         // So a body that may be truncated gets only a quarter of that memory.
@@ -56,7 +61,8 @@ impl CallEgress {
             if !may_truncate {
                 return Err(self.noted(error));
             }
-            // Keep the error for the outcome's message, without counting the target as failed.
+            // Keep the error for the outcome's message. Unlike `noted`, this doesn't count the
+            // target as failed.
             self.remember(&error);
             bytes.truncate(TRUNCATED_BYTES_MAX);
             mark_truncated(&mut head.headers, &error);

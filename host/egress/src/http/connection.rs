@@ -38,6 +38,8 @@ pub(crate) struct Connection {
     sender: http1::SendRequest<TrackedBody>,
     /// The future that reads and writes when it is polled. `None` once the connection has closed.
     io: Option<Box<http1::Connection<TokioIo<Stream>, TrackedBody>>>,
+    /// Tracks the current request's upload, which hyper doesn't report. If the request may be
+    /// resent, it also keeps a copy of the written bytes.
     progress: Progress,
     /// The end of the connection's maximum age. No request begins after this time.
     retires_at: Instant,
@@ -87,6 +89,7 @@ impl Connection {
                 if let Poll::Ready(result) = pending_response.as_mut().poll(cx) {
                     return Poll::Ready(Break(result));
                 }
+                // The copy is only returned once the socket has died.
                 match self.progress.take_copy() {
                     Some(request_bytes) => Poll::Ready(Continue(request_bytes)),
                     None => Poll::Pending,

@@ -31,8 +31,8 @@ pub(super) fn of_handshake(host: &Host, error: &io::Error) -> EgressError {
     }
 }
 
-/// Explains an error from hyper. `when` is appended to a sentence such as "the target closed the
-/// connection".
+/// Explains an error from hyper. `when` is a phrase such as "before it responded", which is
+/// appended to a sentence such as "the target closed the connection".
 pub(crate) fn of_exchange(error: &hyper::Error, when: &str) -> EgressError {
     // Look through the error's causes for one of our own errors, or for an I/O or TLS error.
     let mut innermost: &(dyn Error + 'static) = error;

@@ -5,8 +5,8 @@
 //! the host fills in the value. There are two forms:
 //!
 //! - The *plain* form is `{{secret:NAME}}`. Anybody can write that, for example into a payload that
-//!   the plugin copies into a URL. So it counts only if it can't have come from a message, a
-//!   response or a checkpoint.
+//!   the plugin copies into a URL. So it counts only if it can't have come from *outside*: from a
+//!   message, a response or a checkpoint.
 //! - An SDK can choose a random *marker* for its call. A placeholder is then the marker, the name,
 //!   and the marker again. That needs no such check, because no message or response can contain the
 //!   marker. An empty marker means that the call has no placeholders yet.
@@ -137,17 +137,19 @@ impl CallEgress {
         }
         let placeholder = plain_placeholder(name);
         // A payload that merely mentions the placeholder must not keep the plugin from
-        // authenticating. So a credential header is accepted, unless it contains a whole value of the
-        // message that has the placeholder in it.
+        // authenticating, so a header such as `Authorization` is accepted. It is checked further if
+        // it looks copied: a value of the message has the placeholder, and is in the header too.
         if let Some((header_name, header_value)) = header
             && is_credential_name(header_name.as_str())
             && !self.any_message_value(|value| value.contains(&placeholder) && header_value.contains(value))
         {
             return Ok(());
         }
+        // The operator has put the placeholder into the plugin's settings.
         if self.gateway.settings.iter().any(|setting| setting.contains(&placeholder)) {
             return Ok(());
         }
+        // A message may contain the placeholder whole, or in parts.
         if self.message_supplies_placeholder(&placeholder) || self.message_could_spell(&placeholder) {
             return Err(EgressError::Denied("a message cannot supply a secret's placeholder".into()));
         }
@@ -155,7 +157,7 @@ impl CallEgress {
     }
 
     /// Returns whether a value of a message ends with the start of `text`. A plugin that
-    /// concatenates the message's fields could then produce `text`.
+    /// concatenates the message's fields could then produce `text`, as from `{{sec` and `ret:A}}`.
     fn message_could_spell(&self, text: &str) -> bool {
         self.any_message_value(|value| {
             (1..text.len()).filter_map(|end| text.get(..end)).any(|start| value.ends_with(start))

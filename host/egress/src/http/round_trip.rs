@@ -1,4 +1,7 @@
-//! Sends one admitted request, and waits for the head of its response.
+//! Sends one request, and waits for the head of its response. `send.rs` has already *admitted* it:
+//! it has checked the grants and the budget, and attached its decisions, such as the credential, as
+//! extensions. [`Waits`] has the request's timeouts. A *write* is a request whose method is not
+//! safe, such as a POST.
 //!
 //! [`CallEgress::round_trip`] does the work that may need the body: it checks for placeholders, and
 //! adds signatures and credentials. Then [`CallEgress::send_on_network`] takes a pooled connection
@@ -43,8 +46,8 @@ use crate::mock::http::Script;
 /// The result of sending a request on one connection.
 enum SendResult {
     Response(Response<IncomingBody>),
-    /// The head is invalid or incomplete, but its status has arrived and is enough (see
-    /// `receipt.rs`).
+    /// The head is invalid or incomplete, but its status has arrived and is enough. That holds for
+    /// every response except a successful read, whose body the guest needs.
     StatusOnly(Response<IncomingBody>, EgressError),
     /// None of the request was written.
     Unwritten(Box<Request<RequestBody>>, EgressError),
@@ -71,9 +74,9 @@ impl CallEgress {
         mut request: Request<RequestBody>,
         waits: Waits,
     ) -> Result<Response<IncomingBody>, EgressError> {
-        // A body for a customer endpoint may contain `{{secret:NAME}}` as the customer's own data,
-        // so it is only checked if the call's placeholders use a random marker instead, which no
-        // data can contain (see `placeholders.rs`).
+        // The body is checked for secret placeholders. But a body for a customer endpoint may
+        // contain `{{secret:NAME}}` as the customer's own data. So it is only checked if the call's
+        // placeholders use a random marker instead, which no data can contain.
         let may_be_customer_data = request.extensions().get::<ToEndpoint>().is_some() && self.marker.lock().is_none();
         if self.may_have_placeholders() && !may_be_customer_data {
             request = Box::pin(self.check_body(request)).await?;
@@ -156,8 +159,8 @@ impl CallEgress {
                 None => Box::pin(Connection::handshake(connect().await?)).await?,
             };
             let tracked_send = self.begin_request(&request, destination)?;
-            // A write counts as an effect from now on, unless it turns out that none of it was
-            // sent.
+            // Count the write now, since it may change something at the target. This is undone
+            // below if the request is sent again because none of it was written.
             self.effect_count.fetch_add(u32::from(is_write), Ordering::Relaxed);
             let may_resend = is_reused && is_resendable;
             let sent = send_on_connection(&mut connection, request, may_resend.then_some(&reconnect), waits).await;
@@ -190,8 +193,10 @@ impl CallEgress {
                     Box::pin(early_response::finish_upload(&mut connection, response, download_left, waits)).await?;
             }
             if is_reusable && !connection.is_uploading() {
-                // The pool may close the connection only after the call has timed out. Otherwise
-                // the call would blame its target for the closed connection.
+                // The pool keeps the connection running while the guest reads the body, and may
+                // close it only after the call has timed out. Otherwise the call would blame its
+                // target for the closed connection. The margin, `self.deadline`, is the call's
+                // whole time limit.
                 let well_after_deadline = self.call_deadline().later_by(self.deadline);
                 pool.put_back(destination.clone(), connection, well_after_deadline);
             }
@@ -218,7 +223,7 @@ async fn send_on_connection<'a>(
 ) -> SendResult {
     let method = request.method().clone();
     let progress = connection.progress();
-    // The status, if it has arrived and the guest needs no more than that (see `receipt.rs`).
+    // The status, if it has arrived and the guest needs no more than that (see `StatusOnly`).
     let sufficient_status = || progress.status().filter(|status| is_receipt(&method, *status));
     let until = waits.head_until(Instant::now());
     let mut pending_head = pin!(connection.send(request, reconnect));

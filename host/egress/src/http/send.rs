@@ -4,6 +4,10 @@
 //! secrets of its headers. It doesn't use the network. [`CallEgress::send`] then waits for pacing,
 //! passes the request to `round_trip.rs`, and records the result.
 //!
+//! A plugin writes a *placeholder* where a secret belongs. That is `{{secret:NAME}}`, or the name
+//! between two copies of a random *marker*, if the plugin's SDK has chosen one for the call.
+//! `check_unfilled` fails if a placeholder would be sent without having been filled in.
+//!
 //! What `admit` decides, such as the credential or the customer endpoint, is attached to the
 //! request as `http` extensions.
 //!
@@ -72,7 +76,8 @@ impl CallEgress {
     /// filled in last.
     pub fn admit(&self, method: Method, url: Url, headers: HeaderMap) -> Result<AdmittedRequest, EgressError> {
         self.watch_headers(&headers);
-        // For `retry.at_most_once`: the latest response no longer belongs to an earlier write.
+        // With `retry.at_most_once`, a handler can report that its latest write was throttled and
+        // had no effect. Once a new request starts, it can no longer say that of an earlier one.
         self.set_last_response(None);
 
         // Start the record before the checks, so that it shows a refused request too.
@@ -83,6 +88,7 @@ impl CallEgress {
         }
         let recorded_url = endpoint.map_or(&url.written, |endpoint| &endpoint.url);
         let record = self.record_request(&method, recorded_url, Some(&headers), endpoint.is_some());
+        // The call's last request is kept to explain its outcome.
         self.last_response.set(&record);
         if endpoint.is_some() {
             self.last_response.mark_as_to_endpoint(&record);
@@ -132,8 +138,8 @@ impl CallEgress {
         headers: HeaderMap,
     ) -> Result<(Destination, Request<()>, OwnedSemaphorePermit), EgressError> {
         let destination = self.gateway.policy.admit(&method, &url.uri).map_err(|error| {
-            // If the URL contains a secret, the host may come from that secret, so the message
-            // isn't blamed for it.
+            // The outbox message is blamed if it supplied the refused host name. If the URL
+            // contains a secret, the name may come from that instead, so none is passed.
             let host = if url.secrets.is_empty() { url.uri.host().unwrap_or_default() } else { "" };
             self.noted_about(error, Asked::Host(host))
         })?;
@@ -292,6 +298,7 @@ impl CallEgress {
             self.contacts.lock().add(credential);
         }
         self.contacts.lock().add(target);
+        // Identifies what pacing slows down, given the message's key.
         let paced_as = |key: Option<&str>| match endpoint {
             Some(_) => pacing::Destination::endpoint(target),
             None => pacing::Destination::new(target, credential, request.uri().path(), key),
@@ -328,12 +335,12 @@ impl CallEgress {
                 debug!(%method, %destination, status, ms = started.elapsed().as_millis() as u64, "{method} {destination} responded {status}");
             }
             Err(error) => {
-                // To assign the blame, look for the host name in the message. SSRF protection
-                // refuses an IP address, but the message can only have supplied the name.
+                // `note_about` checks whether the outbox message supplied the host, and so is to
+                // blame. It gets the name, not the resolved address that SSRF protection refused.
                 let host = destination.host.to_string();
                 self.note_about(error, if endpoint.is_some() { Asked::Endpoint } else { Asked::Host(&host) });
                 // `note_about` has recorded any failure of the target, and `Unseen` adds nothing.
-                // So a request that the host refused doesn't overwrite an earlier result.
+                // So a request that outboxd itself refused doesn't overwrite an earlier result.
                 pending.end(Target::Unseen);
                 self.report_to_pacing(pacing_id, Reply::Other);
                 record.fail(error);
@@ -348,6 +355,8 @@ impl CallEgress {
         }
         record.capture_response_head(response.status(), response.headers());
         self.last_response.set(&record);
+        // A response is a *receipt* if its status is enough, which holds for all but successful
+        // reads. The wait for a receipt's body is limited.
         let waits = waits.for_body(is_receipt(&method, response.status()));
         let download_left = self.download_left.clone();
         let target_status = self.target_status.clone();

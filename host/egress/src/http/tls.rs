@@ -46,6 +46,10 @@ impl RootsBase {
 }
 
 /// The settings of every TLS connection that a plugin's request opens: TLS 1.2 and 1.3, HTTP/1.1.
+///
+/// Certificates are still verified, although rustls calls any custom verifier `dangerous`. Ours
+/// reloads the `extra_ca` files when they change, and lets a target present one of those
+/// certificates as its own. The deprecated item is the `ring` crypto provider.
 #[expect(deprecated, reason = "it lacks post-quantum keys, and the other provider compiles C for minutes")]
 pub fn client_config(roots: &TlsRoots) -> Result<Arc<ClientConfig>, String> {
     let provider = Arc::new(rustls::crypto::ring::default_provider());

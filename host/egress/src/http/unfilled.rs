@@ -6,7 +6,8 @@
 //! fails the request with an error that says how to fix the plugin.
 //!
 //! A placeholder is `{{secret:NAME}}`, unless the call's SDK has chosen a random *marker*. Then it
-//! is the marker, the name, and the marker again.
+//! is the marker, the name, and the marker again. Anybody can write the first form, so it is only
+//! data if it *came from outside* the plugin: in a message, a response or a checkpoint.
 
 use std::sync::LazyLock;
 
@@ -161,8 +162,7 @@ impl CallEgress {
         if !OPENINGS.is_match(text) {
             return None;
         }
-        // A placeholder that came from outside the plugin is just data, which the plugin may
-        // forward.
+        // The plugin may forward a placeholder that came from outside, also one in base64.
         let is_forwarded = |name: &str| {
             let forms = base64_forms(&plain_placeholder(name));
             let has_it_in_base64 = |value: &str| forms.iter().any(|form| value.contains(form));

@@ -1,7 +1,7 @@
 //! Parses the URL that a guest wrote, and fills in the secrets whose placeholders it contains.
 //!
-//! A secret may start the URL, or be in its path or its query. Each secret must be granted for the
-//! destination that the finished URL has.
+//! A placeholder, such as `{{secret:NAME}}`, may start the URL, or be in its path or its query.
+//! Each secret must be granted for the destination that the finished URL has.
 
 use http::Uri;
 use outboxd_core::safe_text;
@@ -41,13 +41,15 @@ pub(crate) fn parse(text: &str) -> Option<Uri> {
 }
 
 impl CallEgress {
-    /// Parses a URL and fills in its secrets. An error is also noted for the call's outcome.
+    /// Parses a URL and fills in its secrets. An error is also recorded in the call's state
+    /// (`noted`), because it affects the outcome even if the guest ignores it.
     pub fn url(&self, written: &str) -> Result<Url, EgressError> {
         if let Some(url) = self.url_with_secrets(written).map_err(|error| self.noted(error))? {
             return Ok(url);
         }
         let uri = parse(written).ok_or_else(|| {
             let error = EgressError::Denied(format!("{:?} is not a valid URL", safe_text(written, 200)));
+            // Passing the URL lets the host blame the message if the URL came from it.
             self.noted_about(error, Asked::Url(written))
         })?;
         Ok(Url { written: written.into(), uri, secrets: vec![] })
@@ -62,8 +64,10 @@ impl CallEgress {
 
     /// Returns `None` if the URL has no placeholder.
     fn url_with_secrets(&self, text: &str) -> Result<Option<Url>, EgressError> {
+        // The plugin's URL library may have percent-encoded the braces of a placeholder.
         let text = self.unescape_placeholders(text);
         let Some(pieces) = self.split_at_placeholders(&text) else {
+            // Credentials that are written in the URL itself must be redacted too.
             self.redactor.watch_url(&text);
             // A placeholder that is still encoded can't be filled in, which is an error.
             self.check_unfilled(text.as_bytes(), unfilled::Place::UrlOrHeader)?;
@@ -102,6 +106,8 @@ impl CallEgress {
 
     /// Returns the string that replaces the placeholder of the secret `name`.
     fn secret_in_url(&self, name: &str, part: UrlPart) -> Result<SecretString, EgressError> {
+        // Refuse a placeholder that the plugin may have copied from a message or a response. `None`
+        // means that it is in the URL, and not in a header.
         self.check_placeholder_source(name, None)?;
         let secret = self.secret(name)?;
         if let Transport::Mock(_) = self.gateway.transport {

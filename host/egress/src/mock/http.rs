@@ -41,7 +41,8 @@ pub struct Script {
     recorded: Option<Vec<(String, ScriptedReply)>>,
     /// For each request so far, the index in `recorded` of the response that it got.
     used: Mutex<Vec<Option<usize>>>,
-    /// Set only in a comparison of two plugin versions, not in a dry run.
+    /// Despite its name, this is set only in a comparison of two plugin versions. A dry run is also
+    /// a replay, but has only `recorded`.
     pub(crate) replay: Option<Replay>,
 }
 
@@ -53,7 +54,8 @@ pub struct Replay {
     pub time_ms: u64,
     /// How much the clock advances each time that it is read. Milliseconds.
     pub step_ms: u64,
-    /// Is mixed into every signature, and into every secret that the guest reads.
+    /// Is mixed into every signature, and into every secret that the guest reads. A second run with
+    /// another salt shows which fields depend on them.
     pub salt: &'static str,
 }
 
@@ -61,8 +63,8 @@ pub struct Replay {
 #[derive(Clone)]
 pub struct Received {
     pub request: SentRequest,
-    /// The headers, including each value of a repeated header, and those of the manifest's own
-    /// signature format for endpoints.
+    /// Unlike `request.headers`, this has each value of a repeated header. For a customer's
+    /// endpoint, it also has the signature headers, if the manifest defines its own format.
     pub headers: Vec<(String, String)>,
     /// The name of the credential that the host would add.
     pub credential: Option<String>,
@@ -122,8 +124,8 @@ impl Script {
         // A value is masked as `***` if it looks like a token, or as `[secret]` if it is a known
         // secret. That may differ from one call to the next, so treat the two alike.
         let with_same_masks = |line: &str| line.replace(outboxd_base::redact::MASK, "***");
-        // A record may lack the values that came from the message, and a new version may send other
-        // values, so ignore them.
+        // A recorded URL may lack the values that came from the message, such as the `7` in
+        // `?order=7`, and a new version may send other values. So ignore them.
         let without_values = |line: &str| masked_request_line(&with_same_masks(line));
         // A path may contain a timestamp. Only a comparison ignores digits, because it then checks
         // that nothing else differs.

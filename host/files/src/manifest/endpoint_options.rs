@@ -14,7 +14,8 @@ pub(super) fn read(reader: &Reader) -> EndpointOptions {
     options
 }
 
-/// Reads a custom signature format.
+/// Reads a custom signature format. By default, the secret's text is the key as it is, and the
+/// signature is written in hex.
 fn signature(reader: &Reader) -> Option<SignatureFormat> {
     let signed = signed_template(reader);
     let headers = header_templates(reader);
@@ -32,6 +33,9 @@ fn signature(reader: &Reader) -> Option<SignatureFormat> {
 }
 
 /// Reads `signed`, the template of the text that is signed.
+///
+/// A template may contain `{id}`, `{timestamp}` and one more placeholder, which is its *subject*.
+/// The subject is `{body}` here, and `{signature}` in a header's template.
 fn signed_template(reader: &Reader) -> Result<SignatureTemplate, String> {
     let template = SignatureTemplate::parse(&reader.string("signed").unwrap_or("{body}".into()), "body")?;
     let has_body = template.has_subject();

@@ -26,6 +26,7 @@ pub(super) fn policy(reader: &Reader) -> Option<EndpointPolicy> {
 
 /// Adds what `endpoints` implies: the topic of the copies, a limit per endpoint, the allowed hosts and the setting `url`.
 pub(super) fn apply_defaults(manifest: &mut Manifest, reader: &Reader, name: &str, sandbox: &Ceiling) {
+    // The hosts of `[grants.endpoints]`, if the manifest has that table.
     let endpoint_hosts = reader.section("grants").table("endpoints").map(|grant| grants::http_targets(&grant, sandbox).0);
     if manifest.endpoints.is_none() {
         if endpoint_hosts.is_some() && !reader.has("endpoints") {
@@ -45,6 +46,7 @@ pub(super) fn apply_defaults(manifest: &mut Manifest, reader: &Reader, name: &st
     if !manifest.topics.iter().any(|pattern| pattern.matches(&copy_topic)) {
         manifest.topics.push(TopicPattern::Exact(copy_topic));
     }
+    // A copy's key is its endpoint's ID, so a limit per key is a limit per endpoint.
     if manifest.order == Order::None {
         manifest.order = Order::Limited { per_key: PER_ENDPOINT_DEFAULT };
     }
@@ -53,6 +55,8 @@ pub(super) fn apply_defaults(manifest: &mut Manifest, reader: &Reader, name: &st
     if matches!(manifest.order, Order::ByKey { .. }) && !reader.has("on_dead") {
         manifest.order = Order::ByKey { on_dead: OnDead::Skip };
     }
+    // Endpoints may be on the hosts of `[grants.endpoints]`, or else on those of `grants.hosts`. If
+    // that list is empty, they may be on any public HTTPS host.
     manifest.grants.endpoint_hosts = endpoint_hosts.unwrap_or_else(|| manifest.grants.hosts.clone());
     if manifest.grants.endpoint_hosts.is_empty() {
         let public = HostPattern::parse("https://*:*").ok().filter(|public| sandbox.check_host(public).is_ok());
@@ -64,6 +68,7 @@ pub(super) fn apply_defaults(manifest: &mut Manifest, reader: &Reader, name: &st
     if reader.string("component").as_deref() == Some("builtin:webhook") {
         check_webhook_settings(manifest, reader);
     }
+    // The plugin sends to this placeholder, which the host replaces with the endpoint's URL.
     manifest.settings.entry("url".into()).or_insert_with(|| ENDPOINT_URL.into());
 }
 

@@ -143,8 +143,11 @@ impl Manifest {
             _ => Profile::Std,
         };
         let mut grants = grants::grants(&reader.section("grants"), sandbox);
+        // These are the keys that `Manifest` has no field for, because that released type can't
+        // grow.
         let extras = ManifestExtras::read(reader);
-        // A plugin that may read a secret can also sign with it, which takes a grant without hosts.
+        // A plugin that may read a secret may also sign with it. That needs an entry in
+        // `grants.secrets`, whose list of hosts can be empty.
         for name in extras.read_secrets {
             grants.secrets.entry(name).or_default();
         }
@@ -182,8 +185,11 @@ impl Manifest {
             manifest.limits.deadline = EMAIL_DEADLINE_DEFAULT.min(sandbox.deadline);
         }
         batch::add(reader, &mut manifest);
+        // `endpoints` implies a topic for the copies, a limit per endpoint, hosts and the setting
+        // `url`.
         endpoints::apply_defaults(&mut manifest, reader, plugin_name, sandbox);
         if let Some(types) = &extras.event_types {
+            // The default of the setting `type` makes a built-in plugin send the event type.
             event_types::add_setting(&mut manifest.settings, reader, types);
         }
         if extras.at_most_once {

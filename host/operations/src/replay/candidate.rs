@@ -16,12 +16,14 @@ pub struct Candidate {
     pub key: Option<String>,
     pub headers: Vec<(String, String)>,
     pub state: State,
+    /// When it was delivered, or else when it was published.
     pub delivered_at_ms: i64,
+    /// It has passed its expiry time, or a producer has cancelled or replaced it.
     pub is_expired: bool,
     pub is_discarded: bool,
     pub is_in_doubt: bool,
-    /// It has had an attempt, and each attempt reported a result. That is not so after a lease
-    /// expiry, when only a relay can decide whether the message is in doubt.
+    /// It has had an attempt, and none of its leases has expired. After a lease expiry, an
+    /// attempt's result is unknown, and only a relay can decide whether the message is in doubt.
     pub has_result: bool,
     /// No plugin version ran in its last attempt. The host itself delivered it, by making copies.
     pub was_copied: bool,
@@ -50,6 +52,8 @@ impl Candidate {
                 key: summary.key,
             })
         };
+        // `Extent::CAUSES` loads the start of each error and no payload. The store lists the newest
+        // message first, so reverse the order.
         let mut messages =
             Vec::from_iter(store.listed(ids, Extent::CAUSES).await?.into_iter().rev().filter_map(candidate));
         let originals = messages.iter().filter_map(Candidate::delivered_original).collect();
@@ -83,9 +87,9 @@ impl Candidate {
         CopyTopic::is_for_endpoints(&self.topic)
     }
 
-    /// Returns whether delivering it again would copy it to all subscribers or endpoints. If no
-    /// plugin owns its topic, as on a machine without the manifests, its history also counts as
-    /// evidence.
+    /// Returns whether delivering it again would copy it to all subscribers or endpoints. Without
+    /// an owner of its topic, that is so if a plugin subscribes to the topic, or if the message was
+    /// copied before. The latter also works on a machine without the manifests.
     pub fn fans_out(&self, plugins: &[Routing]) -> bool {
         if self.is_endpoint_copy() {
             return false;

@@ -36,6 +36,7 @@ use crate::OperationError;
 #[derive(Clone, Debug, Default)]
 pub struct Request {
     pub ids: Vec<MessageId>,
+    /// The filters as the operator typed them.
     pub terms: Terms,
     pub subscriber: Option<String>,
     pub endpoint: Option<String>,
@@ -51,9 +52,10 @@ pub struct Request {
 /// A [`Request`] that has been validated.
 pub struct Replay {
     request: Request,
+    /// The parsed filters on the messages themselves, such as topic and time.
     query: Query,
-    /// The filters on plugin and endpoint, and whether an event's copies match too. They only
-    /// select copies that exist.
+    /// The filters on plugin and endpoint, and whether the copies of a matching message match too.
+    /// Unlike `recipient`, these only narrow the search, and never cause a new copy.
     copy_filter: RecipientSearch,
     /// The subscriber or endpoint to replay to. It also gets new copies of the messages that it has
     /// none of.
@@ -77,9 +79,11 @@ impl Replay {
         request.ids.dedup();
         let Filter { query, recipients: mut copy_filter, in_doubt } =
             request.terms.filter_at(at_ms, &plugins).map_err(OperationError::Invalid)?;
-        // A replay includes an event's copies only if the filter names a recipient. Otherwise,
-        // commands that were written for a released version would send more than they did.
-        if !request.terms.names_recipient() {
+        // The copies of a fanned-out message match only if there is a filter on plugin, tenant or
+        // endpoint. Otherwise, commands that were written for a released version would send more
+        // than they did. Such a filter can't be combined with a `Recipient`.
+        let filters_by_recipient = request.terms.names_recipient();
+        if !filters_by_recipient {
             copy_filter.copies = Copies::None;
         } else if request.subscriber.is_some() || request.endpoint.is_some() {
             return invalid(
@@ -110,6 +114,7 @@ impl Replay {
             );
         };
         query.search.oldest_first = true;
+        // No plugin has event types until `with_types` sets them.
         let types = PluginTypes::new(plugins.clone(), |_| None);
         Ok(Replay { request, query, copy_filter, recipient, plugins, types, in_doubt })
     }
@@ -120,7 +125,7 @@ impl Replay {
         Replay { types, ..self }
     }
 
-    /// Makes the replay of a fanned-out event apply to all of its delivered copies. It has no
+    /// Makes the replay of a fanned-out message apply to all of its delivered copies. It has no
     /// effect if the request names a subscriber or an endpoint.
     #[doc(hidden)]
     pub async fn with_recipients(mut self, store: &dyn OutboxAdmin) -> Result<Replay, StoreError> {
@@ -166,6 +171,7 @@ impl Replay {
         progress: &(dyn Fn(u64) + Sync),
     ) -> Result<Done, ChangeError> {
         let (replays, mut changed) = (store.replays()?, 0);
+        // A step changes one row: it makes a message pending again, or inserts a copy.
         for steps in selection.steps.chunks(BATCH as usize) {
             let (mut requeued, mut copies) = (Vec::new(), Vec::new());
             // Check the expiry again, because a message may have been cancelled since it was

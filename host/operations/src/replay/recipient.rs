@@ -1,5 +1,9 @@
 //! The subscriber or endpoint that a fanned-out message is replayed to. This module decides which
 //! existing copies belong to it, and which new copies it would get.
+//!
+//! A [`Candidate`] is a stored message that the replay considers. A [`Routing`] is the part of a
+//! plugin's manifest that decides which messages it gets, and has a `tenant` only if the plugin
+//! delivers to endpoints. [`PluginTypes`] says which header holds each plugin's event type.
 
 use std::fmt;
 use std::time::Duration;
@@ -32,8 +36,8 @@ impl Recipient {
             };
             return Err(OperationError::Invalid(format!("there is no subscriber {name:?}; {known}")));
         };
-        // A replayed copy of this subscriber would be copied for its endpoints again, so each
-        // endpoint would have two rows for one message.
+        // If a copy that this subscriber has already received were replayed, it would be copied for
+        // its endpoints again, so each endpoint would have two rows for one message.
         let has_endpoints = plugin.tenant.is_some();
         if has_endpoints && !missed {
             let advice = "name one endpoint instead, or replay only what the subscriber missed";
@@ -107,6 +111,8 @@ impl Recipient {
             }
             Recipient::Endpoint(endpoint, plugins) if may_be_copied_for(endpoint, message) => {
                 let key = message.key.as_deref();
+                // The message must name the endpoint's tenant, reach the plugin by its topic and
+                // event type, and match the endpoint's own patterns.
                 let delivers_to_endpoint = |plugin: &&Routing| {
                     let tenant = plugin.tenant.as_ref().and_then(|source| source.of(key, &message.headers));
                     let type_or_topic = types.name_for_endpoints(plugin, topic, &message.headers);

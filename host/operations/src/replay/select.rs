@@ -1,7 +1,8 @@
 //! Finds the messages of a replay, and changes nothing.
 //!
 //! The result is a list of *steps*. Each step either makes an existing row pending again, or
-//! inserts a new copy. A replay to one recipient finds them in three stages:
+//! inserts a new copy. Without a *recipient* (one subscriber or endpoint), a replay only requeues
+//! delivered rows. A replay to a recipient finds its steps in three stages:
 //!
 //! - Search for the matching originals, and plan a new copy for each one that the recipient would
 //!   get. Also search for the recipient's own copies.
@@ -26,7 +27,8 @@ use crate::find::{self, COUNT_MAX, Scan};
 use crate::format::counted;
 use crate::recipients::LeftOut;
 
-/// The time in a copy's ID is assumed to be at most this much earlier than its original's delivery.
+/// A copy's ID begins with the time at which it was made. That time is assumed to be at most this
+/// much earlier than its original's delivery.
 const ID_SKEW_MS: i64 = 60_000;
 
 /// The changes that a replay would make.
@@ -48,6 +50,7 @@ pub struct Selection {
 #[derive(Clone, Debug)]
 pub(super) struct Step {
     pub change: RowChange,
+    /// The message's position in publish order.
     seq: i64,
     is_expired: bool,
     /// The step is skipped if one of these messages has expired or was cancelled by the time that
@@ -65,6 +68,7 @@ pub(super) enum RowChange {
 
 impl Step {
     fn new(change: RowChange, message: &Candidate) -> Step {
+        // Cancelling a delivered message expires only the original, so a copy checks that too.
         let skip_if_expired = [message.id].into_iter().chain(message.delivered_original()).collect();
         Step { change, seq: message.seq, is_expired: message.is_expired, skip_if_expired }
     }
@@ -209,8 +213,8 @@ impl Replay {
     pub async fn select(&self, store: &dyn OutboxAdmin, limit: usize) -> Result<Selection, StoreError> {
         let mut found = Findings::default();
         self.classify_all(store, &self.request.ids, &mut found).await?;
-        // With `missed`, planned copies don't count toward the limit, because the recipient may
-        // turn out to have received any number of them.
+        // `missed` asks only for what the recipient has not received. Planned copies then don't
+        // count toward the limit, because it may turn out to have received any number of them.
         let counts_planned_copies = !self.request.missed;
         let is_full =
             |found: &Findings| found.steps.len() > limit || (counts_planned_copies && found.planned_copies.len() > limit);
@@ -283,6 +287,7 @@ impl Replay {
     fn classify(&self, message: &Candidate, found: &mut Findings) {
         match &self.recipient {
             Some(recipient) if recipient.owns_copy(message) => {
+                // An endpoint may have changed its topics since it got this copy.
                 if self.has_ids() || recipient.still_wants(message, &self.types) {
                     self.requeue(message, found);
                 }
@@ -314,6 +319,7 @@ impl Replay {
         if is_requested && !message.fans_out(&self.plugins) {
             self.requeue(message, found);
         } else if !includes_copies {
+            // Count it as skipped, and note whom the operator could name as the recipient.
             found.fanned_out.count += 1;
             found.fanned_out.names.extend(self.plugins_of(message));
         }
@@ -368,16 +374,17 @@ impl Replay {
             return;
         }
         let search = &self.query.search;
-        let applies = match message.state {
+        let is_replayable = match message.state {
             State::Delivered => !self.request.missed,
             State::Dead => !message.is_discarded || self.has_ids() || search.reasons.contains(&Reason::Discarded),
+            // This is a waiting retry, unless it has had no attempt or has lost a lease.
             State::Pending => message.has_result,
             _ => false,
         };
         let is_state_requested = search.takes(message.state);
         // A message in doubt may have arrived, so it is sent only if the operator asks for it.
         let is_skipped_as_in_doubt = message.is_in_doubt && !self.in_doubt && !self.is_named_by_own_id(message.id);
-        if message.is_discarded && !applies {
+        if message.is_discarded && !is_replayable {
             // A redriven message keeps its reason, so only a dead one counts as discarded.
             if message.state == State::Dead {
                 found.discarded_skipped.insert(message.id);
@@ -386,11 +393,12 @@ impl Replay {
             if is_state_requested {
                 found.in_doubt_skipped.insert(message.id);
             }
-        } else if applies && is_state_requested {
+        } else if is_replayable && is_state_requested {
             if message.state == State::Delivered {
                 found.repeated_topics.insert(message.topic.clone());
             }
-            // A waiting copy would suppress the copy of a newer message with the same dedup key.
+            // A copy gives up its dedup key. While it waits, it would otherwise suppress the copy
+            // of a newer message with the same one.
             let (id, state, frees_dedup_key) = (message.id, message.state, message.original().is_some());
             let change = RowChange::Requeue(Requeue { id, state, frees_dedup_key, after: Duration::ZERO });
             self.add(Step::new(change, message), found);

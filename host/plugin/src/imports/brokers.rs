@@ -2,6 +2,8 @@
 //!
 //! Each message has an ID, by which a broker can drop duplicates. If the handler sets none, the
 //! host derives it from the call's idempotency key: `KEY`, `KEY-2`, `KEY-3` and so on.
+//!
+//! An outer error, such as a [`Halt`], ends the plugin's call. An inner one goes to the handler.
 
 use outboxd_brokers::{Outgoing, Protocol, SendError};
 use outboxd_core::BATCH_COUNT_MAX;
@@ -25,6 +27,7 @@ impl wit::Host for CallState {
             (Some(_), Some(_)) => String::new(),
             (Some(_), None) => return Err(Halt::Denied(NEEDS_ID.into()).into()),
         };
+        // This only warns if Kafka keeps the key's messages in order, but outboxd doesn't.
         self.call.check_kafka_order(&broker, std::slice::from_ref(&message));
         Ok(self.send_one(id_prefix, &broker, message).await.map_err(to_wit))
     }
@@ -71,7 +74,8 @@ impl CallState {
     /// Sends one message. If it has no ID, it gets one that starts with `id_prefix`.
     async fn send_one(&mut self, id_prefix: String, broker: &str, message: wit::Outgoing) -> Result<(), SendError> {
         let (explicit_id, mut message) = (message.id.clone(), from_wit(message));
-        // Check the budgets first, since they also limit how much `send_ids` has to remember.
+        // `send_ids` remembers the IDs of this call's sends. Check the call's budgets first, since
+        // they also limit how much it has to remember.
         self.call.egress.admit_send(broker, &message)?;
         self.call.send_ids.assign(id_prefix, broker, explicit_id, &mut message)?;
         let sent = self.call.egress.send_to_broker(broker, &message).await;

@@ -1,4 +1,7 @@
 //! The interface `context`: facts about the current attempt, pausing its key, and checkpoints.
+//!
+//! A guest has a *placeholder* for each secret, which the host replaces with the value when it
+//! sends a request.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -79,12 +82,13 @@ impl Host for CallState {
         // A secret's placeholder is valid only in this call, so it must not be stored.
         self.call.egress.check_stored(&checkpoint).map_err(Halt::Denied)?;
         let has_published = !self.call.follow_ups.drafts.is_empty();
-        // Only a changed checkpoint counts as progress. An unchanged one can't tell a later attempt
-        // to skip the writes that came before it.
+        // With `retry.at_most_once`, a call that has sent a `POST` may be retried if a checkpoint
+        // tells the next attempt to skip that request. Only a changed checkpoint can do that.
         let has_changed = self.call.context.checkpoint.save(checkpoint, has_published).await?;
         if has_changed {
             self.call.egress.note_saved_checkpoint();
         }
+        // In the attempt's record, label the following requests with this checkpoint's number.
         self.call.record_checkpoint_step();
         Ok(())
     }
@@ -92,11 +96,13 @@ impl Host for CallState {
     async fn saved(&mut self) -> wasmtime::Result<Option<Vec<u8>>> {
         self.call.reject_in_batch("read a checkpoint")?;
         let saved = self.call.context.checkpoint.saved().await?;
-        // The requests so far are the transcript's *prelude*, which every attempt sends again.
+        // The requests so far can't depend on the checkpoint, so every attempt sends them again.
+        // The attempt's record calls them its *prelude*.
         self.call.egress.end_prelude();
         self.call.record_checkpoint_step();
         if let Some(checkpoint) = &saved {
-            // It may contain text that looks like a secret's placeholder, as a response may.
+            // If the checkpoint contains the text `{{secret:NAME}}` and the guest copies it into a
+            // request, the host must know that it is only data.
             self.call.egress.note_received(checkpoint);
         }
         Ok(saved)

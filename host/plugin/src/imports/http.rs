@@ -1,4 +1,7 @@
 //! The interface `http`: requests with a buffered body and response.
+//!
+//! `send` waits for its response. For concurrent requests, a guest calls `start`, which adds one to
+//! the call's queue and returns its ID, and then `wait` or `abort`.
 
 use std::time::Duration;
 
@@ -11,7 +14,7 @@ use crate::runtime::call_state::CallState;
 
 /// The memory that even an empty header takes.
 const HEADER_BYTES_MIN: usize = size_of::<(String, String)>();
-/// A request that exceeds these is refused before it is parsed.
+/// A request that exceeds these is refused before it is parsed. Lower limits apply afterwards.
 const URL_BYTES_MAX: usize = 16 << 10;
 const HEADERS_MAX: usize = 1000;
 
@@ -21,6 +24,7 @@ impl wit::Host for CallState {
     async fn send(&mut self, request: wit::Request) -> wasmtime::Result<HttpResult> {
         let is_only_request = self.call.requests.is_empty();
         if is_only_request {
+            // This only warns, if messages could reach an SQS or SNS FIFO destination out of order.
             self.call.check_fifo_order(&request);
             let egress = self.call.egress.clone();
             return Ok(self.host_call.run(|| check_and_send(egress, request)).await.map_err(|error| to_wit(&error)));
@@ -35,9 +39,9 @@ impl wit::Host for CallState {
         self.call.check_fifo_order(&request);
         let header_bytes: usize =
             request.headers.iter().map(|(name, value)| name.len() + value.len() + HEADER_BYTES_MIN).sum();
-        let (bytes, egress) =
+        let (request_bytes, egress) =
             (request.method.len() + request.url.len() + header_bytes + request.body.len(), self.call.egress.clone());
-        self.call.requests.start(bytes, check_and_send(egress, request).boxed(), &self.call.egress)
+        self.call.requests.start(request_bytes, check_and_send(egress, request).boxed(), &self.call.egress)
     }
 
     async fn wait(&mut self, timeout_ms: Option<u64>) -> wasmtime::Result<Option<(u32, HttpResult)>> {
@@ -65,8 +69,9 @@ impl CallState {
 
 /// Validates a guest's request, checks it against the grants, and sends it.
 async fn check_and_send(egress: CallEgress, request: wit::Request) -> Result<wit::Response, EgressError> {
-    // Both record the error for the call's outcome, and return it. If the text in `Asked` comes from
-    // the message, the message is blamed instead of the plugin.
+    // Both closures record the error for the call's outcome, and return it. `Asked` holds the
+    // invalid part of the request: if that text comes from the message, the message is blamed
+    // instead of the plugin. An empty text matches no message.
     let refused = |error| egress.noted_about(error, Asked::Text(""));
     let malformed = |why: String, input: &str| egress.noted_about(EgressError::Malformed(why), Asked::Text(input));
     if request.url.len() > URL_BYTES_MAX {

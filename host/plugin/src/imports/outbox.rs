@@ -49,6 +49,9 @@ impl FollowUps {
     }
 
     /// Checks a follow-up of the message `cause`, and keeps it until that message is settled.
+    ///
+    /// `Halt::Denied` means that the handler or its manifest is wrong. `Halt::OverLimit` doesn't
+    /// count against the plugin, since other messages may stay within the limit.
     fn publish(&mut self, message: NewMessage, cause: &Message) -> Result<(), Halt> {
         let grant = &*self.grant;
         let shown = one_line(&message.topic, 100);
@@ -77,7 +80,7 @@ impl FollowUps {
         };
         let draft = Draft { topic, key, payload, headers, delay };
         if let Err(why) = draft.check(grant.payload_bytes_max) {
-            // These two point to a bug in the handler, not to the data that it was given.
+            // An empty topic or invalid JSON is a bug in the handler, whatever data it was given.
             let is_malformed = draft.topic.is_empty() || serde_json::from_str::<IgnoredAny>(&draft.payload).is_err();
             return Err(if is_malformed { denied(&why) } else { over_limit(&why) });
         }
@@ -87,6 +90,7 @@ impl FollowUps {
             let why = format!("the messages of one call are together at most {PAYLOADS_MAX} times payload_max");
             return Err(over_limit(&why));
         }
+        // Link it to its cause. `hops` limits the length of a chain of follow-ups, to end loops.
         let draft = draft.caused_by(cause, grant.limits.hops).map_err(|why| Halt::TooManyHops(describe(&why)))?;
         self.drafts.push(draft);
         Ok(())

@@ -26,7 +26,7 @@ type SendResult<T> = Result<T, EgressError>;
 pub(crate) struct Requests<T> {
     /// The most requests in flight (`limits.requests_at_once`).
     in_flight_max: usize,
-    /// The room for further unfinished requests. Bytes.
+    /// The bytes left for unfinished requests, out of `limits.upload` plus [`HEADS_BYTES_MAX`].
     bytes_left: usize,
     last_id: u32,
     /// The first `in_flight_max` are in flight once they have been polled, and the others wait.
@@ -60,7 +60,8 @@ impl<T> Requests<T> {
         Requests { unfinished, finished, ..*self }
     }
 
-    /// Queues a request of this size, and returns its ID.
+    /// Queues a request of this size, and returns its ID. One that doesn't fit into `bytes_left`
+    /// fails at once. `egress` records the call's network errors, which explain its outcome.
     pub(crate) fn start(
         &mut self,
         bytes: usize,

@@ -73,6 +73,7 @@ impl WasiHttpHooks for EgressHooks {
         while self.pumps.try_join_next().is_some() {}
         self.pumps.spawn(pump(body, self.call.clone(), chunk_sender, self.call_ended.clone()));
         let method = head.method.clone();
+        // Check the request against the plugin's grants and budgets, and fill in its secrets.
         let checked = self.call.read_url(head.uri).and_then(|url| self.call.admit(head.method, url, head.headers));
         let admitted = match checked {
             Ok(admitted) => admitted,
@@ -90,8 +91,8 @@ impl WasiHttpHooks for EgressHooks {
         Box::new(async move {
             let body = if has_body { UploadBody::new(chunks, length).boxed_unsync() } else { empty() };
             let response = call.send(admitted, body, waits).await.map_err(|error| to_wasi(&error))?;
-            // A guest needs the whole body only of a successful read. Otherwise the status says
-            // what has happened.
+            // After a write such as a POST, or with an error status, the status alone says what has
+            // happened. Only a successful read, such as a GET with 200, needs its whole body.
             let may_truncate_body = is_receipt(&method, response.status());
             // An error can also occur while the guest reads the body, long after the response's
             // headers have arrived. Record it for the call's outcome. Unlike `note`, `remember`

@@ -1,5 +1,6 @@
 //! Activates the versions that have loaded, which means that they start to get messages.
 //!
+//! A plugin's files go from the [`State`] `Loading` to `Valid` and then `Live`, or are `Rejected`.
 //! If a plugin's files are rejected and no version of it is running, its last good version is
 //! loaded from the cache as a *fallback*.
 
@@ -45,12 +46,13 @@ impl Loader {
         self.publish_progress(folder, folder.is_loading());
     }
 
-    /// Tells the override guard which plugins have run here, so that it never blocks them for
-    /// having lost their overrides (see `OverrideGuard`).
+    /// Tells the override guard which plugins have run here, so that it never blocks them. The
+    /// guard blocks a plugin that seems to have been renamed, since the overrides in
+    /// `[plugin.NAME]` of outboxd.toml no longer apply to it.
     fn note_running_plugins(&self) {
         for Plugin { version, .. } in self.registry.set.load_full().plugins.iter().map(Arc::as_ref) {
-            // The guard judges a plugin by its settings. One that has none can't be cleared yet,
-            // since its code may have arrived before its manifest.
+            // The guard recognizes a renamed plugin by its settings. One that has none can't be
+            // judged yet, since its code may have arrived before its manifest.
             if !version.manifest.settings.is_empty() {
                 self.registry.override_guard.send_if_modified(|guard| guard.note_running(&version.name));
             }
@@ -101,6 +103,7 @@ impl Loader {
                 continue;
             }
             let last_good = self.read_last_good(name.clone()).await;
+            // `Rejected(None)` means that no retry is scheduled.
             let state = match last_good.map(|content| self.parse_files(&name, &self.dir.join(file), content)) {
                 Some(Ok(files)) => {
                     self.update_override_guard(folder, [(&*name, &files.manifest.settings)]);
@@ -127,7 +130,8 @@ impl Loader {
     fn activate(&self, folder: &mut Folder, removed: &[String]) -> Vec<(String, Content)> {
         // Publish the plugins that are still loading, and that the loader is busy, before any becomes
         // live. Otherwise a readiness check could see the first live plugin and miss the others.
-        self.publish_progress(folder, true);
+        let is_busy = true;
+        self.publish_progress(folder, is_busy);
         let _one_at_a_time = self.registry.changing.lock();
         let current = self.registry.set.load_full();
         let ready_names = folder.ready(&current);
@@ -138,8 +142,8 @@ impl Loader {
             return vec![];
         }
 
-        // Compute the next set of plugins in two swaps. The fallbacks go first, so that they win a
-        // conflict with a new version.
+        // A `Swap` computes the next set of plugins from a set, the names to remove and the
+        // versions to add. The fallbacks go first, so that they win a conflict with a new version.
         let Swap { plugins, accepted: accepted_fallbacks, .. } = Swap::new(&current, removed, fallbacks);
         let Swap { plugins, accepted, conflicts } = Swap::new(&PluginSet { plugins }, &[], new_versions);
         log_changes(&current.plugins, &plugins);
@@ -177,6 +181,8 @@ impl Loader {
             if wants_canary && has_same_routes(&version.manifest, &old.version.manifest) {
                 let progress = CanaryProgress::new(version.manifest.rollout);
                 let plugin = self.registry.with_canary(old, Canary { version: version.clone(), progress, content });
+                // `content` would be saved as the last good version. A canary is saved only when it
+                // is promoted.
                 return Some((name, Candidate { plugin, content: None, history: RunHistory::IsNew }));
             }
         }
@@ -184,6 +190,7 @@ impl Loader {
         Some((name, Candidate { plugin, content: Some(content), history: files.history }))
     }
 
+    /// Announces the versions that are not live yet, for readiness checks.
     fn publish_progress(&self, folder: &Folder, is_busy: bool) {
         let upcoming = folder.plugins.values().filter_map(|entry| entry.state.upcoming());
         let upcoming = upcoming.map(|files| (files.name.clone(), (files.path.clone(), files.content.digest.clone())));

@@ -16,11 +16,12 @@ use crate::test_cases::empty_claim;
 /// The settings that name a host.
 const HOST_SETTINGS: [&str; 3] = ["url", "queue_url", "topic_arn"];
 
-/// Returns an error if every message would fail. A cancellation doesn't count, since the empty
-/// message may simply lack a field that real messages have.
+/// Returns an error if every message would fail. It is no error if the handler cancels the
+/// empty message, which may simply lack a field that real messages have.
 pub(super) async fn check(sandbox: &Arc<Sandbox>, version: &Version) -> Result<(), String> {
     let manifest = &version.manifest;
-    // A missing secret can be added while the plugin runs, so check it with dummy values.
+    // A missing secret can be added while the plugin runs, so check a copy of the plugin that has
+    // dummy values for its secrets.
     let secrets = Secrets::default().with_stand_ins(manifest.grants.secrets.keys());
     let code = Arc::new(version.code.relink(sandbox, manifest, secrets)?);
     let topic = manifest.default_topic(&version.name);
@@ -48,11 +49,14 @@ async fn configuration_error(
     for assumed in [Kafka, Amqp, Nats, Redis, Smtp] {
         let protocol =
             |name: &String| -> (String, Protocol) { (name.clone(), sandbox.protocol_of(name).unwrap_or(assumed)) };
+        // The mocks have no scripted responses. So brokers confirm every message, and HTTP requests
+        // fail to connect.
         let brokers = BrokerScript::new(&manifest.grants.brokers.keys().map(protocol).collect(), &[]);
         // This gateway sends to mock targets instead of the network.
         let gateway = code.setup.gateway.rehearsal(Arc::new(Script::new(&[], brokers)));
         let verdict = code.call(sandbox, claim.clone(), Default::default(), Some(gateway)).await?.verdict;
-        // Only a retry that no target's failure explains points to the configuration.
+        // Only a retry that the plugin asks for although no target has failed points to the
+        // configuration. It is a *denial* if the host refused a request that no grant allows.
         let Evidence::UnexplainedRetry(reason) = verdict.evidence else { return Ok(None) };
         let was_denied = reason == Reason::Denied;
         if was_denied && may_allow_other_messages(manifest) {
@@ -61,8 +65,8 @@ async fn configuration_error(
         // Keep the first error, but prefer a denial. The plugin got as far as sending, so this
         // protocol suits its settings, and its error is the one to fix.
         if was_denied || error.is_none() {
-            let (_, text, _) = verdict.outcome.parts();
-            error = Some(text.unwrap_or_default().to_owned());
+            let (_, error_text, _) = verdict.outcome.parts();
+            error = Some(error_text.unwrap_or_default().to_owned());
         }
     }
     Ok(error)

@@ -1,5 +1,5 @@
-//! Acts on the decisions of [`super::subscriptions`], and gives the registry the current
-//! subscribers.
+//! Tells the registry, which routes messages, who the current subscribers are. It also acts when
+//! [`super::subscriptions`] finds that one has disappeared or was renamed.
 //!
 //! A *gap* is the time in which a subscriber's manifest is missing from the folder, but it still
 //! gets copies. This module sets the timer that ends a gap. If the subscriber has not returned by
@@ -24,6 +24,7 @@ const RETRY_DELAY: Duration = Duration::from_secs(30);
 impl Loader {
     /// Updates the subscribers from a scan of the folder.
     pub(super) fn update_subscriptions(self: &Arc<Self>, folder: &mut Folder, scan: &Scan) {
+        // The hashes help to recognize a subscriber that was renamed.
         let code_hashes = scan.found.iter().filter_map(|(name, found)| match &found.content {
             Some(content) => Some((name.as_str(), content.component_sha256)),
             // The scan didn't read the files, because they are unchanged.
@@ -37,8 +38,8 @@ impl Loader {
     /// Gives the registry the current subscribers, and handles the events.
     fn publish_subscriptions(self: &Arc<Self>, folder: &Folder, events: Vec<Event>) {
         self.registry.declarations.store(Arc::new(folder.subscriptions.declarations()));
-        // The roster is what this relay records in the database. Replacing it starts a sync, so do
-        // that only if it has changed.
+        // The roster lists the subscribers that this relay records in the database, for other
+        // relays to see. Replacing it starts that write, so do it only if the roster has changed.
         let roster = folder.subscriptions.roster();
         if **self.registry.outboxes.roster.borrow() != roster {
             self.registry.outboxes.roster.send_replace(Arc::new(roster));
@@ -81,8 +82,10 @@ impl Loader {
 }
 
 /// Discards the copies that a removed subscriber got after `since`, unless a manifest on this or
-/// another relay wants them by now. A second pass finds the copies that were still being written
-/// during the first.
+/// another relay wants them by now.
+///
+/// The first pass waits for [`GRACE_PERIOD`], in which a file that was only being replaced comes
+/// back. A second pass finds the copies that were still being written during the first.
 async fn discard_copies(registry: Weak<Registry>, outbox: Weak<AttachedOutbox>, removed: Declaration, since: Instant) {
     for delay_before_pass in [GRACE_PERIOD, LAST_COPY_WITHIN] {
         let mut is_retry = false;
@@ -95,8 +98,9 @@ async fn discard_copies(registry: Weak<Registry>, outbox: Weak<AttachedOutbox>, 
                     && !registry.declarations.load().iter().any(|other| other.name == removed.name || other.wants_to_own(topic))
             };
             let discarded = async {
-                // Read afresh when any relay last saw each subscriber.
-                let synced = registry.outboxes.sync_sightings(&outbox, Duration::ZERO).await?;
+                // Read from the database when any relay last saw each subscriber in its folder.
+                let cache_age_max = Duration::ZERO;
+                let synced = registry.outboxes.sync_sightings(&outbox, cache_age_max).await?;
                 // If that was after it disappeared from this folder, another relay still has it.
                 if synced.seen_at.get(&removed.name).is_some_and(|seen_at| *seen_at > since + GRACE_PERIOD) {
                     return Ok(());

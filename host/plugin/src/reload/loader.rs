@@ -3,6 +3,10 @@
 //!
 //! Editors and deploys delete files and recreate them. So a file that disappears counts as removed
 //! only after a short *grace period*.
+//!
+//! Each plugin's *last good version* is saved in the cache. It runs instead if the plugin's files
+//! are rejected when the relay starts. An *override* is a table `[plugin.NAME]` in outboxd.toml,
+//! which changes that plugin's manifest.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -76,8 +80,11 @@ pub(super) struct Folder {
     /// What the last scan found, so that the next one logs only what is new. The mistakes are
     /// missing files, invalid manifests, and overrides that match no plugin.
     logged_mistakes: BTreeSet<String>,
+    /// Handlers that are never loaded, such as a source file beside a component of the same name.
     logged_unused_handlers: BTreeSet<String>,
+    /// Source files that export no handler.
     logged_ignored_sources: BTreeSet<String>,
+    /// Whether the cache was cleared of plugins that were removed while the relay was down.
     has_pruned_cache: bool,
 }
 
@@ -157,7 +164,8 @@ impl Loader {
         let mut warnings: Vec<String> = folder.logged_unused_handlers.iter().cloned().chain(plugin_warnings).collect();
         let rejected = self.problems.files_by_plugin();
         let unloaded_code = unloaded_code_warnings(&self.dir, |name| set.find(name).is_some() || rejected.contains_key(name));
-        // If nothing runs at all, that code was probably meant to be a plugin.
+        // These are files of code that no plugin uses. If nothing runs at all, they were probably
+        // meant to be plugins.
         if set.plugins.is_empty() {
             errors.extend(unloaded_code);
         } else {
@@ -179,6 +187,7 @@ impl Loader {
         let loader = self.clone();
         let scan = tokio::task::spawn_blocking(move || {
             let Loader { dir, registry, validator, .. } = &*loader;
+            // A source file that has run and now exports no handler is broken, not removed.
             let ran_from_source = |name: &str| match registry.set.load().find(name) {
                 Some(plugin) if is_source(&plugin.file) => true,
                 _ => validator.cache.last_good(dir, name).is_some_and(|content| content.source_file.is_some()),
@@ -199,7 +208,8 @@ impl Loader {
             scan.manifests.iter().filter_map(|manifest| Some((manifest.name(), &manifest.target_config.as_ref()?.settings)));
         self.update_override_guard(folder, settings_of_valid_manifests);
 
-        // Treat a subscriber's code as missing too, if loading it without its manifest would do harm.
+        // While a subscriber's manifest is missing, `orders.js` would own the topic `orders`. Treat
+        // its code as missing too if that would take the topic's messages from subscribers.
         scan.found.retain(|name, _| !folder.subscriptions.would_take_topic_from_subscribers(name));
         let removed = self.process_removals(folder, &scan);
         self.forget_deleted_files(folder, &scan);
@@ -220,9 +230,9 @@ impl Loader {
         if scan.may_be_incomplete { NextScan::Repeat } else { folder.next_scan() }
     }
 
-    /// Tells the override guard which of these plugins may have lost their overrides in outboxd.toml
-    /// by being renamed, so that it can block them. `plugins` has the name and the settings of each.
-    /// Call it before they are activated.
+    /// A renamed plugin loses its overrides, and might then send to another environment's targets.
+    /// This tells the override guard which of these plugins look renamed, so that it can block
+    /// them. `plugins` has the name and the settings of each. Call it before they are activated.
     pub(super) fn update_override_guard<'a>(
         &self,
         folder: &Folder,
@@ -271,8 +281,8 @@ impl Loader {
         let Some(content) = content else { return };
         let before = folder.plugins.remove(&name);
         if folder.subscriptions.deferred.contains(&name) {
-            // Its subscriptions are changing, so it must not load yet. Its entry is gone now, which
-            // makes the next scan read its files again.
+            // A change of its subscriptions is still in its grace period, so it must not load yet.
+            // Its entry is gone now, which makes the next scan read its files again.
             return;
         }
         let code_sha256 = content.component_sha256;
@@ -301,7 +311,8 @@ impl Loader {
             Ok(files) => files,
             Err(error) => {
                 self.problems.reject(name, path, &digest, error, self.fallback(name));
-                return State::Rejected(None);
+                let no_retry = None;
+                return State::Rejected(no_retry);
             }
         };
         if was_rejected {

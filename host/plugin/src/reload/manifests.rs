@@ -3,6 +3,9 @@
 //! Fan-out needs this even for a broken manifest, since a missed copy can't be made later. So this
 //! module also guesses what an invalid manifest means, and tells it apart from the TOML files of
 //! other programs.
+//!
+//! A plugin's *overrides* are the values in `[plugin.NAME]` of outboxd.toml, which replace those of
+//! its manifest.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -26,6 +29,7 @@ const ERRORS_CHARS_MAX: usize = 2000;
 /// The relay's settings that decide whether a manifest is valid.
 #[derive(Clone, Default)]
 pub struct ManifestRules {
+    /// `[sandbox]` in outboxd.toml: the allowlist and limits that no manifest can exceed.
     pub ceiling: Ceiling,
     pub default_retry: RetryPolicy,
 }
@@ -43,7 +47,8 @@ pub struct ManifestFile {
     pub(super) target_config: Option<TargetConfig>,
 }
 
-/// What a manifest says about its target: its settings, and the hosts that it is granted.
+/// What a manifest says about its target: its settings, and the hosts that it is granted. Like
+/// [`FileIdentity`], it helps to recognize a plugin that was renamed.
 #[derive(Clone, PartialEq, Eq)]
 pub(super) struct TargetConfig {
     pub(super) settings: BTreeMap<String, String>,

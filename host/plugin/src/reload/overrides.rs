@@ -24,6 +24,8 @@ impl ManifestRules {
         let Some(overrides) = secrets.overrides().get(name) else { return parse(file, text) };
         // The manifest's own mistakes are found first, because only they have line numbers.
         let without_overrides = parse_without_overrides(file, name, text)?;
+        // A command that sends nothing, such as `plugin test`, ignores the overrides if one of them
+        // has no value on this machine.
         if secrets.skips_overrides(name) {
             return Ok(without_overrides);
         }

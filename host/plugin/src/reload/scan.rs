@@ -26,6 +26,7 @@ const UNUSED_MAX: usize = 20;
 /// The metadata of a plugin's files and test cases in an earlier scan. The plugin is read again if
 /// either has changed.
 pub(crate) struct KnownFiles {
+    /// The file metadata of the component or source file, the manifest and the signature.
     pub(super) stamps: Stamps,
     pub(super) test_cases_hash: u64,
 }
@@ -37,7 +38,8 @@ pub(crate) struct Scan {
     pub(crate) found: BTreeMap<String, Found>,
     /// A hash of the metadata of each found plugin's test cases.
     pub(super) test_case_hashes: BTreeMap<String, u64>,
-    /// The disabled manifests, which are named `_NAME.toml`, by `NAME`.
+    /// The disabled manifests, which are named `_NAME.toml`, by `NAME`. A file's identity survives
+    /// a rename, so it shows whether this is the plugin's former manifest.
     pub(super) disabled: BTreeMap<String, FileIdentity>,
     /// The files that cannot be plugins, each with the reason.
     pub(crate) skipped: BTreeMap<String, String>,
@@ -107,6 +109,7 @@ impl Scan {
             Some(Flaw::Invalid(error)) => drop(self.skipped.insert(file_name, error.clone())),
             Some(Flaw::Empty) => drop(self.skipped.insert(file_name, "the file is empty".into())),
             None | Some(Flaw::OnlyComments) => self.manifests_without_code.push(manifest.path.clone()),
+            // The TOML file seems to belong to another program.
             Some(Flaw::Foreign) => {}
         }
     }
@@ -135,6 +138,7 @@ pub(crate) fn scan_folder(
         {
             scan.disabled.insert(name.into(), identity);
         }
+        // This is `None` unless the file is a manifest. `secrets` holds the plugin's overrides.
         let manifest = rules.read_for(&path, secrets);
         let is_source_without_handler = is_ignored_source(&path);
         if is_source_without_handler && !plugin_name(&file_name).is_some_and(&ran_from_source) {

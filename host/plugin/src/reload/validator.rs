@@ -52,8 +52,9 @@ pub(super) enum VersionOrigin {
     /// The plugin folder. The version's top-level code and test cases run at every start, since the
     /// cache stores no test results.
     Folder,
-    /// The cache. The version has passed those checks before, and the test cases in the folder may
-    /// belong to the rejected file that replaced it.
+    /// The cache, which has the last version that worked, for when the folder's file is rejected.
+    /// Those checks are skipped: it has passed them, and the folder's test cases may be for the new
+    /// file.
     LastGood,
 }
 
@@ -136,6 +137,7 @@ impl Validator {
                 warnings.push(format!("has a grant that it cannot use: {why}"));
             }
         }
+        // A plugin's *overrides* are `[plugin.NAME]` in outboxd.toml, which changes its manifest.
         if self.sandbox.secrets.skips_overrides(name) {
             warnings.push("is checked without its overrides, because a variable or file that they name is missing".to_owned());
         }
@@ -185,7 +187,8 @@ async fn compile(sandbox: &Sandbox, cache: &Arc<Cache>, content: &Content) -> Re
 async fn smoke_test(sandbox: &Arc<Sandbox>, version: &Version, content: &Content) -> Result<(), String> {
     script::check(sandbox, &version.code, content.source_file.as_deref().unwrap_or(&version.name)).await?;
     version.code.check_batch_handler(sandbox).await?;
-    // `builtin:print` has no settings, and would log the message.
+    // A built-in plugin's settings are checked by calling it with an empty message against mocks.
+    // `builtin:print` has no settings, and would log that message.
     let is_print_plugin = || Some(&content.component) == builtin::component_of("component = 'builtin:print'").as_ref();
     if content.is_built_in && !is_print_plugin() { built_in::check(sandbox, version).await } else { Ok(()) }
 }
@@ -198,10 +201,12 @@ async fn instantiate(
     content: &Content,
     mut manifest: Manifest,
 ) -> Result<Arc<Version>, String> {
-    // This is what an interpreter runs. For a source file it is bytecode, which the engine compiles.
+    // A component can be an interpreter, which gets its code separately. For a source file, the
+    // component is the JavaScript engine, which first compiles the source to bytecode.
     let mut interpreted_code = content.code.clone();
     if let Some(file) = &content.source_file {
-        interpreted_code = script::compile(sandbox, component.clone(), file, content.component.clone(), None, &content.code)
+        let (source, source_map) = (content.component.clone(), None);
+        interpreted_code = script::compile(sandbox, component.clone(), file, source, source_map, &content.code)
             .await?
             .into();
         // The profile restricts what a component may import. A source file runs in the JavaScript
@@ -215,11 +220,13 @@ async fn instantiate(
     let code = Arc::new(code);
     code.test_start(sandbox).await?;
     let own_overrides = sandbox.secrets.overrides().get(name);
-    // The outbox records under this proof that the version has delivered a message. With other
-    // overrides it may send elsewhere, so it has to prove itself again.
+    // A *proof* is a record in the outbox that a version has delivered a message, so that later
+    // failures aren't taken for a bad deploy. Its ID covers the overrides from outboxd.toml,
+    // because with other ones the version may send elsewhere.
     let proof = Proof::of(name, &content.digest, own_overrides.map_or("", String::as_str));
     let mut version = Version::new(name, manifest, extras, code, proof);
     if own_overrides.is_some() {
+        // Test cases run without the overrides.
         version.manifest_without_overrides = overrides::parse_without_overrides(&format!("{name}.toml"), name, text).ok();
     }
     Ok(Arc::new(version))

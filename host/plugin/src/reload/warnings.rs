@@ -36,6 +36,7 @@ pub(super) fn missing_file_warnings(dir: &Path, scan: &Scan) -> BTreeSet<String>
         };
         warnings.insert(format!("the manifest {manifest:?} has no component, so its topics wait: {why}"));
     }
+    // `found` has the plugins, and `skipped` has the files that were rejected with a reason.
     if scan.found.is_empty() && scan.skipped.is_empty() && !scan.may_be_incomplete {
         warnings.insert(format!(
             "the plugin folder {:?} contains no NAME.wasm, NAME.ts or NAME.js, so no message is delivered",
@@ -95,7 +96,8 @@ pub(super) fn unknown_override_warnings<'a>(scan: &'a Scan, secrets: &'a Secrets
     })
 }
 
-/// The entries of `[plugin]` that match no plugin, each with the names of its settings.
+/// The *overrides* (`[plugin.NAME]` in outboxd.toml) that match no plugin. Each is its `NAME`, with
+/// the keys of its `settings`.
 #[derive(Default)]
 pub(super) struct UnusedOverrides(Vec<(String, Vec<String>)>);
 
@@ -128,6 +130,7 @@ impl UnusedOverrides {
 /// event that has subscribers. Without any subscriber, there is nothing to warn about.
 pub(super) fn invalid_manifest_warnings(scan: &Scan) -> impl Iterator<Item = String> {
     let has_fan_out = scan.manifests.iter().any(|manifest| !manifest.declaration.subscriptions.is_empty());
+    // A `Foreign` TOML file seems to belong to another program, so it doesn't count.
     let gets_copies = scan
         .manifests
         .iter()

@@ -44,12 +44,15 @@ pub enum Watch {
 
 impl Loader {
     /// Scans now, and waits until every plugin is live or rejected. If watching is off, no other
-    /// scan follows, so it also waits for the grace period of a removed file.
+    /// scan follows, so it also waits for the grace period after which a missing file counts as
+    /// removed.
     pub(crate) async fn scan_and_wait(self: &Arc<Self>, scope: ScanScope, mode: Watch) {
         let end = Instant::now() + REPEAT_MAX;
         let mut next = self.scan(scope).await;
         let must_scan_again = |next: NextScan| match next {
+            // A file changed while it was read.
             NextScan::Repeat => true,
+            // A grace period is running.
             NextScan::Soon => mode == Watch::Off,
             NextScan::Poll | NextScan::Regular => false,
         };
@@ -80,6 +83,7 @@ impl Loader {
             let wait = match next {
                 NextScan::Repeat | NextScan::Soon => RESCAN_DELAY,
                 NextScan::Regular if folder_watch.sees_all_changes() => PERIOD,
+                // `Poll` means that a change without an event may matter, such as in a subfolder.
                 NextScan::Regular | NextScan::Poll => PERIOD_WITHOUT_EVENTS,
             };
             tokio::select! {

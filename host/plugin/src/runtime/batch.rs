@@ -42,9 +42,11 @@ pub(crate) struct BatchReport {
 /// The verdict on one message of a batch.
 #[derive(Clone)]
 pub(crate) struct MessageReport {
+    /// The outcome, and what it shows about the health of the plugin version.
     pub(crate) verdict: Verdict,
     /// The outcome before redaction. Test cases compare with it; it must never be shown.
     pub(crate) unredacted: Outcome,
+    /// Details of a failure for the message's history, such as the last request.
     pub(crate) clues: Option<Box<Clues>>,
 }
 
@@ -72,6 +74,7 @@ impl MessageReport {
 
 impl GuestCode {
     /// Like [`GuestCode::call`], but passes several messages to the batch handler in one call.
+    /// `gateway` replaces the version's own grants, secrets and connections.
     pub(crate) async fn call_batch(
         self: &Arc<Self>,
         sandbox: &Arc<Sandbox>,
@@ -97,6 +100,8 @@ impl GuestCode {
     /// Checks that the batch handler has the right type. An interpreter always exports one, so this
     /// also asks it whether its script handles batches.
     pub(crate) async fn check_batch_handler(self: &Arc<Self>, sandbox: &Arc<Sandbox>) -> Result<(), String> {
+        // `handle` is the exported batch handler, and `accepts` the export that answers that
+        // question.
         let Some(BatchHandler { accepts, handle, .. }) = self.batch else { return Ok(()) };
         let handles_batches = self.with_instance(sandbox, move |store, instance| {
             async move {
@@ -174,13 +179,14 @@ async fn run_batch_handler(
     let call = build_report(&mut instance.store, ended, &bounds, code, time_limit);
     let state = instance.store.data();
     let egress = &state.call.egress;
-    let (has_returned, was_refused) = (results.is_some(), egress.has_refused());
+    let (has_returned, host_refused_something) = (results.is_some(), egress.has_refused());
     let delivered = results.iter().flatten().filter(|result| result.is_ok()).count();
+    // A *write* is a request or a broker message that may have changed something at its target.
     let has_no_write_to_duplicate = match egress.writes() {
         Some(0) => true,
         // A handler that sends one request per message may have used up its budget halfway. If every
         // write belongs to a delivered message, the failed ones were never sent.
-        Some(writes) => was_refused && writes == delivered,
+        Some(writes) => host_refused_something && writes == delivered,
         // The call may have used raw TCP, whose writes can't be counted.
         None => false,
     };
@@ -196,17 +202,17 @@ async fn run_batch_handler(
                 MessageReport { clues: egress.clues(&verdict.outcome), verdict, unredacted }
             });
             let reports: Vec<MessageReport> = reports.collect();
-            let may_be_too_large = was_refused || egress.has_timed_out();
+            let may_be_too_large = host_refused_something || egress.has_timed_out();
             // Splitting doesn't help if the relay lacked something that it needs, such as a token.
             (reports, may_be_too_large && observed.unavailable.is_none())
         }
         None => {
-            let may_be_one_message = matches!(call.verdict.outcome, Outcome::Fault { blame: Blame::Message, .. });
-            (claims.iter().map(|_| MessageReport::from_call(&call)).collect(), may_be_one_message)
+            let may_be_caused_by_one_message = matches!(call.verdict.outcome, Outcome::Fault { blame: Blame::Message, .. });
+            (claims.iter().map(|_| MessageReport::from_call(&call)).collect(), may_be_caused_by_one_message)
         }
     };
 
-    let may_reuse = has_returned && !is_dry_run && !was_refused && !call.paced.is_held_back();
+    let may_reuse = has_returned && !is_dry_run && !host_refused_something && !call.paced.is_held_back();
     if may_reuse {
         code.idle.put_back(sandbox, setup.reuse, instance);
     } else {

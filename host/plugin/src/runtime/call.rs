@@ -57,7 +57,8 @@ pub(crate) struct Report {
     pub(crate) paced: Paced,
     /// The call may have changed something outside the relay.
     pub(crate) had_effects: bool,
-    /// Why a write may have arrived, if the plugin delivers at most once and so must not retry.
+    /// Set if the plugin delivers at most once, and something that it sent may have reached the
+    /// target. The message must then not be retried. The string explains why.
     pub(crate) doubt: Option<String>,
     pub(crate) retry_after: Option<Duration>,
     /// The follow-ups of a success.
@@ -157,6 +158,7 @@ async fn run_handler(
         Some(gateway) => Instance::new(sandbox, setup, gateway, input),
         None => code.idle.take(sandbox, setup, input),
     };
+    // A version is noisy while it fails on every message. Its stderr then stays out of the log.
     instance.store.data().output.mute_stderr(code.is_noisy.load(Ordering::Relaxed));
     let ended = {
         let host_call = instance.store.data().host_call.clone();
@@ -249,8 +251,9 @@ pub(super) async fn run_guest(
 ) -> CallEnd {
     // While this guard lives, the guest is interrupted regularly to check its limits.
     let _ticking = sandbox.ticker.ticking();
-    // Only the guest's own CPU time is charged. `drive` adds the host's work for it, such as HTTP
-    // requests, and any time that either loses to other threads extends the deadline.
+    // Three wrappers surround the guest, from the inside out. `measure` charges the guest's own CPU
+    // time to its budget. `drive` also runs the host's work for it, such as HTTP requests.
+    // `count_preemption` extends the deadline by the time that either loses to other threads.
     let with_host_work = pin!(host_call.drive(bounds.cpu.measure(work)));
     let guest = AssertUnwindSafe(bounds.cpu.count_preemption(with_host_work)).catch_unwind();
     tokio::select! {
@@ -295,8 +298,9 @@ pub(super) fn build_report(
     let (http_status, response_excerpt) = call.egress.last_response();
 
     let mut verdict = judge(ended, &observed, &code.setup.limits);
-    // Faults count toward parking the plugin. A customer chooses its endpoint's response, and could
-    // cause faults that park it for all tenants, so those don't count.
+    // A fault is a failure of the plugin itself, and counts toward parking it. But a customer
+    // controls its endpoint's responses, and could cause faults that park the plugin for all
+    // tenants. So a fault after a request to an endpoint doesn't count.
     if verdict.evidence == Evidence::Fault && call.egress.has_contacted_endpoint() {
         verdict.evidence = Evidence::None;
     }
@@ -308,6 +312,7 @@ pub(super) fn build_report(
     if let (Some(claim), Some(warning)) = (&call.claim, &warning) {
         code.warn_once(claim, warning);
     }
+    // A success keeps its log lines only if the manifest has `record = "full"`.
     let lines = if call.egress.records_in_full() { state.output.last_lines() } else { None };
     let success_log = match (warning, lines) {
         (Some(warning), Some(lines)) => Some(format!("warning: {warning}\n{lines}")),
@@ -350,6 +355,7 @@ pub(super) fn observe(state: &CallState, has_saved_checkpoint: bool, time_limit:
         unavailable: call.egress.unavailable(),
         had_effects: call.egress.had_effects(),
         message_is_to_blame: call.egress.message_is_to_blame(),
+        // `has_asked` means that the guest has contacted a target.
         has_acted: call.egress.has_asked() || call.context.pause_key.is_some() || has_saved_checkpoint,
         failure: call.egress.failure(),
         location: call.diagnostics.location.clone(),

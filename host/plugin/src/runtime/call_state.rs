@@ -60,6 +60,7 @@ pub(crate) struct CallSetup {
     pub(crate) is_replaced: Arc<AtomicBool>,
     pub(crate) limits: Limits,
     pub(crate) max_attempts: u32,
+    /// Whether an instance serves several calls, and whether it keeps state between them.
     pub(crate) reuse: Reuse,
     /// The size of a full batch in bytes, or zero without batches.
     pub(crate) batch_bytes: u64,
@@ -73,7 +74,8 @@ pub(crate) struct CallSetup {
     pub(crate) publish: Arc<PublishGrant>,
     pub(crate) subscriptions: Vec<Subscription>,
     pub(crate) topics: Vec<TopicPattern>,
-    /// None if the manifest says `ordered = false`.
+    /// Warns if the plugin seems to rely on an order that isn't guaranteed. None if the manifest
+    /// says `ordered = false`.
     pub(crate) order_check: Option<Arc<OrderCheck>>,
 }
 
@@ -114,6 +116,7 @@ pub(crate) struct CallState {
     pub(crate) script: Arc<[u8]>,
     is_replaced: Arc<AtomicBool>,
     pub(crate) output: GuestOutput,
+    /// Work that the guest waits for, such as an HTTP request, which runs outside its stack.
     pub(crate) host_call: HostCall,
     /// Lets sockets that outlive a call find the current one. None if no TCP is granted.
     pub(crate) current_call: Option<CurrentCall>,
@@ -131,12 +134,16 @@ pub(crate) struct Call {
     pub(crate) interrupted: Option<Interrupt>,
     /// The call's network access and budgets, and what the host has observed about its requests.
     pub(crate) egress: CallEgress,
+    /// The state of the guest's `context` interface, such as its checkpoint.
     pub(crate) context: Context,
+    /// The mistakes in the handler that its SDK has reported.
     pub(crate) diagnostics: Diagnostics,
     pub(crate) follow_ups: FollowUps,
     pub(crate) signing: Signing,
+    /// The IDs of the messages that the call has sent to brokers.
     pub(crate) send_ids: SendIds,
     pub(crate) order_check: Option<Arc<OrderCheck>>,
+    /// The concurrent HTTP requests that the guest has started and not yet collected.
     pub(crate) requests: Requests<Response>,
     wasi_http: EgressHooks,
 }
@@ -214,6 +221,7 @@ pub(crate) struct CallBounds {
     pub(crate) cpu: Arc<CpuMeter>,
     pub(crate) deadline: CallDeadline,
     pub(crate) stop: CancellationToken,
+    /// Holds the call back if its destination has no room for it.
     pub(crate) pacing: Option<Arc<CallPacing>>,
 }
 

@@ -54,7 +54,7 @@ const LOGGED_KINDS_MAX: usize = 20;
 /// The allowance for what a handler adds to each message of a batch, such as an ID and a destination.
 const BATCH_ENTRY_BYTES: usize = 1 << 10;
 
-/// The export that marks the JavaScript engine.
+/// The export that marks the JavaScript engine, which is the component that runs source files.
 pub(super) const ENGINE_EXPORT: &str = "outboxd:script/engine@1.0.0";
 const ENGINE_MEMORY_BYTES_MIN: u64 = 3 << 20;
 
@@ -124,8 +124,8 @@ impl GuestCode {
         Ok(code)
     }
 
-    /// Warns if an attempt uses one idempotency key twice, or if those keys differ from those of the
-    /// message's previous attempt on this relay.
+    /// Warns if an attempt sends one idempotency key twice, or if it sends other idempotency keys
+    /// than the message's previous attempt on this relay.
     pub(crate) fn compare_keys(&self, claim: &Claim, keys: &SentKeys, outcome: &Outcome) {
         let will_be_retried = matches!(outcome, Outcome::Retry { .. } | Outcome::Fault { .. });
         let is_only_attempt = claim.attempt.0 <= 1 && !will_be_retried;
@@ -140,7 +140,8 @@ impl GuestCode {
         }
     }
 
-    /// Logs each line of a call's warnings about its handler, unless this version already has.
+    /// Logs the warnings that the SDK has reported about a handler, one per line. Each is logged
+    /// only once for this version.
     pub(crate) fn warn_once(&self, claim: &Claim, warnings: &str) {
         let mut logged_warnings = self.logged_warnings.lock();
         for warning in warnings.lines() {
@@ -151,8 +152,8 @@ impl GuestCode {
         }
     }
 
-    /// Marks the warnings that `other` has logged as logged here too. Both are links of the same
-    /// code.
+    /// Marks the warnings that `other` has logged as logged here too. Both were linked from the
+    /// same component.
     pub(crate) fn skip_warnings_of(&self, other: &GuestCode) {
         let logged_warnings = other.logged_warnings.lock().clone();
         *self.logged_warnings.lock() = logged_warnings;
@@ -180,8 +181,8 @@ fn limits_for(component: &Component, script: &[u8], limits: &Limits) -> Limits {
     Limits { memory, ..limits.clone() }
 }
 
-/// Checks that an instance can start within its limits and the pool: an error now is better than one at the first
-/// message.
+/// Checks that an instance can start within its limits and those of wasmtime's instance pool. An
+/// error now is better than one at the first message.
 fn check_resources(component: &Component, limits: &Limits) -> Result<(), String> {
     let Some(needs) = component.resources_required() else { return Ok(()) };
     let largest_memory = memory_at_start(component);

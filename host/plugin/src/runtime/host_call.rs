@@ -24,7 +24,8 @@ pub(crate) struct HostCall(Arc<Mutex<Option<BoxFuture<'static, ()>>>>);
 impl HostCall {
     /// Submits `work`. Only a guest that runs inside [`HostCall::drive`] may await the result.
     ///
-    /// It takes a function, which saves a copy of a request's large future.
+    /// `work` is a function so that its future, which is large for a request, is built directly on
+    /// the heap.
     pub(crate) fn run<W, F>(&self, work: W) -> impl Future<Output = F::Output> + use<W, F>
     where
         W: FnOnce() -> F + Send + 'static,
@@ -36,6 +37,7 @@ impl HostCall {
             let output = work().await;
             *written.lock() = Some(output);
         }));
+        // This needs no waker, because `drive` polls the guest as soon as the work has ended.
         poll_fn(move |_| result.lock().take().map_or(Poll::Pending, Poll::Ready))
     }
 

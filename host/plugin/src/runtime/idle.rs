@@ -42,7 +42,8 @@ struct IdleInstance {
 impl IdleInstances {
     /// Returns an instance for the next call, with fresh limits. It is an idle one if there is any.
     pub(crate) fn take(&self, sandbox: &Sandbox, setup: &CallSetup, input: CallInput) -> Instance {
-        let idle = if setup.reuse.messages() > 1 { self.0.lock().instances.pop() } else { None };
+        let allows_reuse = setup.reuse.messages() > 1;
+        let idle = if allows_reuse { self.0.lock().instances.pop() } else { None };
         let Some(IdleInstance { mut instance, .. }) = idle else {
             return Instance::new(sandbox, setup, setup.gateway.clone(), input);
         };
@@ -53,10 +54,12 @@ impl IdleInstances {
     /// Keeps an instance for the next message after its call has returned, or disposes of it.
     pub(crate) fn put_back(&self, sandbox: &Sandbox, reuse: Reuse, mut instance: Instance) {
         instance.calls_served += 1;
+        // `Stateless` is the default of built-in plugins, whose manifests don't ask for reuse.
         let is_built_in = reuse == Reuse::Stateless;
         let is_too_large = is_built_in && instance.store.data().limiter.memory_high_water() > BUILT_IN_BYTES_MAX;
-        let may_serve = instance.calls_served < instance.calls_max && instance.created_at.elapsed() <= AGE_MAX && !is_too_large;
-        if !may_serve || instance.store.data_mut().buffers_too_much() {
+        let is_within_limits = instance.calls_served < instance.calls_max && instance.created_at.elapsed() <= AGE_MAX && !is_too_large;
+        // `buffers_too_much` is about the data that the host still holds for the guest.
+        if !is_within_limits || instance.store.data_mut().buffers_too_much() {
             return instance.dispose();
         }
         let permits = if is_built_in { &sandbox.idle_built_ins } else { &sandbox.idle_instances };
@@ -72,8 +75,9 @@ impl IdleInstances {
     }
 }
 
-/// Drops the instances that have been idle for too long, or all of them if the pool is nearly full.
-/// The task ends when no idle instance is left.
+/// Drops the instances that have been idle for too long, or all of them when `pool_pressure`
+/// signals that the sandbox's pool of instances is nearly full. The task ends when no idle instance
+/// is left.
 async fn expire(state: Weak<Mutex<State>>, pool_pressure: Arc<Notify>) {
     loop {
         let needs_room = tokio::time::timeout(EXPIRY_INTERVAL, pool_pressure.notified()).await.is_ok();

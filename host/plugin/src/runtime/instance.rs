@@ -1,4 +1,7 @@
 //! A wasmtime store and the component instance in it.
+//!
+//! wasmtime pauses a computing guest every few milliseconds, at an *epoch tick*. An epoch deadline
+//! of 1 makes the next tick call [`CallState::on_tick`], which decides whether the guest continues.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
@@ -30,13 +33,14 @@ pub(crate) struct Instance {
 impl Instance {
     /// Creates a store for a call. No guest code runs before [`Instance::start`].
     pub(crate) fn new(sandbox: &Sandbox, setup: &CallSetup, gateway: Arc<Gateway>, input: CallInput) -> Self {
+        // Make room in the pool of instances, by telling all plugins to drop their idle ones.
         if is_nearly_full(&sandbox.engine, sandbox.slots) {
             sandbox.pool_pressure.notify_waiters();
         }
         let state = CallState::new(setup, gateway, sandbox.memory.clone(), input);
         let mut store = Store::new(&sandbox.engine, state);
         store.limiter(|state| &mut state.limiter);
-        // Interrupt the guest at the next tick. Set this before instantiation, because start functions and `cabi_realloc` are guest code.
+        // Set this before instantiation, because start functions and `cabi_realloc` are guest code.
         store.set_epoch_deadline(1);
         store.epoch_deadline_callback(CallState::on_tick);
         // wasmtime's "fuel" is the bytes that one host call may copy out of the guest. Allow twice the

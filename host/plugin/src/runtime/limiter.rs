@@ -21,7 +21,7 @@ pub(crate) enum ExceededLimit {
     HostMemory,
 }
 
-/// Limits the combined size of one store's memories.
+/// Limits the memories and tables of one wasmtime `Store`, which holds the instance of one call.
 pub(crate) struct StoreLimiter {
     memory_max: usize,
     memory_used: usize,

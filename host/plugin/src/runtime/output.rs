@@ -108,7 +108,8 @@ impl GuestOutput {
         *self.0.lock() = State::new(log_fields, limits, redactor);
     }
 
-    /// Keeps this call's stderr out of the log.
+    /// Keeps this call's stderr out of the log, but not out of the tail. This is for a plugin
+    /// version that fails on every message.
     pub(crate) fn mute_stderr(&self, is_muted: bool) {
         self.0.lock().is_stderr_muted = is_muted;
     }

@@ -28,6 +28,7 @@ use crate::order_check::OrderWarnings;
 /// The settings of a sandbox.
 #[derive(Clone)]
 pub struct SandboxOptions {
+    /// Whether wasmtime takes instances from a preallocated pool.
     pub pooling: Pooling,
     /// The number of calls that may run at once. Default 64.
     pub slots: usize,
@@ -72,7 +73,8 @@ impl Default for SandboxOptions {
     }
 }
 
-/// What all guests share: the engine, a linker for each profile, a memory budget, and threads.
+/// What all guests share: the engine, a linker for each profile, a memory budget, and threads. A
+/// *profile* is the set of functions that a plugin may import: all of WASI, or a minimal part.
 pub(crate) struct Sandbox {
     pub(crate) engine: Engine,
     std_linker: Linker<CallState>,
@@ -88,19 +90,22 @@ pub(crate) struct Sandbox {
     database_addresses: SeenAddresses,
     resolver: Arc<dyn Resolve>,
     tls: Arc<rustls::ClientConfig>,
+    /// The idle HTTP connections of all plugins.
     pools: Arc<Pools>,
     proxies: Arc<Proxies>,
-    /// Permits for idle instances, over all plugins.
+    /// Permits for idle instances, which are kept between calls for reuse, over all plugins.
     pub(crate) idle_instances: Arc<Semaphore>,
     /// Permits for the idle instances of built-in plugins whose manifests don't ask for reuse.
     pub(crate) idle_built_ins: Arc<Semaphore>,
-    /// Tells all plugins to drop their idle instances.
+    /// Tells all plugins to drop their idle instances, when the pool of instances is nearly full.
     pub(crate) pool_pressure: Arc<Notify>,
     /// Permits for batch calls beyond each plugin's first. The relay counts a full batch as one slot, but its messages
     /// may go out in several partial ones, which must not exhaust the pool of instances.
     pub(crate) extra_batch_calls: Semaphore,
+    /// Warns if a plugin seems to rely on an order that outboxd doesn't guarantee.
     pub(crate) order_warnings: Arc<OrderWarnings>,
     pub(crate) threads: GuestThreads,
+    /// Makes running guests yield regularly, so that the host can stop them.
     pub(crate) ticker: Ticker,
 }
 

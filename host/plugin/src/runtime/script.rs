@@ -89,7 +89,9 @@ pub(crate) async fn check(sandbox: &Arc<Sandbox>, code: &Arc<GuestCode>, file: &
     checked.map_err(|rejection| describe(file, rejection))
 }
 
-/// Runs the top level of a bundle, and returns the engine's state for a snapshot. The state is empty unless Wizer has instrumented `engine`.
+/// Runs the top-level code of a compiled bundle, and returns the engine's memories and globals
+/// afterwards. A snapshot made from them handles messages without running that code again. The
+/// state is empty unless Wizer has added its [`ACCESSORS`] to `engine`.
 pub(crate) async fn preload(
     sandbox: &Arc<Sandbox>,
     engine: Arc<Component>,
@@ -146,7 +148,8 @@ async fn read_state(
     Ok(state)
 }
 
-/// Links the engine for work that precedes a manifest: no grants, no settings, and generous limits.
+/// Links the engine for `compile` and `preload`, which don't use the plugin's manifest. It gets no
+/// grants, no settings, and generous limits.
 /// `input` is what the engine reads as its code: bytecode to run, or the files that a source may import.
 fn link_without_grants(
     sandbox: &Sandbox,
@@ -154,11 +157,13 @@ fn link_without_grants(
     file: &str,
     input: &[u8],
 ) -> Result<Arc<GuestCode>, String> {
-    let mut manifest = Manifest::parse("", "", "engine", &Ceiling::default(), &RetryPolicy::default())
+    let (manifest_file, empty_text, plugin_name) = ("", "", "engine");
+    let mut manifest = Manifest::parse(manifest_file, empty_text, plugin_name, &Ceiling::default(), &RetryPolicy::default())
         .map_err(|_| "the empty manifest is invalid, please report it")?;
     // Long work runs at a low priority, so it may take much longer than its CPU time.
     manifest.limits = Limits { memory: MEMORY_BYTES_MAX, cpu: CPU_MAX, deadline: 10 * CPU_MAX, ..Limits::default() };
-    GuestCode::link(sandbox, engine, input, file, "", &manifest).map(Arc::new)
+    let no_digest = "";
+    GuestCode::link(sandbox, engine, input, file, no_digest, &manifest).map(Arc::new)
 }
 
 /// Removes hints such as "(limits.cpu)" from an error about limits that no manifest can change.

@@ -8,6 +8,10 @@
 //!   cause.
 //! - If it may have had an effect, its messages use an attempt, and get smaller batches for the
 //!   next one.
+//!
+//! A call returns a [`Report`] on the call as a whole, and a [`MessageReport`] for each message.
+//! The latter has a *verdict*: the message's outcome, and the *evidence* that it gives about the
+//! health of the plugin version. `Evidence::None` means that the plugin may not be at fault.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -37,6 +41,7 @@ const UNCHECKED_WAIT_MAX: Duration = Duration::from_millis(200);
 /// A message in a batch. Its attempt waits until a result is sent to `respond`.
 pub(super) struct Member {
     pub(super) claim: Arc<Claim>,
+    /// What is known from its earlier attempts.
     pub(super) past: Past,
     pub(super) control: CallControl,
     pub(super) respond: oneshot::Sender<AttemptResult>,
@@ -54,7 +59,7 @@ pub(super) async fn deliver(sandbox: &Arc<Sandbox>, version: &Version, mut membe
     members.sort_by_cached_key(|member| member.claim.message.shown_id());
     let bisection = Bisection::new(members);
     let mut delivery =
-        Delivery { sandbox, version, bisection, isolated: vec![], has_succeeded: false, has_split: false };
+        Delivery { sandbox, version, bisection, lone_failures: vec![], has_succeeded: false, has_split: false };
     while let Some(mut part) = delivery.bisection.next_part() {
         if opened.elapsed() > UNCHECKED_WAIT_MAX {
             release_cancelled(&mut part).await;
@@ -82,7 +87,7 @@ struct Delivery<'a> {
     version: &'a Version,
     bisection: Bisection<Member>,
     /// The messages that failed alone. They are recorded last, when it is known whether the plugin delivers others.
-    isolated: Vec<(Member, MessageReport, Arc<Report>)>,
+    lone_failures: Vec<(Member, MessageReport, Arc<Report>)>,
     /// Whether any message of the batch was delivered.
     has_succeeded: bool,
     has_split: bool,
@@ -95,7 +100,8 @@ impl Delivery<'_> {
         for stopped in part.extract_if(.., |member| member.control.stop.is_cancelled()) {
             stopped.respond(AttemptResult::without_call(interrupted().outcome));
         }
-        // The gate applies the relay's limits on calls.
+        // The relay starts single messages, but its limits count calls. So each batch call needs a
+        // permit from the relay's gate.
         let gate = part.first().and_then(|member| member.control.batch_gate.clone());
         let _permit = match &gate {
             Some(gate) => match gate.enter(part.len()).await {
@@ -122,18 +128,20 @@ impl Delivery<'_> {
 
     /// Responds to the members that a call has delivered, and decides what happens to the others.
     fn apply_report(&mut self, part: Vec<Member>, report: BatchReport) {
-        // `needs_split` means that one message may have caused the failures of the others.
+        // `needs_split` means that one message may have caused the failures of the others, and
+        // `is_repeatable` that sending the failed messages again causes no duplicates.
         let BatchReport { call: mut call_report, per_message, needs_split, is_repeatable } = report;
         let is_success = |message_report: &MessageReport| message_report.verdict.outcome == Outcome::Success;
-        // A success shows that the handler has returned an outcome for each message. So the target
-        // has stored none of those that failed, and they were simply throttled.
+        // `PartlyThrottled` means that the target stored some messages of one request, and
+        // throttled the others. A success shows that the handler has told the two apart. So the
+        // messages that failed were not stored, and count as simply throttled.
         if call_report.paced == Paced::PartlyThrottled && per_message.iter().any(is_success) {
             call_report.paced = Paced::Throttled;
         }
-        let (version, call_report, count) = (self.version, Arc::new(call_report), part.len());
+        let (version, call_report, call_size) = (self.version, Arc::new(call_report), part.len());
         version.usage.record(&part[0].claim.message.topic, call_report.cpu, call_report.memory);
         counter!("outboxd_batch_calls_total", "plugin" => version.name.to_string()).increment(1);
-        counter!("outboxd_batch_messages_total", "plugin" => version.name.to_string()).increment(count as u64);
+        counter!("outboxd_batch_messages_total", "plugin" => version.name.to_string()).increment(call_size as u64);
 
         let (delivered, failed): (Vec<_>, Vec<_>) =
             part.into_iter().zip(per_message).partition(|(_, message_report)| is_success(message_report));
@@ -143,24 +151,24 @@ impl Delivery<'_> {
         }
         // Successes come first, so that the plugin's health counts them before it judges the failures.
         for (member, message_report) in delivered {
-            member.record_and_respond(version, message_report, &call_report, count);
+            member.record_and_respond(version, message_report, &call_report, call_size);
         }
 
-        let was_refused = call_report.paced != Paced::No;
-        let can_repeat_now = is_repeatable && !was_refused;
+        let was_told_to_slow_down = call_report.paced != Paced::No;
+        let can_repeat_now = is_repeatable && !was_told_to_slow_down;
         if !needs_split {
-            if can_repeat_now && is_retried_as_a_whole(&failed, &call_report, count) {
-                self.isolate_final_attempts(failed, call_report);
+            if can_repeat_now && is_retried_as_a_whole(&failed, &call_report, call_size) {
+                self.search_final_attempts(failed, call_report);
             } else {
                 for (member, message_report) in failed {
-                    member.record_and_respond(version, message_report, &call_report, count);
+                    member.record_and_respond(version, message_report, &call_report, call_size);
                 }
             }
-        } else if count > 1 {
+        } else if call_size > 1 {
             if can_repeat_now {
-                self.split(failed, count);
+                self.split(failed, call_size);
             } else {
-                retry_smaller(version, failed, &call_report, count);
+                retry_smaller(version, failed, &call_report, call_size);
             }
         } else if let Some((member, message_report)) = failed.into_iter().next() {
             self.handle_lone_failure(member, message_report, call_report);
@@ -180,7 +188,7 @@ impl Delivery<'_> {
         if call_report.had_effects || !is_exception {
             self.bisection.failed_alone();
         }
-        self.isolated.push((member, message_report, call_report));
+        self.lone_failures.push((member, message_report, call_report));
     }
 
     /// Releases messages that have to wait for a limit. If the batch was already split, their next
@@ -196,28 +204,27 @@ impl Delivery<'_> {
     }
 
     /// Handles a batch whose messages all got the same retry. The target may be rejecting the whole
-    /// request because of one message, which must not dead-letter the others. So the messages in
-    /// their final attempt are searched, while the others simply get their retry.
-    fn isolate_final_attempts(&mut self, failed: Vec<(Member, MessageReport)>, call_report: Arc<Report>) {
-        let (count, mut final_attempts) = (failed.len(), vec![]);
+    /// request because of one message, which must not dead-letter the others. So the search
+    /// continues with the messages in their final attempt, and the others simply get their retry.
+    fn search_final_attempts(&mut self, failed: Vec<(Member, MessageReport)>, call_report: Arc<Report>) {
+        let (call_size, mut final_attempts) = (failed.len(), vec![]);
         for (mut member, message_report) in failed {
-            if count == 1 && member.last_retry.is_some() {
+            if call_size == 1 && member.last_retry.is_some() {
                 // The search has narrowed an earlier retry down to this message.
                 self.bisection.failed_alone();
-                self.isolated.push((member, message_report, call_report.clone()));
-            } else if count > 1 && self.version.manifest.retry.is_final(member.claim.attempt) {
+                self.lone_failures.push((member, message_report, call_report.clone()));
+            } else if call_size > 1 && self.version.manifest.retry.is_final(member.claim.attempt) {
                 member.last_retry = Some(Box::new((message_report.clone(), call_report.clone())));
                 final_attempts.push((member, message_report));
             } else {
-                member.record_and_respond(self.version, message_report, &call_report, count);
+                member.record_and_respond(self.version, message_report, &call_report, call_size);
             }
         }
-        self.split(final_attempts, count);
+        self.split(final_attempts, call_size);
     }
 
-    /// Schedules a call for each half of the failed messages. `count` is the size of the failed
-    /// call.
-    fn split(&mut self, failed: Vec<(Member, MessageReport)>, count: usize) {
+    /// Schedules a call for each half of the failed messages.
+    fn split(&mut self, failed: Vec<(Member, MessageReport)>, call_size: usize) {
         let Some((_, first)) = failed.first() else { return };
         let plugin = &self.version.name;
         counter!("outboxd_batch_splits_total", "plugin" => plugin.to_string()).increment(1);
@@ -225,7 +232,7 @@ impl Delivery<'_> {
             self.has_split = true;
             let (_, error, _) = first.verdict.outcome.parts();
             let error = one_line(error.unwrap_or_default(), 300);
-            tracing::info!(%plugin, "plugin {plugin}: a batch of {count} messages is split: {error}");
+            tracing::info!(%plugin, "plugin {plugin}: a batch of {call_size} messages is split: {error}");
         }
         self.bisection.split(failed.into_iter().map(|(member, _)| member).collect());
     }
@@ -233,9 +240,9 @@ impl Delivery<'_> {
     /// Sends the results of the messages that failed alone, and of those that the search gave up
     /// on.
     fn finish(self) {
-        let Delivery { version, bisection, isolated, has_succeeded, .. } = self;
-        let last_failure = isolated.last().map(|(_, message_report, call_report)| (message_report.verdict.clone(), call_report.clone()));
-        for (member, message_report, call_report) in isolated {
+        let Delivery { version, bisection, lone_failures, has_succeeded, .. } = self;
+        let last_failure = lone_failures.last().map(|(_, message_report, call_report)| (message_report.verdict.clone(), call_report.clone()));
+        for (member, message_report, call_report) in lone_failures {
             if has_succeeded {
                 // The plugin has delivered other messages of this batch. Recording a success
                 // between the failures keeps them from counting as faults in a row, which would
@@ -258,7 +265,8 @@ impl Delivery<'_> {
                 continue;
             }
             // If the call had effects, this message may have been sent, which uses an attempt. But
-            // only a call with a single message may use the final attempt.
+            // only a call with a single message may use the final attempt. A fault that is blamed
+            // on the plugin uses none.
             let uses_attempt = last_call.had_effects && !version.manifest.retry.is_final(member.claim.attempt);
             let blame = if uses_attempt { Blame::Message } else { Blame::Plugin };
             let outcome = Outcome::Fault { reason, error: error.clone(), blame };
@@ -272,25 +280,25 @@ impl Delivery<'_> {
 
 /// Fails the messages of a call that can't be repeated at once, and limits the size of their next
 /// batch unless they were only throttled. The plugin's health counts this as a single fault.
-fn retry_smaller(version: &Version, failed: Vec<(Member, MessageReport)>, call_report: &Report, count: usize) {
+fn retry_smaller(version: &Version, failed: Vec<(Member, MessageReport)>, call_report: &Report, call_size: usize) {
     for (index, (member, mut message_report)) in failed.into_iter().enumerate() {
         // The version's health gets the evidence of the first message only. A canary gets that of each.
         let evidence = message_report.verdict.evidence;
         if index > 0 {
             message_report.verdict.evidence = Evidence::None;
         }
-        let batch_max = (call_report.paced != Paced::Throttled).then(|| BatchLimits::after_failure_of(count));
-        let result = CallResult { batch_max, ..member.record_verdict(version, message_report, call_report, count) };
+        let batch_max = (call_report.paced != Paced::Throttled).then(|| BatchLimits::after_failure_of(call_size));
+        let result = CallResult { batch_max, ..member.record_verdict(version, message_report, call_report, call_size) };
         member.respond(AttemptResult { result, evidence });
     }
 }
 
-/// Returns whether all `count` messages got the same retry without a delay. A delay would suggest
-/// an overloaded target rather than a bad message.
-fn is_retried_as_a_whole(failed: &[(Member, MessageReport)], call_report: &Report, count: usize) -> bool {
+/// Returns whether all `call_size` messages got the same retry without a delay. A delay would
+/// suggest an overloaded target rather than a bad message.
+fn is_retried_as_a_whole(failed: &[(Member, MessageReport)], call_report: &Report, call_size: usize) -> bool {
     let outcomes = || failed.iter().map(|(_, message_report)| &message_report.verdict.outcome);
     let Some(first @ Outcome::Retry { after: None, .. }) = outcomes().next() else { return false };
-    failed.len() == count && call_report.retry_after.is_none() && outcomes().all(|outcome| outcome == first)
+    failed.len() == call_size && call_report.retry_after.is_none() && outcomes().all(|outcome| outcome == first)
 }
 
 /// Calls the plugin, and stops the call if any member's lease is lost: another relay may be delivering that message,
@@ -305,7 +313,8 @@ async fn call_until_stopped(
     let pacing = first.pacing.as_ref().map(|pacing| Arc::new(pacing.for_batch()));
     let control = CallControl { stop: stop.clone(), checkpoints: None, pacing, ..first.clone() };
     let claims = part.iter().map(|member| member.claim.clone()).collect();
-    let mut call = std::pin::pin!(version.code.call_batch(sandbox, claims, control, None));
+    let gateway_override = None;
+    let mut call = std::pin::pin!(version.code.call_batch(sandbox, claims, control, gateway_override));
     let mut stops = FuturesUnordered::new();
     for member in part {
         stops.push(member.control.stop.cancelled());
@@ -319,19 +328,20 @@ async fn call_until_stopped(
 }
 
 impl Member {
-    /// Responds with the verdict of a call that had `count` messages, and counts it for the plugin's health.
-    fn record_and_respond(self, version: &Version, message_report: MessageReport, call_report: &Report, count: usize) {
+    /// Responds with the verdict of a call that had `call_size` messages, and counts it for the
+    /// plugin's health.
+    fn record_and_respond(self, version: &Version, message_report: MessageReport, call_report: &Report, call_size: usize) {
         let evidence = message_report.verdict.evidence;
-        let result = self.record_verdict(version, message_report, call_report, count);
+        let result = self.record_verdict(version, message_report, call_report, call_size);
         self.respond(AttemptResult { result, evidence });
     }
 
     /// Builds this message's result, and counts its verdict for the plugin's health.
-    fn record_verdict(&self, version: &Version, message_report: MessageReport, call_report: &Report, count: usize) -> CallResult {
+    fn record_verdict(&self, version: &Version, message_report: MessageReport, call_report: &Report, call_size: usize) -> CallResult {
         let MessageReport { verdict, clues, .. } = message_report;
         // The last response may be about other messages. It must not pause the key of a delivered
         // message, or appear in that message's history.
-        let is_about_this_message = count == 1 || verdict.outcome != Outcome::Success;
+        let is_about_this_message = call_size == 1 || verdict.outcome != Outcome::Success;
         let handled = Handled {
             digest: Some(version.digest().clone()),
             http_status: call_report.http_status,
@@ -343,7 +353,7 @@ impl Member {
         };
         let log = match handled.outcome {
             Outcome::Success => call_report.success_log.clone(),
-            _ if count == 1 => call_report.log.clone(),
+            _ if call_size == 1 => call_report.log.clone(),
             // The log of a larger batch is about other messages too, which may be another tenant's.
             _ => None,
         };

@@ -25,7 +25,9 @@ pub(crate) struct Canary {
 
 /// Sends each message to either the running version or the canary.
 pub(super) struct CanaryHandler {
+    /// Calls the running version.
     pub(super) stable: VersionHandler,
+    /// Calls the canary.
     pub(super) candidate: VersionHandler,
     pub(super) canary: Arc<Canary>,
     /// Promotes or rolls back the canary. It may block.
@@ -40,13 +42,16 @@ impl Handler for CanaryHandler {
             return self.stable.attempt(claim, previous, call).await;
         }
         let AttemptResult { mut result, evidence } = self.candidate.call(claim, previous, call).await;
+        // `evidence` is what the call shows about the canary's health. A call that was held back
+        // has sent nothing, so it isn't counted.
         if result.paced.is_held_back() {
             return result;
         }
         if let Outcome::Fault { blame, .. } = &mut result.handled.outcome
             && evidence == Evidence::Fault
         {
-            // A canary's fault does not use an attempt. The message is retried on the running version.
+            // The canary itself failed. Blaming the plugin instead of the message means that no
+            // attempt is used. The message is retried on the running version.
             *blame = Blame::Plugin;
         }
         let decision = self.canary.progress.record(id, evidence);

@@ -4,8 +4,9 @@
 //! which is one that still accepts messages, and waits for its own result. So leases, retries and
 //! traces need to know nothing about batches.
 //!
-//! The first message of a batch spawns a task. That task waits for more messages and for a free
-//! call, then closes the batch and passes it to `batch_delivery.rs`.
+//! The first message of a batch spawns a task. That task waits for more messages and for the
+//! permits to call the plugin, then closes the batch and passes it to `batch_delivery.rs`. A
+//! [`Member`] is a message in a batch, with the channel on which its attempt awaits the result.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -24,9 +25,10 @@ use super::attempt_result::AttemptResult;
 use super::version::Version;
 use crate::runtime::Sandbox;
 
-/// The longest time that a batch of retries with a reduced size waits for a free call. The relay
-/// claims enough messages for full batches, so in small batches they could keep its slots and their
-/// leases for hours.
+/// The longest time that a *reduced* batch waits for a permit, before its messages are released.
+/// That is a batch of retries whose size limit is below the manifest's. The relay claims enough
+/// messages for full batches, so in small batches they could keep its slots and their leases for
+/// hours.
 const REDUCED_BATCH_WAIT_MAX: Duration = Duration::from_secs(5);
 
 /// What the messages of a batch have in common. Retries are kept apart from first attempts, since
@@ -35,7 +37,8 @@ const REDUCED_BATCH_WAIT_MAX: Duration = Duration::from_secs(5);
 struct BatchKey {
     outbox: Option<Arc<str>>,
     is_retry: bool,
-    /// The most messages in the batch. For retries it can be below the manifest's limit.
+    /// The most messages in the batch. It shrinks as retries run out of attempts, so that a bad
+    /// message ends up alone.
     count_max: usize,
 }
 
@@ -49,8 +52,8 @@ pub(super) struct Collector {
     /// One permit per concurrent call with retries. It has fewer than `calls` where possible, which
     /// leaves some calls for first attempts.
     retry_calls: Semaphore,
-    /// A single permit, so that one call can always run. Further calls need one of the sandbox's
-    /// `extra_batch_calls`, which all plugins share.
+    /// A single permit, so that this version always gets an instance for one call. Further calls
+    /// need one of the sandbox's `extra_batch_calls`, which all plugins share.
     first_call: Semaphore,
     open_batches: Mutex<HashMap<BatchKey, Arc<Batch>>>,
 }
@@ -61,7 +64,8 @@ struct Batch {
     members: Mutex<Members>,
     /// Ends the wait for more messages.
     ready: Notify,
-    /// Counts the results that the relay has not yet received.
+    /// Counts the results that the relay has not yet received, so that it can wait for all of them
+    /// and write them together. Each member has one of its tokens, as `returning`.
     results: TaskTracker,
 }
 
@@ -75,8 +79,8 @@ struct Members {
 }
 
 impl Batch {
-    /// Ends the wait for more messages at `due_at`. If `still_joining` is given, it also waits until all
-    /// messages of the same claim have joined.
+    /// Ends the wait for more messages at `due_at`. If `still_joining` is given, it also waits
+    /// until the messages that the relay claimed together with this one have joined a batch.
     async fn end_wait_at(self: Arc<Self>, due_at: tokio::time::Instant, still_joining: Option<TaskTracker>) {
         // Skip a timer that has expired, since even that takes up to a millisecond.
         if due_at > tokio::time::Instant::now() {
@@ -94,12 +98,13 @@ impl Collector {
     pub(super) fn new(sandbox: &Arc<Sandbox>, version: &Arc<Version>) -> Option<Arc<Collector>> {
         let handler = version.code.batch.as_ref()?;
         let (limits, calls) = (handler.limits, Semaphore::new(handler.concurrency));
+        let retry_calls_max = SlotUse { slots: handler.concurrency, retries: 0 }.retry_room();
         Some(Arc::new(Collector {
             sandbox: sandbox.clone(),
             version: version.clone(),
             limits,
             calls,
-            retry_calls: Semaphore::new(SlotUse { slots: handler.concurrency, retries: 0 }.retry_room()),
+            retry_calls: Semaphore::new(retry_calls_max),
             first_call: Semaphore::new(1),
             open_batches: Mutex::default(),
         }))
@@ -148,12 +153,12 @@ impl Collector {
             mark_full(&mut open);
         }
         let batch = open.entry(key.clone()).or_insert_with(|| self.start_batch(&key, &control));
-        // Without `batch_wait`, the relay won't send enough messages to fill the batch.
+        // `None` means that the relay won't send enough messages to fill the batch, so don't wait.
         if control.batch_wait.is_none() {
             batch.ready.notify_one();
         }
 
-        // An ordered message has already waited in the table, which counts toward `batch.wait`.
+        // For an ordered message, the time since it was published counts toward `batch.wait`.
         let mut members = batch.members.lock();
         let due_at = tokio::time::Instant::now() + self.limits.wait.saturating_sub(previous.age);
         let is_ordered = matches!(claim.order, Order::ByKey { .. }) && claim.message.key.is_some();
@@ -185,6 +190,7 @@ impl Collector {
         let batch = Arc::<Batch>::default();
         // A tracker has to be closed for a wait on it to end. It still hands out tokens.
         batch.results.close();
+        // The relay's gate shortens the wait for more messages if the plugin has a shared limit.
         let wait_max = control.batch_gate.as_ref().map_or(Duration::MAX, |gate| gate.fill_wait_max());
         let wait = control.batch_wait.clone().map(|end_early| (self.limits.wait.min(wait_max), end_early));
         self.sandbox.threads().spawn(self.clone().run(key.clone(), batch.clone(), wait));

@@ -98,14 +98,16 @@ pub(crate) struct Registry {
     pub(crate) set: ArcSwap<PluginSet>,
     /// What each manifest in the folder declares, whether or not its plugin has loaded.
     pub(crate) declarations: ArcSwap<Vec<Declaration>>,
-    /// Set during the first scan.
+    /// Set during the first scan of the plugin folder.
     pub(crate) is_loading: AtomicBool,
     /// Held while the set is being replaced.
     pub(crate) changing: Mutex<()>,
     /// The digest of the rolled-back version and the reason, by plugin name.
     pub(crate) rolled_back: Mutex<BTreeMap<String, (String, String)>>,
+    /// Blocks a plugin that may have lost its `[plugin.NAME]` settings of outboxd.toml by a rename.
     pub(crate) override_guard: watch::Sender<OverrideGuard>,
     pub(crate) outboxes: Arc<Outboxes>,
+    /// Keeps each plugin's last good version, and its rollbacks, for the next start.
     cache: Arc<Cache>,
     dir: PathBuf,
     pub(crate) sandbox: Arc<Sandbox>,
@@ -197,7 +199,8 @@ impl Registry {
         set.owner(&renamed)
     }
 
-    /// Makes an ordered route wait for the copies under its plugin's former names.
+    /// Keeps each key's order across a subscriber's rename. If `old` was renamed to `new`, a copy
+    /// in `new/orders` waits for the earlier ones of its key in `old/orders`.
     fn keep_order(&self, topic: &str, route: Route) -> Route {
         if !matches!(route.order, Order::ByKey { .. }) {
             return route;
@@ -259,7 +262,8 @@ impl Registry {
         Some(self.copying_route(TypeCheck::around(handler, &plugin.version), order))
     }
 
-    /// Returns a route for a handler in the host that makes copies.
+    /// Returns a route for a handler in the host that makes copies. It has no per-key rate limit
+    /// (`spacing`), and is never parked (`admission`).
     fn copying_route(&self, handler: Arc<dyn Handler>, order: Order) -> Route {
         Route {
             plugin: FAN_OUT_PLUGIN.into(),
@@ -348,7 +352,9 @@ impl Plugins for Registry {
             return Some(route);
         }
         let Some(plugin) = self.owner(topic, &set) else { return self.fan_out_route(topic, &set) };
-        // Without a route, the topic's messages wait.
+        // Without a route, the topic's messages wait. They must if the owner's manifest is being
+        // changed to a subscription, since the other subscribers would miss what it delivers. They
+        // also must if it may have lost its overrides, and so could send to the wrong target.
         if is_becoming_subscriber(&plugin.version.name, topic, &self.declarations.load())
             || self.override_guard.borrow().blocks(&plugin.version.name)
         {

@@ -34,6 +34,7 @@ impl Handler for AfterFormerNames {
         if let Some(outbox) = self.outboxes.get(&call.outbox)
             && let Err(error) = self.check_is_next(claim, &outbox).await
         {
+            // This outcome releases the message, so waiting uses no attempt.
             let released = Outcome::Fault { reason: Reason::Overload, error, blame: Blame::Host };
             return Handled::new(released).into();
         }
@@ -53,8 +54,9 @@ impl AfterFormerNames {
         };
         for former in &self.names {
             let topic = copies.for_plugin(&former.name).to_string();
-            // Skip the query if the topic was seen empty after its last copy could have been
-            // written.
+            // `former.until` is the time of the rename, and `empty_at` is when a query last found
+            // the old topic empty. If no copy could have been written after that, it is still
+            // empty.
             if outbox.empty_at.lock().get(&topic).is_some_and(|at| *at > former.until + LAST_COPY_WITHIN) {
                 continue;
             }

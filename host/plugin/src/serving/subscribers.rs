@@ -7,7 +7,8 @@
 //! - the manifests in this relay's folder, even if their plugins haven't loaded ([`Declaration`]);
 //! - the subscribers that relays have recorded in the database ([`crate::sightings`]).
 //!
-//! A subscriber sees the original topic, so an owner's code works unchanged.
+//! A copy has the topic `SUBSCRIBER/TOPIC`, such as `lake/orders.paid`. The subscriber sees the
+//! original topic, so an owner's code works unchanged.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -62,7 +63,8 @@ pub(super) fn renamed_topic(topic: &str, declarations: &[Declaration]) -> Option
 }
 
 /// Returns the names that a subscriber had before the one in `topic`, or `None` if there are none.
-/// If a rename was undone, each of the two names precedes the other.
+/// After renames from `a` to `b` and back to `a`, it returns `b` for `a/TOPIC`, and `a` for
+/// `b/TOPIC`.
 pub(super) fn names_before(topic: &str, declarations: &[Declaration]) -> Option<Vec<FormerName>> {
     let name = CopyTopic::parse(topic)?.plugin();
     let subscriber = declarations.iter().find(|declaration| declaration.name == name || declaration.was_named(name))?;
@@ -101,7 +103,8 @@ impl Declaration {
 
     /// Returns whether this manifest replaces `other`, a subscriber from the database, for `topic`.
     /// That is the case if they are the same plugin, perhaps under two names, or if this plugin has
-    /// taken over the other's copies. `other` then gets no copy of its own.
+    /// taken over the other's copies by listing `OTHER/TOPIC` in its `topics`. `other` then gets no
+    /// copy of its own.
     fn supersedes(&self, other: &Subscriber, topic: &str) -> bool {
         let copies = CopyTopic::Subscriber { name: &other.name, original: topic };
         let is_same_subscriber = self.name == other.name && self.is_valid && self.subscribes_to(topic);
@@ -223,7 +226,8 @@ pub(super) struct FanOut {
 }
 
 impl FanOut {
-    /// Returns the topic's order, or `None` if its messages have to wait.
+    /// Returns how the messages of a key are ordered while they are copied, or `None` if the
+    /// topic's messages have to wait.
     pub(super) fn order(&self) -> Option<Order> {
         let (topic, remembered) = (&*self.topic, self.outboxes.remembered.load());
         let recipients_of = |topic| recipients(topic, &self.running, &self.declarations, &remembered);
@@ -282,6 +286,7 @@ impl FanOut {
 #[async_trait]
 impl Handler for FanOut {
     async fn attempt(&self, claim: &Arc<Claim>, _: &Previous, call: CallControl) -> CallResult {
+        // A fault that is blamed on the host releases the message without using an attempt.
         let release = |reason, error| Handled::new(Outcome::Fault { reason, error, blame: Blame::Host }).into();
         // First read the subscribers from the database, unless that was done very recently.
         let copies = match self.outboxes.get(&call.outbox) {

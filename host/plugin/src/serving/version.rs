@@ -1,4 +1,8 @@
 //! One loaded version of a plugin, with its health and call statistics.
+//!
+//! A *fault* is a call in which the plugin itself failed, such as a crash. The version's [`Health`]
+//! tracks the faults, blames each on the plugin or the message, and parks a version that
+//! keeps failing.
 
 use std::sync::Arc;
 use std::sync::OnceLock;
@@ -27,6 +31,7 @@ pub(crate) struct Version {
     pub(crate) previous: OnceLock<Arc<str>>,
     pub(crate) stats: Stats,
     pub(super) usage: Usage,
+    /// The database's record that this version has delivered a message, on any relay.
     pub(super) proof: Proof,
     health: Mutex<Health>,
 }
@@ -77,7 +82,9 @@ impl Version {
         Err(Outcome::Fault { reason: Reason::Overload, error, blame: Blame::Plugin })
     }
 
-    /// Records the verdict on one message of a call, and decides whether a fault is the plugin's or the message's.
+    /// Records the verdict on one message of a call, and returns its outcome. The verdict's
+    /// evidence says whether the plugin itself worked or failed. `past` describes the earlier
+    /// attempts.
     pub(super) fn record(&self, verdict: Verdict, call: &Report, claim: &Claim, past: &Past) -> Outcome {
         self.stats.calls.fetch_add(1, Ordering::Relaxed);
         let Verdict { outcome, evidence } = verdict;
@@ -112,9 +119,11 @@ impl Version {
         let mut health = self.health();
         let was_parked = health.is_parked();
         if reason == Reason::Denied {
+            // This relay may lack a secret that others have, so their successes no longer count.
             health.note_denial();
         }
         let blame = health.record(fault, Instant::now());
+        // After many faults in a row, the plugin's stderr is kept out of the log.
         self.code.is_noisy.store(health.is_noisy(), Ordering::Relaxed);
         if health.is_parked() && !was_parked {
             let previous = self.previous.get().map(|digest| format!(" (previous version {})", &digest[..12]));
@@ -125,8 +134,10 @@ impl Version {
         Outcome::Fault { reason, error, blame }
     }
 
-    /// Returns whether a retry without an external cause counts as a fault. That is possible only if
-    /// the version has not yet succeeded here, since such a retry then suggests a wrong setting or grant.
+    /// Returns whether a retry that the plugin asked for, although no target had failed, counts as
+    /// a fault. It can only while the version isn't known to work, since it then suggests a wrong
+    /// setting or grant. A denied request counts at once. Other retries count once there were
+    /// several, or if the message would become a dead letter.
     fn retry_counts_as_fault(&self, reason: Reason, claim: &Claim, past: &Past) -> bool {
         let is_first_attempt = !past.is_retry;
         match reason {
@@ -147,6 +158,7 @@ impl Version {
         self.health().is_throttled()
     }
 
+    /// Returns whether the version may get messages now, or else until when it must wait.
     pub(crate) fn admission(&self) -> Admission {
         self.health().admission(Instant::now())
     }

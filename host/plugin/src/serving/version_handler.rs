@@ -40,7 +40,7 @@ impl VersionHandler {
         VersionHandler { collector: Collector::new(&sandbox, &version), sandbox, outboxes, version }
     }
 
-    /// Calls the plugin with one message.
+    /// Calls the plugin with one message. `previous` describes the message's earlier attempts.
     pub(super) async fn call(&self, claim: &Arc<Claim>, previous: &Previous, call: CallControl) -> AttemptResult {
         // A proof is the database's record that this version has delivered a message. Until it is
         // known to exist, look for it before each call, and store it after a success.
@@ -59,8 +59,10 @@ impl VersionHandler {
         attempt_result
     }
 
-    /// Makes the call, alone or in a batch, and counts its verdict for the version's health.
+    /// Makes the call, alone or in a batch, and counts its *verdict* for the version's health. That
+    /// is the outcome, with the *evidence* of whether the plugin itself worked or failed.
     async fn call_and_record(&self, claim: &Arc<Claim>, previous: &Previous, call: CallControl) -> AttemptResult {
+        // A version that keeps failing may have to postpone the message's final attempt.
         if let Err(released) = self.version.admit(claim) {
             return AttemptResult::without_call(released);
         }
@@ -75,10 +77,14 @@ impl VersionHandler {
         if let Some(collector) = &self.collector {
             return collector.call(claim, previous, call).await;
         }
-        let call_result = self.version.code.call(&self.sandbox, claim.clone(), call, None).await;
+        // Only test cases and dry runs replace the plugin's network access.
+        let gateway_override = None;
+        let call_result = self.version.code.call(&self.sandbox, claim.clone(), call, gateway_override).await;
         let digest = Some(self.version.digest().clone());
         match call_result {
-            // `doubt` is set if a write may have arrived, and `at_most_once` forbids repeating it.
+            // The destination had no room, so the message waits without using an attempt. That is
+            // not allowed with a `doubt`: a write may have arrived that `at_most_once` can't
+            // repeat.
             Ok(report) if report.paced.is_held_back() && report.doubt.is_none() => AttemptResult::held_back(report.paced),
             Ok(report) => {
                 self.version.usage.record(&claim.message.topic, report.cpu, report.memory);

@@ -206,8 +206,9 @@ impl TestCase {
     /// Runs the test case on `version`. The error describes how the result differs from the
     /// expected one.
     ///
-    /// A test case may have several clock times, and needs to pass at only one. This then returns
-    /// the code as it was linked with that time, and the idempotency keys that were sent.
+    /// Without `now_ms`, a test case may run twice: at the real time, and with the clock set to its
+    /// newest message's creation. It needs to pass only once. This then returns the code with the
+    /// clock that passed, and the idempotency keys that were sent.
     pub(crate) async fn verify(
         &self,
         sandbox: &Arc<Sandbox>,
@@ -240,7 +241,8 @@ impl TestCase {
         let code = self.link(sandbox, version, Some((clock.as_millis() as u64).saturating_add(60_000)))?;
         code.skip_warnings_of(&first_code);
         // The expectations do not apply to the retry, since a handler may act on the attempt's number.
-        let (retry_report, _) = self.call(sandbox, version, &code, 1).await?;
+        let extra_attempts = 1;
+        let (retry_report, _) = self.call(sandbox, version, &code, extra_attempts).await?;
         let warning = retry_report.call.keys.changed_since(&keys);
         Ok(warning.map(|warning| redact::text_with_urls(&warning).into_owned()))
     }
@@ -255,7 +257,8 @@ impl TestCase {
         extra_attempts: u32,
     ) -> Result<(BatchReport, Arc<Script>), String> {
         let mocks = Arc::new(Script::new(&self.replies, BrokerScript::new(&self.brokers, &self.confirms)));
-        // It has the plugin's grants, but sends everything to the mocks.
+        // This gateway replaces the plugin's network access. It has the same grants, but sends
+        // everything to the mocks.
         let gateway = code.setup.gateway.rehearsal(mocks.clone());
         let (topic, control) =
             (version.manifest.default_topic(&version.name), control_with_saved_bytes(self.saved.as_ref().map(TestCheckpoint::bytes)));
@@ -273,7 +276,8 @@ impl TestCase {
 
     /// Calls the plugin once, and compares the result with the expectations.
     async fn call_and_compare(&self, sandbox: &Arc<Sandbox>, version: &Version, code: &Arc<GuestCode>) -> Result<SentKeys, String> {
-        let (BatchReport { call: report, per_message, .. }, mocks) = self.call(sandbox, version, code, 0).await?;
+        let extra_attempts = 0;
+        let (BatchReport { call: report, per_message, .. }, mocks) = self.call(sandbox, version, code, extra_attempts).await?;
         ExpectedOutcome::compare_all(&self.outcomes()?, &per_message)?;
         self.compare_requests(&mocks.sent())?;
         if let Some(expected) = &self.expect.published {

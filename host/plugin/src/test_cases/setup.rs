@@ -1,5 +1,6 @@
 //! Chooses the settings, grants and clock that a test case runs with. A test case must pass on
-//! every relay and at any later time, so it ignores the relay's overrides and can fix the clock.
+//! every relay and at any later time. So it can fix the clock, and it ignores *overrides*, which
+//! are a relay's changes to the manifest in `[plugin.NAME]` of outboxd.toml.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -30,6 +31,7 @@ impl TestCase {
         version: &Version,
         clock: Option<u64>,
     ) -> Result<Arc<GuestCode>, String> {
+        // `manifest_without_overrides` is `None` if the plugin has no overrides.
         if version.manifest_without_overrides.is_none() && self.settings.is_empty() && clock.is_none() {
             return Ok(version.code.clone());
         }

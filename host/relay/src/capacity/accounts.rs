@@ -3,6 +3,10 @@
 //!
 //! An *account* is one limit together with its current use, and its *room* is how many more
 //! messages it allows. A message is claimed, and later started, only if every account has room.
+//!
+//! A claimed message is *queued* in memory until it starts, and then *running*. `plugin.messages()`
+//! counts both kinds, and those of claims in flight. A fast plugin *prefetches*: it claims up to
+//! `prefetch_max` messages beyond its slots, so that calls continue during the next claim.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -25,8 +29,8 @@ const SPARE_SLOT_CONCURRENCY_MIN: usize = 4;
 /// Which messages a claim may take, and how many.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ClaimMode {
-    /// Takes any message, even one that may have crashed a relay, but no more per plugin than its
-    /// concurrency.
+    /// Takes any message, even one whose lease has expired and that may therefore have crashed a
+    /// relay. It takes no more per plugin than its concurrency.
     Careful,
     /// Takes more messages than can start at once if the plugin is fast, but then only messages
     /// whose lease has never expired.
@@ -91,7 +95,8 @@ impl Account {
         let RoomRequest { outbox, plugin: name, mode, now, .. } = *request;
         match self {
             Account::Relay => {
-                // The relay's prefetch limit covers all plugins. Those with batches don't prefetch.
+                // The relay's prefetch limit covers all plugins, so subtract the messages that each
+                // has beyond its slots. Plugins with batches don't prefetch.
                 let unbatched = capacity.plugins.values().filter(|plugin| plugin.limits.batch.is_none());
                 let prefetched = unbatched.map(|plugin| plugin.messages().saturating_sub(plugin.slots())).sum();
                 room.prefetch = room.prefetch.saturating_sub(prefetched);
@@ -100,6 +105,8 @@ impl Account {
             }
             Account::Plugin => *room = plugin_room(capacity.plugins.get_mut(name)?, *room, mode, now),
             Account::Rate => {
+                // Count the whole tokens that are left once the messages already claimed have
+                // started.
                 let tokens = capacity.plugins.get(name)?.bucket_after_claims(now)?.whole();
                 *room = room.at_most(tokens);
                 return (tokens == 0).then_some(Bottleneck::Rate);
@@ -111,6 +118,7 @@ impl Account {
                 let (name, plugin) = capacity.plugins.get_key_value(name)?;
                 let (limit_name, shared) = capacity.shared.get_key_value(plugin.limits.shared.as_ref()?)?;
                 let usage = capacity.shared_usage(limit_name);
+                // The plugin may claim as many extra messages as it recently finished in 50 ms.
                 let prefetch = plugin.prefetch.sustained_calls_per_window();
                 let calls = shared.claimable(name, usage, prefetch, now);
                 let is_bottleneck = calls == 0 && room.total() > 0;
@@ -135,7 +143,8 @@ impl Account {
                 let needs_slot = plugin.relay_slots_for(total.running + 1) > plugin.relay_slots_for(total.running);
                 (!needs_slot || capacity.running_calls() < capacity.calls_max).then_some(now)
             }
-            // The messages of a batch need no slot to start, since they wait in the collector.
+            // Messages for batches need no slot to start. They wait in the plugin host until their
+            // batch is called.
             Account::Plugin => (plugin.limits.batch.is_some() || total.running < plugin.slots()).then_some(now),
             Account::Rate => match plugin.bucket_after_starts(0, now) {
                 Some(current_bucket) => Some(now + current_bucket.until_next()),
@@ -158,7 +167,10 @@ impl Account {
         let plugin = capacity.existing_plugin(&slot.plugin);
         match self {
             Account::Relay => {}
+            // The flag is set if its endpoint is failing, and such endpoints have used up their
+            // slots.
             Account::Plugin => slot.exceeds_failing_share = plugin.start(slot, now),
+            // Take one token, and record when the bucket was refilled.
             Account::Rate => plugin.bucket = plugin.bucket_after_starts(1, now).map(|bucket| (bucket, now)),
             Account::Outbox => plugin.outboxes.change(slot.info.outbox, |account| {
                 account.running += 1;
@@ -179,7 +191,8 @@ impl Account {
         let has_sent_nothing = finished.call_end().is_none();
         match self {
             // The relay's use is computed from the plugins' counts, so there is nothing to free.
-            // Record whether a fixed limit is the bottleneck, which operators are shown.
+            // But if more slots would have helped this call's plugin, record which concurrency
+            // setting was reached, the plugin's or the relay's. Operators are shown that.
             Account::Relay if !has_sent_nothing && now >= slot.started + IO_BOUND_CALL_MIN => {
                 if plugin.outboxes.total.running >= plugin.slots() {
                     plugin.limit_reached = Some((now, Restraint::PluginSetting));
@@ -223,8 +236,8 @@ fn plugin_room<M>(plugin: &mut PluginAccount<M>, free: Room, mode: ClaimMode, no
         // The plugin's new version takes no batches, and the old version's are still running.
         Some(_) if plugin.limits.batch.is_none() => Room::default(),
         Some(load) => {
-            // If batches are fast, messages may be claimed for calls that are still in flight. They
-            // then wait like prefetched messages.
+            // If batches are fast, calls in flight don't count against the room, because they end
+            // soon. The messages that are claimed for their slots wait like prefetched ones.
             let calls_in_flight = if plugin.fast_batch_claim_size(now).is_some() { 0 } else { load.calls_in_flight };
             Room { idle: BatchLoad { calls_in_flight, ..load }.room(free.idle), prefetch: 0 }
         }
@@ -233,6 +246,7 @@ fn plugin_room<M>(plugin: &mut PluginAccount<M>, free: Room, mode: ClaimMode, no
             let prefetch_max = plugin.prefetch_max(now);
             let messages_before_prefetch = plugin.messages() + idle;
             let prefetch = (slots + prefetch_max).saturating_sub(messages_before_prefetch);
+            // A prefetch of only a few messages is not worth a claim.
             let is_large_enough = prefetch >= claim_min(prefetch_max) || mode == ClaimMode::Successors;
             let fills_all_slots = messages_before_prefetch >= slots;
             let is_worthwhile = fills_all_slots && is_large_enough;
@@ -244,6 +258,7 @@ fn plugin_room<M>(plugin: &mut PluginAccount<M>, free: Room, mode: ClaimMode, no
 
 /// Returns one outbox's part of a plugin's room.
 fn outbox_room<M>(plugin: &mut PluginAccount<M>, outbox: OutboxId, room: Room, now: Instant) -> Room {
+    // Outboxes take turns. The next is the waiting one that has the fewest claimed messages.
     let is_next = plugin.outboxes.next_to_claim(Some(outbox)) == Some(outbox);
     let room = if is_next { room } else { Room::default() };
     let prefetch_max = plugin.prefetch_max(now);

@@ -27,8 +27,8 @@ pub(super) struct AutomaticSlots {
     /// The limit of the calls that have not moved.
     own_limit: Limit,
     servers: HashMap<Dependency, Server>,
-    /// The calls in flight, by `Slot::number`. A call that has moved also has a [`Line`], which
-    /// has its server as the `destination`, and says whether it is a retry.
+    /// The calls in flight, by the number that the relay gave each. A call that has moved also has
+    /// a [`Line`]: one of its server's two queues, for first attempts and for retries.
     calls: HashMap<u64, (Call, Option<Line>)>,
     moved: MovedCalls,
     next_cleanup: Instant,
@@ -88,8 +88,8 @@ impl AutomaticSlots {
     }
 
     /// Counts the moved calls that have freed a slot. That is all of them, unless they and
-    /// `own_slots` together would exceed [`AutomaticSlots::slots_max`]. The excess calls then keep
-    /// their own slots.
+    /// `own_slots` together would exceed [`AutomaticSlots::slots_max`]. For example, with 16 own
+    /// slots and a maximum of 20, only 4 of 10 moved calls count. The other 6 keep their slots.
     pub fn moved(&self, own_slots: usize) -> MovedCalls {
         let calls = self.moved.calls.min(self.slots_max().saturating_sub(own_slots));
         MovedCalls { calls, retries: self.moved.retries.min(calls) }
@@ -115,7 +115,7 @@ impl AutomaticSlots {
     /// call has already moved or ended.
     ///
     /// If the server is full, the error says what the request does instead: it asks again shortly,
-    /// or its call is held back. A request that can do neither exceeds the limit.
+    /// or its call is held back. If it can do neither, the call moves anyway, beyond the limit.
     pub fn move_call(&mut self, caller: &Caller, request: PacingRequest, now: Instant) -> Result<bool, PacingDecision> {
         // The call may have ended, since a request can outlive it for a moment.
         let Some((call, moved_to)) = self.calls.get_mut(&caller.number) else { return Ok(false) };
@@ -171,7 +171,8 @@ impl AutomaticSlots {
         // count as a timeout. The exception is a server that is already known to be overloaded,
         // since only retries may be left then.
         let (slots, restraint) = limit.get(now);
-        // Only timeouts and refusals push a limit below its initial value.
+        // Only timeouts and refusals push a limit below its initial value. If it wasn't refusals,
+        // then earlier calls have timed out.
         let was_overloaded = slots < CONCURRENCY_START && restraint != Restraint::Refusals;
         match end {
             Some(CallEnd::TimedOut) if is_retry && !was_overloaded => {

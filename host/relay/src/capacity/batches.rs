@@ -25,6 +25,7 @@ impl BatchSize {
         BatchSize { limits, message_bytes: before.map_or(message_bytes, average) }
     }
 
+    /// Combines this estimate with the plugin's current counts.
     pub fn load(self, concurrency: usize, calls_in_flight: usize, messages: usize) -> BatchLoad {
         BatchLoad { concurrency, calls_in_flight, messages_per_call: self.limits.fitting(self.message_bytes), messages }
     }
@@ -43,7 +44,8 @@ pub struct BatchLoad {
 }
 
 impl BatchLoad {
-    /// Returns how many of the relay's slots the plugin uses.
+    /// Returns how many of the relay's slots the plugin uses: one for each call that its messages
+    /// need, whether or not that call is in flight yet.
     pub fn calls(self) -> usize {
         self.messages.div_ceil(self.messages_per_call).min(self.concurrency)
     }

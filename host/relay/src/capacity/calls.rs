@@ -2,6 +2,10 @@
 //!
 //! `Capacity` only decides. When an outbox should claim again or a message should be released, it
 //! adds that to a list, which its caller empties after each change.
+//!
+//! An *account* is one limit together with its current use. A plugin's `messages()` are those that
+//! are running, queued or being claimed. They can outnumber the relay slots that they use
+//! (`relay_slots_for`), because a batch uses one, and messages that were claimed ahead use none.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -152,6 +156,7 @@ impl<M> Capacity<M> {
     pub fn shared_usage(&self, name: &str) -> SharedUsage {
         let mut usage = SharedUsage::default();
         for plugin in self.plugins.values().filter(|plugin| plugin.limits.shared.as_deref() == Some(name)) {
+            // A plugin that takes batches counts batch calls. Any other has one call per message.
             let (running, running_or_upcoming) = match plugin.batch_load() {
                 Some(load) => {
                     // A call that has started takes no more messages, however few it has. So the
@@ -220,7 +225,8 @@ impl<M> Capacity<M> {
         if let Some(plugin) = self.plugins.get_mut(name) {
             plugin.batch_calls -= 1;
             plugin.batched_messages -= messages;
-            // If the batch's settles may claim their keys' next messages, the outbox need not be woken.
+            // If the batch's settles may claim their keys' next messages (their *successors*), the
+            // outbox need not be woken.
             let settles_claim_next = plugin.allows_successors(outbox, now);
             if !settles_claim_next && plugin.has_room_for_claim(now) {
                 self.to_wake.push(outbox);
@@ -272,7 +278,7 @@ impl<M> Capacity<M> {
 
     /// Wakes the next waiting outbox of each plugin that has room, and the outboxes that wait for a
     /// shared limit. It checks all plugins, since a slot that one frees may be what another lacks.
-    /// `except` is not woken for a shared limit.
+    /// The outbox `except`, if given, is not woken for a shared limit.
     pub fn wake_waiting(&mut self, except: Option<OutboxId>, now: Instant) {
         for plugin in self.plugins.values_mut() {
             if let Some(outbox) = plugin.outboxes.next_to_claim(None)
@@ -315,8 +321,9 @@ impl<M> Capacity<M> {
     /// Forgets an outbox that has stopped.
     pub fn remove_outbox(&mut self, outbox: OutboxId, now: Instant) {
         self.outbox_count -= 1;
-        // It awaits no plugin any more, which takes it off all wait lists.
-        self.update_wait_list(outbox, &[], false, now);
+        // It awaits no plugin now, which takes it off the lists of outboxes that wait for slots.
+        let is_ready = false;
+        self.update_wait_list(outbox, &[], is_ready, now);
         self.end_reservation(outbox, now);
         self.plugins.values_mut().for_each(|plugin| plugin.outboxes.forget(outbox));
     }

@@ -1,8 +1,15 @@
 //! Decides when a running call may send a request, and how many held-back messages can be woken.
 //!
-//! A destination that is paced or full can't take every request at once. The call then waits
-//! briefly, or it is ended and its message is *held back* in the table. Held-back messages wait in
-//! a [`Line`]. Each destination has two: one for first attempts, and one for retries.
+//! Two things can keep a request from being sent at once:
+//!
+//! - Its destination is *paced*: it has refused requests, so they now keep a minimum gap. A
+//!   plugin's `held_back` tracks that.
+//! - Its *server* (an origin, a broker or an endpoint) has reached its limit on calls in flight. A
+//!   plugin's `automatic` tracks that.
+//!
+//! The call then waits briefly, or it is ended and its message is *held back* in the table.
+//! Held-back messages wait in a [`Line`], until the *waker* task makes them due. Each destination
+//! has two lines: one for first attempts, and one for retries.
 
 use std::time::{Duration, Instant};
 
@@ -28,17 +35,21 @@ pub struct LineRoom {
 
 impl<M> Capacity<M> {
     /// Decides when a request of a running call may be sent. Also returns whether the call has
-    /// freed the plugin's slot, by moving to its server's limit (see [`super::automatic`]).
+    /// *moved*. If each of a plugin's servers has its own limit, a call counts against that limit
+    /// from its first request on, and frees the plugin's slot (see [`super::automatic`]).
     pub fn take_turn(&mut self, caller: &Caller, request: PacingRequest, now: Instant) -> (PacingDecision, bool) {
         let plugin = self.existing_plugin(&caller.plugin);
         let moved = if plugin.has_limit_per_server() { plugin.automatic.move_call(caller, request, now) } else { Ok(false) };
         let has_moved = match moved {
             Ok(has_moved) => has_moved,
+            // The server is full, so the request asks again shortly or is held back.
             Err(decision) => return (decision, false),
         };
         let decision = plugin.held_back.take_turn(caller, request, plugin.slots(), now);
         if has_moved && plugin.has_room_for_claim(now) {
-            self.wake_waiting(None, now);
+            // Let the outboxes that wait for a slot claim again, and the caller's too.
+            let except_outbox = None;
+            self.wake_waiting(except_outbox, now);
             self.to_wake.push(caller.outbox);
         }
         (decision, has_moved)

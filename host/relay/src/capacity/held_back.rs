@@ -38,6 +38,9 @@ struct LineEnd {
 
 impl HeldBack {
     /// Decides when a request of a running call may be sent. `slots` is the plugin's concurrency.
+    ///
+    /// A waiting call occupies a slot, so it is held back unless the wait is brief. A batch, or a
+    /// message that was held back before (`may_wait_long`), waits for as long as its call allows.
     pub(super) fn take_turn(&mut self, caller: &Caller, request: PacingRequest, slots: usize, now: Instant) -> PacingDecision {
         let line = Line { destination: self.paces.choose(request.to, now), is_retry: caller.is_retry };
         let wait = self.paces.next_send(line, now).map_or(Duration::ZERO, |next_send| next_send.at - now);
@@ -45,18 +48,20 @@ impl HeldBack {
         if request.can_hold && wait > hold_back_after {
             return PacingDecision::HoldBack(line);
         }
-        // A request that is not held back is sent when its time is up, even if that is too early for the pace.
+        // A call that can no longer be held back sends its request after `wait_max` at the latest,
+        // even if that is too early for the pace.
         let wait = wait.min(request.wait_max);
         PacingDecision::SendAfter { wait, ticket: self.paces.start(line, slots, wait, now) }
     }
 
     /// Puts a message at the end of a line, and returns the delay after which it is due.
     ///
-    /// Each message is due three gaps after the one before it. If the line isn't paced,
-    /// `server_wait` is used as the gap.
+    /// Each message is due three gaps after the one before it, where a gap is the time between two
+    /// paced requests. If the line isn't paced, `server_wait` is used as the gap.
     ///
-    /// `messages_per_call` is set if the plugin takes batches. The waker wakes too few messages at
-    /// a time to fill a large batch. So that many are due together, one gap after the batch before.
+    /// `messages_per_call` is the batch size, if the plugin takes batches. The waker wakes too few
+    /// messages at a time to fill a large batch. A whole batch of messages therefore gets the same
+    /// due time, one gap after the batch before.
     pub(super) fn push(
         &mut self,
         line: Line,
@@ -80,7 +85,8 @@ impl HeldBack {
         }
         end.batch_room -= 1;
         let due_in = end.due - now;
-        // Batches rely on their due time, unless they would only be refused again.
+        // A single message in a paced line is left to the waker, so it gets a much later due time.
+        // A batch becomes due by itself, unless it has retries that would only be refused again.
         let is_paced = next_send.is_some();
         let waits_to_be_woken = if takes_batches { self.is_refused(line, now) } else { is_paced };
         if waits_to_be_woken { due_in + FALLBACK_DELAY } else { due_in }

@@ -43,8 +43,8 @@ pub struct Slot {
     /// Set if the message's endpoint is failing, and failing endpoints already have their share of
     /// the slots. The message must then not be sent.
     pub exceeds_failing_share: bool,
-    /// The start time that it has taken from a shared rate limit, which is returned if it sends
-    /// nothing.
+    /// A rate limit that relays share gives each call a period in which it may start. This is the
+    /// one that the message has used. If it sends nothing, another call may use that period.
     pub(super) shared_start: Option<std::ops::Range<Instant>>,
 }
 

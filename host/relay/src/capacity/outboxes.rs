@@ -34,8 +34,8 @@ pub struct OutboxAccount {
     pub reserved: usize,
     /// The number of messages that its latest claim returned.
     pub last_claim_size: usize,
-    /// When a claim last found fewer messages than there was room for. It is cleared when due
-    /// messages get no slot. See [`super::successors`].
+    /// When a claim last found fewer messages than there was room for, which shows that the outbox
+    /// has no backlog. It is cleared when due messages get no slot. [`super::successors`] uses it.
     pub drained_at: Option<Instant>,
 }
 
@@ -153,8 +153,9 @@ impl<M> Outboxes<M> {
         self.queues.iter().filter_map(|queue| Some(queue.messages.front()?.since)).min()
     }
 
-    /// Puts the outbox on the wait list or updates it there. If `is_ready` is `None`, it removes
-    /// the outbox instead. Returns whether the outbox was ready before and no longer is.
+    /// Updates the outbox's entry on the wait list. `Some(true)` means that it waits and can claim
+    /// at once, `Some(false)` that it waits but is running a statement, and `None` removes it.
+    /// Returns whether the outbox was ready before and no longer is.
     pub fn update_wait_list(&mut self, outbox: OutboxId, is_ready: Option<bool>) -> bool {
         let index = self.wait_list.iter().position(|waiter| waiter.outbox == outbox);
         let was_ready = index.is_some_and(|index| self.wait_list[index].is_ready);
@@ -174,7 +175,8 @@ impl<M> Outboxes<M> {
     }
 
     /// Returns the ready outbox that has the fewest claimed messages. If several do, it is the
-    /// first on the wait list. `asking` is an outbox that is about to claim. It counts as ready, and as last if it isn't on the list.
+    /// first on the wait list. `asking` is an outbox that is about to claim. It counts as ready,
+    /// and as last if it isn't on the list.
     ///
     /// Counting messages instead of claims keeps an outbox with slow calls from collecting all the
     /// slots.

@@ -3,7 +3,11 @@
 //!
 //! A plugin's *own* slots are its fixed or automatic concurrency. With automatic concurrency, a
 //! call can *move* to the limit of its server and free its own slot (see [`super::automatic`]), so
-//! the plugin may have more calls in flight than own slots.
+//! the plugin may have more calls in flight than own slots. A *server* is an origin, a broker or a
+//! customer endpoint.
+//!
+//! Slots are *reserved* while a claim runs. Its messages are then *queued*, and later *running*.
+//! Messages that are claimed before there are free slots for them are *prefetched*.
 
 use std::time::{Duration, Instant};
 
@@ -32,6 +36,7 @@ pub(super) struct PluginAccount<M> {
     pub automatic: AutomaticSlots,
     /// Its queued messages and its counts, by outbox.
     pub outboxes: Outboxes<M>,
+    /// Tracks its messages that wait in the table for their turn at a destination.
     pub held_back: HeldBack,
     pub prefetch: Prefetch,
     /// How many of its messages have started so far.
@@ -106,7 +111,8 @@ impl<M> PluginAccount<M> {
     pub fn automatic_limit(&self, now: Instant) -> (usize, Restraint) {
         let (slots, restraint) = self.automatic.own_slots(now);
         // With a limit per server, the own slots never drop below their initial number. They could
-        // not recover from that, because successful calls have moved, and raise only their server's limit.
+        // not recover from that, because successful calls have moved, and raise only their server's
+        // limit. `Restraint::Demand` says that only a lack of work keeps the number from growing.
         if slots < CONCURRENCY_START && self.has_limit_per_server() {
             return (CONCURRENCY_START, Restraint::Demand);
         }
@@ -172,9 +178,9 @@ impl<M> PluginAccount<M> {
         if may_prefetch { self.prefetch.queue_size(self.slots(), now) } else { 0 }
     }
 
-    /// Returns the size of its next claim if its batches deliver as fast as a plugin that
-    /// prefetches, and `None` otherwise. The caller then claims as for such a plugin, and skips the
-    /// store's search for more keys, which would only slow fast batches down.
+    /// Returns the size of its next claim if it takes batches and finishes them fast, and `None`
+    /// otherwise. The caller then claims as for a plugin that prefetches. It also skips the store's
+    /// search for keys that could be unblocked, which would only slow fast batches down.
     pub fn fast_batch_claim_size(&mut self, now: Instant) -> Option<usize> {
         let has_running_retries = self.own_slot_use().retries > 0;
         if self.last_call_duration >= FAST_BATCH || has_running_retries || self.limits.shared.is_some() {
@@ -183,13 +189,13 @@ impl<M> PluginAccount<M> {
         let messages_per_call = self.batch_load()?.messages_per_call;
         // The messages that it finishes in 50 ms, or zero if a plugin with the initial concurrency
         // would not prefetch at that rate.
-        let throughput = self.prefetch.queue_size(CONCURRENCY_START, now);
-        if throughput == 0 {
+        let messages_per_50_ms = self.prefetch.queue_size(CONCURRENCY_START, now);
+        if messages_per_50_ms == 0 {
             return None;
         }
         // Claim 200 ms of work. The claim may find nothing but retries, so it stays within their share.
         let retries_max = self.own_slot_use().retry_room() * messages_per_call;
-        Some((4 * throughput).clamp(messages_per_call, retries_max))
+        Some((4 * messages_per_50_ms).clamp(messages_per_call, retries_max))
     }
 
     /// Returns whether there is room for a claim of a worthwhile size. Without that minimum, each
@@ -223,7 +229,8 @@ impl<M> PluginAccount<M> {
         let unmoved_messages = self.messages() - self.moved().calls;
         let mut allowance = self.odd_slot.divide(unmoved_messages, retries, slots, now);
         if self.limits.batch.is_some() {
-            // `may_retry` doesn't limit the retries of batches, so the claim has to.
+            // A claim that expects no retries may normally ignore their share, because `may_retry`
+            // still enforces it. For batches it doesn't, so the claim has to.
             allowance.is_optional = false;
         }
         self.outboxes.change(outbox, |account| {
@@ -253,17 +260,17 @@ impl<M> PluginAccount<M> {
     pub fn start(&mut self, slot: &Slot, now: Instant) -> bool {
         self.automatic.start(slot.number, slot.info.has_lost_lease, now);
         let slots = if self.has_limit_per_server() { self.automatic.slots_max() } else { self.own_slots };
-        let Some(standing) = slot.info.endpoint else { return false };
-        let is_within_share = self.endpoint_calls.start(standing, slots, now);
+        let Some(endpoint_health) = slot.info.endpoint else { return false };
+        let is_within_share = self.endpoint_calls.start(endpoint_health, slots, now);
         !is_within_share
     }
 
     pub fn finish(&mut self, slot: &Slot, finished: Finished, now: Instant) {
-        // A call that exceeded the share was never counted.
-        if let Some(standing) = slot.info.endpoint
+        // Free its place among the endpoints' calls. If `start` returned true, it never got one.
+        if let Some(endpoint_health) = slot.info.endpoint
             && !slot.exceeds_failing_share
         {
-            self.endpoint_calls.end(standing);
+            self.endpoint_calls.end(endpoint_health);
         }
         // With a fixed concurrency, the automatic limit learns nothing from the call.
         let end = if self.is_automatic() { finished.call_end() } else { None };

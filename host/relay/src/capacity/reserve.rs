@@ -7,6 +7,11 @@
 //!
 //! The store takes a claim as one [`Lane`] per topic. A lane names a topic and never a pattern,
 //! because `due_topics.sql` skips from topic to topic in the index.
+//!
+//! A fast plugin *prefetches*: it claims more messages than it has free slots. If a relay has
+//! several outboxes, one that gets no slot joins the plugin's *wait list*, and is woken when it is
+//! next. A *shared limit* is one that applies to all relays together. A *successor* is the next
+//! message of an ordered key, which a settle may claim without going through [`Capacity::reserve`].
 
 use std::cmp::Reverse;
 use std::sync::Arc;
@@ -97,6 +102,7 @@ impl<M> Capacity<M> {
         mode: ClaimMode,
         now: Instant,
     ) -> ClaimPlan {
+        // Update each plugin's limits, and tell each shared limit which of its plugins are due.
         for demand in &due {
             self.upsert_plugin(&demand.plugin, &demand.limits, now);
             self.update_headroom(&demand.plugin);
@@ -139,8 +145,9 @@ impl<M> Capacity<M> {
                 }
                 Bottleneck::Rate | Bottleneck::Relay | Bottleneck::Plugin => {}
             }
-            // A careful claim is kept small because of messages that may crash the relay. So an
-            // outbox with a backlog stays on the wait list, and claims more afterwards.
+            // A `Careful` claim may include messages that have crashed a relay, so it takes no more
+            // than the plugin's concurrency. If the plugin could take more, an outbox with a
+            // backlog stays on the wait list, and claims more afterwards.
             let can_exceed_slots = plugin.prefetch_max(now) > 0 || plugin.limits.batch.is_some();
             let is_kept_small = mode == ClaimMode::Careful && can_exceed_slots && has_backlog(plugin, outbox);
             let wants_more = !has_room || is_kept_small;
@@ -160,8 +167,9 @@ impl<M> Capacity<M> {
             calls_max = calls_max.saturating_sub(added_calls);
             plan.prefetches |= room.prefetch > 0 || room.idle > plugin.slots();
             if let Some(claim_size) = plugin.fast_batch_claim_size(now) {
-                // A search for more keys would only slow fast batches down. The store doesn't search
-                // if a claim has no idle slots, so all messages count as prefetched.
+                // The plugin's batches deliver as fast as a plugin that prefetches, and the store's
+                // search for more keys would only slow them down. The store doesn't search if a
+                // claim has no idle slots, so all messages count as prefetched.
                 room = Room { idle: 0, prefetch: room.total().min(claim_size) };
                 // Settles may claim successors only for a while after a claim. The next claim has
                 // to end before that time is over.
@@ -179,8 +187,8 @@ impl<M> Capacity<M> {
     /// Takes the demands, oldest due first, and returns them in the order in which they get slots.
     ///
     /// Plugins without a shared limit go first, and keep their order. The others follow, starting
-    /// with the one that claimed least recently. Among those that have not claimed yet, the newest
-    /// goes first, because the oldest is the backlog.
+    /// with the one that claimed least recently. Among those that have not claimed yet, the one
+    /// that became due last goes first, because the oldest messages belong to a backlog.
     fn in_claim_order(&self, due: Vec<Demand>) -> Vec<Demand> {
         let mut due = Vec::from_iter(due.into_iter().enumerate());
         due.sort_by_key(|(index, demand)| {
@@ -197,13 +205,15 @@ impl<M> Capacity<M> {
     fn forbid_successors(&mut self, outbox: OutboxId, waiting_plugin: &str, is_relay_full: bool) {
         for (name, plugin) in &mut self.plugins {
             if is_relay_full || **name == *waiting_plugin {
+                // Successors are allowed only shortly after `drained_at`, when a claim last found
+                // fewer messages than there was room for.
                 plugin.outboxes.change(outbox, |account| account.drained_at = None);
             }
         }
     }
 
-    /// Returns how many of a plugin's messages all accounts let an outbox claim. The bottleneck is
-    /// meaningful only if that is none, and then says why.
+    /// Returns how many of a plugin's messages an outbox may claim within all limits (*accounts*).
+    /// The bottleneck is meaningful only if that is none, and then says why.
     pub(super) fn room(&mut self, request: &RoomRequest) -> (Room, Bottleneck) {
         let mut room = Room { idle: request.calls_max, prefetch: PREFETCH_MAX };
         let mut bottleneck = None;

@@ -13,12 +13,12 @@ use outboxd_core::failure::RetryShare;
 
 /// For retries that are faster than this, simply alternating the odd slot is fair enough.
 const SLOW_RETRY: Duration = Duration::from_millis(250);
-/// Slow retries that keep ending can favor first attempts forever, and the retries of a busy key
-/// would then starve. So retries can still get the odd slot during these seconds of every five
-/// minutes.
-const RETRIES_FAVORED: Range<u64> = 290..300;
-/// A claim may ignore the retries' share only if the plugin can then have at least this many
-/// messages.
+/// Each slow retry extends the period in which first attempts get the odd slot. With a steady
+/// stream of them it would never end, and the retries of a busy key would starve. So retries can
+/// still get the odd slot during the last ten seconds of every five minutes of that period.
+const SECONDS_OPEN_TO_RETRIES: Range<u64> = 290..300;
+/// [`RetryAllowance::is_optional`] requires that the messages which the plugin has, plus those that
+/// the claim asks for, are at least this many.
 const OPTIONAL_SHARE_MESSAGES_MIN: usize = 4;
 
 /// Decides whether retries may have the odd slot.
@@ -45,11 +45,12 @@ impl OddSlot {
         OddSlot { first_attempts_favored: now..now, claims: 0 }
     }
 
-    /// Divides a claim of `slots` messages. The plugin already has `messages`, of which `retries` are retries.
+    /// Divides a claim of `slots` messages between retries and first attempts. The plugin already
+    /// has `messages` claimed messages, of which `retries` are retries.
     pub(super) fn divide(&mut self, messages: usize, retries: usize, slots: usize, now: Instant) -> RetryAllowance {
         let favored_seconds = now.saturating_duration_since(self.first_attempts_favored.start).as_secs();
-        let second_of_cycle = favored_seconds % RETRIES_FAVORED.end;
-        let gets_odd_slot = now >= self.first_attempts_favored.end || RETRIES_FAVORED.contains(&second_of_cycle);
+        let second_of_cycle = favored_seconds % SECONDS_OPEN_TO_RETRIES.end;
+        let gets_odd_slot = now >= self.first_attempts_favored.end || SECONDS_OPEN_TO_RETRIES.contains(&second_of_cycle);
         self.claims = self.claims.wrapping_add(1);
         // Retries take the odd slot only in odd rounds, so round 0 keeps it for first attempts.
         let round = if gets_odd_slot { self.claims } else { 0 };

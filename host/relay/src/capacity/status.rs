@@ -16,8 +16,8 @@ use super::plugin::PluginAccount;
 const BOTTLENECK_SHOWN_FOR: Duration = Duration::from_secs(5);
 
 impl<M> Capacity<M> {
-    /// If an outbox has due messages whose shared limit is undefined or can't be renewed, returns
-    /// that problem.
+    /// If an outbox's due messages wait for a limit that all relays share, and that limit is
+    /// undefined or can't be renewed in the database, returns that problem.
     pub fn unavailable_limit(&self, outbox: OutboxId) -> Option<Arc<str>> {
         let mut blocking =
             self.shared.iter().filter(|(_, shared)| shared.waiting_outboxes().any(|waiting| waiting == outbox));
@@ -43,7 +43,9 @@ fn status<M>(name: &Arc<str>, plugin: &mut PluginAccount<M>, now: Instant) -> Pl
     plugin.update_slots(now);
     let is_automatic = plugin.limits.scaling.is_some();
     let is_recent = |at: Instant| now < at + BOTTLENECK_SHOWN_FOR;
-    // The restraint is what keeps the plugin from running more calls.
+    // The restraint is what keeps the plugin from running more calls. `Refusals` comes first: it
+    // applies while a destination for which messages were held back is still paced. `Demand` means
+    // that the plugin has too little work to use more slots.
     let restraint = if plugin.held_back.has_paced_line(now) {
         Restraint::Refusals
     } else if is_automatic {

@@ -22,17 +22,17 @@ impl<M> PluginAccount<M> {
     /// plugin.
     pub(super) fn allows_successors(&self, outbox: OutboxId, now: Instant) -> bool {
         let is_drained = self.outboxes.account(outbox).drained_at.is_some_and(|at| now < at + SUCCESSORS_ALLOWED_FOR);
-        let has_waiting = self.outboxes.others_waiting(outbox) > 0;
-        // Rate limits and shared limits hand out their starts only to the claims of the delivery
-        // loop.
+        let other_outboxes_wait = self.outboxes.others_waiting(outbox) > 0;
+        // Under a rate limit or a limit that relays share, only a claim of the delivery loop gets
+        // permission to start calls.
         let needs_claim = self.limits.rate.is_some() || self.limits.shared.is_some();
-        is_drained && !has_waiting && !needs_claim
+        is_drained && !other_outboxes_wait && !needs_claim
     }
 }
 
 impl<M> Capacity<M> {
-    /// Ends the reservation of a claim whose messages have been queued. `drained` are the plugins
-    /// for which it found fewer messages than it could take.
+    /// Frees the slots that were reserved for a claim, once its messages have been queued. It also
+    /// notes the plugins that the claim has `drained`, which allows their successors for a while.
     pub fn end_claim(&mut self, outbox: OutboxId, drained: &[Arc<str>], now: Instant) {
         for name in drained {
             self.existing_plugin(name).outboxes.change(outbox, |account| account.drained_at = Some(now));
@@ -52,7 +52,7 @@ impl<M> Capacity<M> {
         // expected to find little. So its reservation is left out while the room is computed.
         let reserved = plugin.outboxes.account(outbox).reserved;
         plugin.outboxes.change(outbox, |account| account.reserved -= reserved);
-        let (room, _) =
+        let (room, _bottleneck) =
             self.room(&RoomRequest { outbox, plugin: name, calls_max: usize::MAX, mode: ClaimMode::Successors, now });
         self.existing_plugin(name).outboxes.change(outbox, |account| account.reserved += reserved);
         room.total() >= count

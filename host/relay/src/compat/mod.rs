@@ -34,12 +34,14 @@ impl Relay {
         // The relay's own limit is always fixed here. With this API, automatic concurrency comes
         // from wrapping the handlers in `ObservedHandlers`.
         let concurrency = Concurrency::Fixed(options.calls_max());
-        let settings = Settings { concurrency, ..options.settings(0) };
+        let unused_memory_budget = 0;
+        let settings = Settings { concurrency, ..options.settings(unused_memory_budget) };
+        let outbox_name = None;
         Relay::assemble(
             outboxd_store::adapt(store),
             handler::adapt(handlers),
             SharedState::new(concurrency),
-            None,
+            outbox_name,
             draw_jitter,
             settings,
         )

@@ -6,6 +6,10 @@
 //! Two buffers limit what is not yet written. Every result needs a *permit* of the result buffer,
 //! and its follow-ups need space in the follow-up buffer. A result that has to wait for either does
 //! so in a separate task, so that it doesn't occupy a worker.
+//!
+//! Any failure of a call, and any reason not to make it, becomes an `Outcome`. A `Route` has a
+//! topic's handler, with its plugin's limits and retry policy. A *paced* plugin has its requests
+//! slowed for a destination that refuses them, and its calls may be held back.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -66,6 +70,7 @@ pub struct Attempts {
     pub follow_ups: FollowUpBuffer,
     /// Counts the failures in a row for each target and plugin, across all outboxes.
     pub outages: Arc<Mutex<Outages>>,
+    /// Makes waiting messages due early, for example when their target has recovered.
     pub waker: Arc<Waker>,
     /// The relay's runtime, as opposed to the one that runs plugins.
     pub runtime: Handle,
@@ -87,6 +92,7 @@ impl Attempts {
     ///
     /// A message that is one expiry short of `max_lapses` is a crash suspect: it may be what kills relays. Only one
     /// suspect runs at a time, so that a poison message cannot get an innocent suspect dead-lettered with it.
+    /// With `max_lapses` 3, the result is 1 while a suspect runs, and there is no limit otherwise.
     pub fn lease_expiries_max(&self) -> u32 {
         let is_suspect_running = self.suspect_gate.available_permits() == 0;
         let expiries_of_suspect = self.max_lapses.saturating_sub(1);
@@ -101,8 +107,8 @@ impl Attempts {
     pub async fn attempt(self: &Arc<Self>, mut leased: LeasedMessage, route: &Route, worker: &Worker<LeasedMessage>) -> Finished {
         let mut report = self.call(&mut leased, route, worker).await;
         let finished = report.call_end(route).map_or(Finished::NotCalled, Finished::Called);
-        // With `at_most_once`, a failed call whose write may have arrived must not be repeated, not
-        // even as a message that was held back or throttled.
+        // With `at_most_once`, `doubt` is set if a write of the call may have arrived. A failed
+        // call must then not be repeated, not even as a message that was held back or throttled.
         let result = &mut report.result;
         if let Some(doubt) = &result.doubt
             && result.handled.outcome != Outcome::Success
@@ -135,7 +141,8 @@ impl Attempts {
     }
 
     /// Puts a message at the end of its destination's waiting line, and returns the report that
-    /// releases it until it is expected to be sent.
+    /// releases it until it is expected to be sent. `batch_max` is set if the message must be
+    /// retried in a smaller batch, of at most that size.
     fn hold_back(&self, route: &Route, line: Line, batch_max: Option<usize>) -> AttemptReport {
         metrics::counter!("outboxd_held_back_total", "plugin" => route.plugin.clone()).increment(1);
         let due_in = self.slots.pool.with(|capacity, now| capacity.hold_back(&route.plugin, line, now));
@@ -186,6 +193,7 @@ impl Attempts {
         if route.limits.at_most_once && has_lost_lease {
             return not_called(in_doubt::outcome(in_doubt::LOST_LEASE, None));
         }
+        // A message that is refused, for example after too many lease expiries, is dead-lettered.
         if let Err(refused) = admit(claim, &route.policy, self.max_lapses) {
             return not_called(refused);
         }
@@ -196,6 +204,7 @@ impl Attempts {
             return not_called(host_fault(Reason::Overload, error));
         }
         // Postpone a message for a failing endpoint if those already have their share of the slots.
+        // That isn't needed for a deleted or disabled endpoint, to which nothing would be sent.
         if worker.slot.exceeds_failing_share && would_be_sent(&*self.endpoints, claim).await {
             return AttemptReport::not_called(postpone(route.limits.deadline, (self.draw_jitter)()), Some(route));
         }
@@ -206,7 +215,8 @@ impl Attempts {
             runtime: self.runtime.clone(),
             original_lease: Held { id: claim.message.id, lease_id: claim.lease_id },
         });
-        // If a crash of the database undid the claim, nothing would show that the call was made.
+        // Make sure that the lease is on the database's disk. If a crash undid the claim, nothing
+        // would show that the call was made, and it would be repeated.
         if route.limits.at_most_once
             && let Err(error) = checkpoints.flush_lease().await
         {
@@ -298,6 +308,7 @@ impl Attempts {
     ) {
         let LeasedMessage { claim, previous, requested_at, lease, suspect_permit, _running, .. } = leased;
         let FinalLease::Trusted { until, lease_id, attempt } = lease.stop_renewing() else { return };
+        // `rest` is the pause of the message's key, and `wait` is set if it will be tried again.
         let (Conclusion { transition, rest, wait }, carryover) =
             self.decide_next_state(&claim, &previous, attempt, &report, requested_at);
         let AttemptReport { result, took, policy, mut follow_up_space, is_cancelled_by_producer, .. } = report;
@@ -346,8 +357,9 @@ impl Attempts {
         let resources = Resources { give_up_at: until + self.settle_grace, counted_in, _suspect_permit: suspect_permit, publishing };
 
         let flush_at = self.flush_at(claim.order, worker);
-        // The results of a slow batch call are written together. Those of a fast one may be split,
-        // so that one part's keys get their next call while the other part is written.
+        // `siblings` counts the results of the same batch call that are still to come. Only a slow
+        // call gets it, so that its results are written together. Those of a fast call may be
+        // split, so that one part's keys get their next call while the other part is written.
         let siblings = match &returning {
             Some(token_of_batch) if took >= LINGER => Some(token_of_batch.task_tracker().clone()),
             _ => None,
@@ -460,7 +472,8 @@ impl AttemptReport {
         self.called_plugin.as_ref()?;
         let handled = &self.result.handled;
         let is_slow = self.took >= TIMEOUT_MIN;
-        let is_gateway_timeout = |status| Reply::of_http(status, false) == Reply::TimedOut;
+        let has_retry_after = false;
+        let is_gateway_timeout = |status| Reply::of_http(status, has_retry_after) == Reply::TimedOut;
         Some(match (&handled.outcome, handled.http_status) {
             (Outcome::Success, _) => CallEnd::Success,
             _ if self.result.paced != Paced::No => CallEnd::Refused,
@@ -489,6 +502,7 @@ impl AttemptReport {
     }
 }
 
+/// Returns a failure for which the relay is to blame, so that it uses no attempt.
 pub fn host_fault(reason: Reason, error: String) -> Outcome {
     Outcome::Fault { reason, error, blame: Blame::Host }
 }

@@ -19,13 +19,15 @@ use crate::capacity::OutboxId;
 /// If a shared limit has no room for a batch within this time, the batch's messages are released.
 const ADMISSION_WAIT_MAX: Duration = Duration::from_secs(2);
 
-/// How long a batch with a shared limit may wait for more messages. They were claimed for one of
-/// the limit's start times, which would expire during a longer wait.
+/// How long a batch with a shared limit (one that all relays share) may wait for more messages. A
+/// shared rate is handed out as start times, each of which allows one call. The messages were
+/// claimed for one of those, which would expire during a longer wait.
 const SHARED_FILL_WAIT_MAX: Duration = Duration::from_millis(20);
 
 /// The gate for one plugin's batch calls in one outbox.
 #[derive(Clone)]
 pub struct BatchCalls {
+    /// The relay's slots, whose `Capacity` counts the calls.
     pub slots: Arc<SlotPool<LeasedMessage>>,
     pub outbox: OutboxId,
     pub plugin: Arc<str>,
@@ -46,12 +48,14 @@ impl BatchGate for BatchCalls {
         if self.has_shared_limit { SHARED_FILL_WAIT_MAX } else { Duration::MAX }
     }
 
+    /// Waits until the call may start. It counts as in flight until the returned guard is dropped.
     async fn enter(&self, messages: usize) -> Result<Box<dyn Send>, Outcome> {
         let give_up_at = now() + ADMISSION_WAIT_MAX;
         while now() < give_up_at && !(self.has_shared_limit && self.stopping.is_cancelled()) {
             let may_have_room = self.slots.shared_limit_may_have_room.notified();
             match self.slots.with(|capacity, now| capacity.start_batch(&self.plugin, messages, now)) {
                 Ok(()) => return Ok(Box::new(BatchCall { calls: self.clone(), messages })),
+                // Try again when there may be room, or at the next start time if that is known.
                 Err(retry_at) => timeout_at(retry_at.unwrap_or(give_up_at).into(), may_have_room).await.ok(),
             };
         }

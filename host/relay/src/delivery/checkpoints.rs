@@ -1,4 +1,6 @@
 //! Reads and writes a message's checkpoint during a call, fenced by the relay's current lease.
+//!
+//! [`Held`] is a message ID with a lease ID. It is unrelated to the message state `held`.
 
 use std::sync::Arc;
 
@@ -32,6 +34,7 @@ impl Checkpoints for LeasedCheckpoints {
         self.fenced(|store, held| async move { Ok((store.save(held, &checkpoint).await?, ())) }).await
     }
 
+    /// Returns those of `ids` that a producer has cancelled, or an empty list after an error.
     async fn cancelled(&self, ids: Vec<MessageId>) -> Vec<MessageId> {
         let store = self.store.clone();
         let read = self.runtime.spawn(async move { store.cancelled(&ids).await.unwrap_or_default() });

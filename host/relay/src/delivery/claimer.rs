@@ -1,5 +1,8 @@
 //! Claims messages so that a plugin's retries leave slots for its first attempts.
 //!
+//! A [`Reservation`] says how many messages to claim for one plugin, and from which topics. Each
+//! statement gets a list of *lanes*, which say how many to take from each topic.
+//!
 //! One claim runs up to three steps:
 //!
 //! 1. It takes the oldest due messages, but only as many as retries may have while first attempts
@@ -69,7 +72,8 @@ impl Claimer {
         // Step 1: the oldest messages. `contended` is the retries' share while first attempts wait.
         let mut lanes = Vec::new();
         for (reservation, share) in &shares {
-            lanes.extend(reservation.lanes(&reservation.topics, share.contended, 0));
+            let already_claimed = 0;
+            lanes.extend(reservation.lanes(&reservation.topics, share.contended, already_claimed));
         }
         progress.claim_more(store, lanes, terms).await?;
         if !progress.claimed.claims.is_empty() {
@@ -95,16 +99,18 @@ impl Claimer {
         }
         progress.claim_more(store, lanes, terms).await?;
 
-        let drained = reservations.iter().filter(|reservation| progress.count(reservation) < reservation.slots);
-        let drained = drained.map(|reservation| reservation.plugin.clone()).collect();
-        Ok((progress.claimed, drained))
+        let unfilled = reservations.iter().filter(|reservation| progress.count(reservation) < reservation.slots);
+        let unfilled_plugins = unfilled.map(|reservation| reservation.plugin.clone()).collect();
+        Ok((progress.claimed, unfilled_plugins))
     }
 
     /// Returns how many of a plugin's messages may be retries.
     ///
-    /// All of them may if no retries are expected. The same goes for a few retries if the plugin
-    /// prefetches, because it is then fast, and gets through them soon. Step 1 is then the only
-    /// statement.
+    /// In two cases all of them may, so that step 1 is the only statement:
+    ///
+    /// - The last claim found no retries, and the reservation allows ignoring the share.
+    /// - The last claim found few retries, and the plugin *prefetches*: it claims more messages
+    ///   than it has idle slots. Such a plugin is fast, and gets through the retries soon.
     fn retry_share(&self, reservation: &Reservation) -> RetryShare {
         let expects_no_retries = self.found_no_retries && reservation.retries.is_optional;
         let prefetches = reservation.slots > reservation.idle;

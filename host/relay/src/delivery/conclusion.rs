@@ -23,7 +23,8 @@ const LOGGED_ERROR_MAX: usize = 300;
 /// Records a call of `plugin` in `outages`, and decides its message's next state. Also returns
 /// whether such failures are so frequent that logging each would flood the log.
 ///
-/// `can_wake` says whether the waker can make retries due early. If not, they are never slowed.
+/// `carryover` is the state that this attempt passes to the message's next one. `can_wake` says
+/// whether the waker can make retries due early. If not, they are never slowed.
 pub fn conclude(
     ended: &EndedAttempt,
     plugin: &Arc<str>,
@@ -59,9 +60,10 @@ pub fn conclude(
         tracing::warn!(%plugin, "plugin {plugin}: many messages in a row have failed; their retries are slowed until one succeeds: {error}");
     }
     let mut conclusion = ended.conclude(outage_lasted, draw_jitter);
-    // A message that keeps failing while others succeed is recorded as its own cause. Such messages
-    // pile up for hours. If a recovery or a restart woke them all, they would use up the target's
-    // quota.
+    // A retry is stored with its *cause*, such as its target, whose recovery wakes it. If a message
+    // keeps failing while others succeed, blame the message itself. Such messages pile up for
+    // hours, and waking them all after a recovery or a restart would use up the target's quota. A
+    // message that waits for an outage to end, or that was refused for overload, is not blamed.
     if let Some(wait) = conclusion.wait.as_mut().filter(|wait| !wait.awaits_recovery())
         && let Some(last) = &ended.past.last
         && !was_refused(result)
@@ -74,6 +76,7 @@ pub fn conclude(
     if outages.lock().is_down(plugin, ended.cause, now()) {
         conclusion = ended.probe_sooner(conclusion, result.had_effects);
     }
+    // Probes raise the attempt number, which would give the key a very long backoff delay later.
     (ended.limit_backoff_after_probes(conclusion), is_noisy)
 }
 

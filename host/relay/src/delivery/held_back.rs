@@ -1,9 +1,10 @@
 //! Decides which of a topic's held-back messages are woken. It does no I/O, and `waker.rs` runs the
 //! statements.
 //!
-//! A held-back message waits in the table until its destination has room. The messages that wait
-//! for the same thing form a *line*, which is identified by the *cause* that is stored with them.
-//! They are read in pages that are sorted by due time, so the newest messages of a line come last.
+//! A held-back message waits in the table until its destination has room. To *wake* it is to make
+//! it due now. A destination has one queue, or *line*, for first attempts and one for retries. A
+//! line's ID is stored with its messages as their *cause*. They are read in pages that are sorted
+//! by due time, so the newest messages of a line come last.
 //!
 //! The newest messages are woken first, because the older ones may all belong to a tenant whom the
 //! target refuses. So each line has a [`Cursor`] that follows its end. Now and then the topic's
@@ -26,7 +27,7 @@ const WRITTEN_WITHIN: Duration = Duration::from_secs(2);
 /// The shortest [`Cursor::window`].
 const WINDOW_MIN: Duration = Duration::from_millis(10);
 
-/// Returns the room of the line with this cause.
+/// Returns how many more calls the destination of the line with this cause can take.
 pub type LineRoomFn<'a> = &'a dyn Fn(Dependency) -> LineRoom;
 
 /// What this relay knows about one topic's held-back messages.
@@ -164,9 +165,9 @@ impl Cursor {
     /// Returns how many messages to wake now. That is as many as the destination has room for. If
     /// nothing limits it, the number doubles with each wake.
     ///
-    /// It is also at most two for each message that this relay has started since the last wake,
-    /// plus one call's worth per second. While this relay's slots are full, woken messages would go
-    /// to another relay, which may have to hold them back again.
+    /// The number is also capped by how fast this relay starts messages: two for each one started
+    /// since the last wake, plus one call's worth per second. Otherwise, while this relay's slots
+    /// are full, woken messages would go to another relay, which may have to hold them back again.
     fn count_to_wake(&self, room: LineRoom, now: Instant) -> usize {
         let messages_per_call = room.messages_per_call.unwrap_or(1);
         let first_calls = FIRST_WAKE_COUNT.div_ceil(messages_per_call);
@@ -199,6 +200,8 @@ impl Cursor {
         } else if remaining.is_empty() {
             self.window = (4 * self.window).min(HOLD_MAX);
         }
+        // If the page reached the end of the line, the newest message that was not woken is now
+        // its end.
         if !missed_newest {
             self.newest_due = match remaining.last() {
                 Some((_, due)) => *due,

@@ -4,6 +4,11 @@
 //! A result that waits for a lock keeps its lease for as long as the lock lasts, since its message
 //! would otherwise be delivered again. These leases are renewed here, between two tries, because a
 //! try locks the message's row itself.
+//!
+//! Each result in a [`ResultBatch`] has a settlement and *resources*: its share of a buffer, and
+//! the time at which to give up on it. They include `publishing` if the result has follow-ups. Its
+//! *note* is extra data to write with it, such as *dead-letter events*, which are messages that
+//! announce a dead letter.
 
 use std::collections::{HashSet, VecDeque};
 use std::sync::Arc;
@@ -27,7 +32,8 @@ const RENEWALS_PER_LEASE: u32 = 6;
 
 pub struct Isolator {
     writer: Writer,
-    /// Counts the results that wait here, so that they don't fill the result buffer.
+    /// Counts the results that wait here. A full result buffer would stop all new calls, whereas
+    /// the backlog can only stop their own topics.
     backlog: Arc<LockedBacklog>,
     lease: Duration,
     /// Ends the renewals at shutdown.
@@ -87,7 +93,7 @@ impl Isolator {
     }
 
     /// Tries to write a part once, and queues whatever has to be tried again. `since` is when the
-    /// part started to wait for a lock.
+    /// part started to wait for a lock. Results that are past their time to give up are dropped.
     async fn write(&mut self, mut part: ResultBatch, since: Instant) {
         match self.writer.try_once(&part).await {
             Ok(()) => {}
@@ -114,6 +120,7 @@ impl Isolator {
             Err(error) => {
                 let backoff = self.writer.outage.note(&error);
                 sleep(backoff).await;
+                // The statement may have succeeded although its response was lost.
                 part.may_be_written = true;
                 let part = part.without_expired(Instant::now());
                 if !part.settlements.is_empty() {

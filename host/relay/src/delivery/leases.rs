@@ -7,6 +7,9 @@
 //!
 //! If the database's clock jumps, a relay can claim a message whose call it is still running. The
 //! call then continues under the new lease, because a second call would send a duplicate.
+//!
+//! [`Held`] is just a message ID with a lease ID, and is unrelated to the state `held`.
+//! [`HeldLease`] is the guard that keeps such a lease renewed.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, VecDeque};

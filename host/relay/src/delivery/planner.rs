@@ -3,7 +3,11 @@
 //!
 //! The loop in `relay.rs` calls [`Planner::step`], carries the step out, and reports the result
 //! through one of the `record_` methods. The list of due topics is cached, so that a backlog needs
-//! fewer reads than claims.
+//! fewer reads than claims. A *read* is always that query for the due topics.
+//!
+//! To *prefetch* is to claim more messages than can start at once, so that a fast plugin never
+//! waits for the database. A *shared limit* is a concurrency or rate limit that all relays share.
+//! If several outboxes compete for a plugin's slots, they take turns through its *wait list*.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,8 +23,8 @@ use crate::capacity::{ClaimMode, ClaimPlan, Reservation};
 /// they changed. A thousand retries per second then cost fifty reads, and one plugin's backlog
 /// delays another's first message only briefly.
 ///
-/// It is also the longest wait while prefetched messages are queued. The store doesn't ask
-/// producers for a notification during waits under 25 ms, which saves two statements each time.
+/// It is also the longest wait while prefetched messages are queued. Keep it under 25 ms: for so
+/// short a wait, the store doesn't ask producers for a notification, which saves two statements.
 const READ_INTERVAL_MIN: Duration = Duration::from_millis(20);
 
 /// During a backlog, the due topics are cached for this multiple of the time it took to read them. That limits the cost
@@ -98,6 +102,7 @@ pub struct RelayState {
 pub struct ClaimRequest {
     /// The topics to claim from, and the most messages of each.
     lanes: Vec<Lane>,
+    /// The slots that are set aside for this claim, for each plugin.
     pub reservations: Vec<Reservation>,
     /// The most lease expiries that a claimed message may have had.
     pub lease_expiries_max: u32,
@@ -160,8 +165,8 @@ impl Planner {
         if state.buffer_free == 0 {
             return Step::Wait(WaitFor::Buffer);
         }
-        // Claim from the cached topics, because another outbox would get the free slots during a
-        // read.
+        // If this outbox's turn on a wait list may have come, claim from the cached topics at once.
+        // During a read, another outbox would get the free slots.
         if std::mem::take(&mut self.may_be_next_to_claim)
             && let Some(claim_request) = self.claim_request(state, &reserve)
         {
@@ -195,7 +200,7 @@ impl Planner {
         let Claimed { claims, more: may_find_more } = claimed;
         // If the claim found fewer messages than it asked for, a topic is empty, so the cached due
         // topics are stale. With a shared limit they are always read again, because a stale list
-        // would make this relay ask for start times that other relays need.
+        // would make this relay ask for a share of that limit which other relays need.
         if claims.len() < total_slots(claim_request.lanes.iter()) || claim_request.has_shared_limit {
             self.due_cached_until = None;
         }
@@ -276,7 +281,8 @@ impl Planner {
         let skips_expired_leases = plan.prefetches && mode == ClaimMode::Prefetch;
         let lease_expiries_max = if skips_expired_leases { 0 } else { state.lease_expiries_max };
         let ClaimPlan { reservations, has_shared_limit, .. } = plan;
-        let lanes = Vec::from_iter(reservations.iter().flat_map(|reservation| reservation.lanes(&reservation.topics, reservation.slots, 0)));
+        let already_claimed = 0;
+        let lanes = Vec::from_iter(reservations.iter().flat_map(|reservation| reservation.lanes(&reservation.topics, reservation.slots, already_claimed)));
         if lanes.is_empty() {
             return None;
         }
@@ -290,7 +296,8 @@ impl Planner {
         let interval = if needs_polling { self.poll_interval } else { IDLE_POLL_INTERVAL.max(self.poll_interval) };
         // Jitter of ±25% keeps relays that started together from polling in lockstep.
         let mut wait = interval.mul_f64(0.75 + 0.5 * state.jitter.share());
-        // An outbox that joined a wait list during an empty claim was not ready to be woken then.
+        // If the outbox joined a wait list and its claim then found nothing, its turn may have come
+        // while it was still claiming. So it must soon look again by itself.
         let may_have_missed_wakeup = self.found_nothing && !self.awaited_plugins.is_empty();
         if state.has_queued || may_have_missed_wakeup {
             wait = wait.min(READ_INTERVAL_MIN);

@@ -23,14 +23,16 @@ const ROW_BYTES: usize = 2 << 10;
 pub struct FollowUpBuffer {
     /// Has one permit for each free byte.
     free_bytes: Arc<Semaphore>,
-    /// The least that a result is charged. This way, results with follow-ups fill at most half of
-    /// the result buffer, and a backlog of fan-out leaves the other half to deliveries.
+    /// The least that a result with follow-ups is charged, which limits the number of such results.
+    /// They then fill at most half of the relay's separate buffer of unwritten results, and a
+    /// backlog of fan-out leaves the other half to deliveries.
     result_bytes_min: usize,
     /// The plugins whose follow-ups have had to wait for space.
     blocked_plugins: Mutex<BTreeSet<Arc<str>>>,
 }
 
 impl FollowUpBuffer {
+    /// `result_buffer` is how many messages may be in a call or have an unwritten result.
     pub fn new(result_buffer: usize) -> Self {
         FollowUpBuffer {
             free_bytes: Arc::new(Semaphore::new(WAITING_BYTES_MAX)),
@@ -78,7 +80,7 @@ pub struct Publishing {
     pub buffer_space: Option<OwnedSemaphorePermit>,
     pub policy: Arc<RetryPolicy>,
     pub jitter: Jitter,
-    /// The message and its dead-letter topics, if a failure would dead-letter it.
+    /// The message and the topics for its dead-letter events, if a failure would dead-letter it.
     pub if_dead: Option<(Arc<Claim>, Vec<String>)>,
     /// Set if `at_most_once` forbids repeating the call. It says which write may have arrived.
     pub doubt: Option<String>,
@@ -100,8 +102,9 @@ impl Publishing {
             Some(doubt) => in_doubt::outcome(doubt, Some(&error)),
             None => Outcome::Fault { reason: Reason::Denied, error, blame: Blame::Message },
         };
-        let transition = decide(fault, None, settlement.record.attempt, &self.policy, self.jitter);
-        // If the result pauses the message's key, the retry may have to wait for the end of that pause.
+        let retry_after = None;
+        let transition = decide(fault, retry_after, settlement.record.attempt, &self.policy, self.jitter);
+        // If the result pauses the message's key (`rest`), the retry may have to wait for that too.
         settlement.transition = settlement.order.after_rest(transition, settlement.rest.time);
         settlement.follow_ups.clear();
         let Some((claim, topics)) = self.if_dead else { return Vec::new() };

@@ -4,6 +4,9 @@
 //! messages. It then carries out the steps that the [`Planner`] chooses: read the due topics,
 //! claim, or wait. At shutdown it releases the queued messages, gives the calls in flight a grace
 //! period, and writes their results.
+//!
+//! The outboxes of one process share each plugin's slots. If a plugin is busy with other outboxes,
+//! this one joins the plugin's *wait list*, and is notified when it may claim.
 
 use std::collections::HashSet;
 use std::pin::{Pin, pin};
@@ -77,6 +80,7 @@ pub(crate) struct SharedState {
     pub(super) slots: Arc<SlotPool<LeasedMessage>>,
     /// Lets only one message run at a time that may have crashed a relay.
     suspect_gate: Arc<Semaphore>,
+    /// The failures in a row of each dependency, such as a target or a credential.
     outages: Arc<Mutex<Outages>>,
 }
 
@@ -106,6 +110,7 @@ pub struct Relay {
     store: Arc<dyn DeliveryStore>,
     plugins: Arc<dyn Plugins>,
     leases: Arc<Leases>,
+    /// The source of random numbers.
     draw_jitter: DrawJitter,
     settings: Settings,
     new_routes: Arc<Notify>,
@@ -183,10 +188,9 @@ impl Relay {
         Relay { recheck: Some(Box::new(move || Box::pin(recheck()))), ..self }
     }
 
-    /// Sets a check that has to succeed before the relay claims. Its success is valid for one
-    /// second, until the next database error, and only for topics that were already claimed from.
-    /// That catches another database that was restored in this one's place, and a paused plugin
-    /// that has gained a topic.
+    /// Sets a check that has to succeed before the relay claims. It runs again after one second and
+    /// after a database error, since another database may have been restored in this one's place.
+    /// It also runs before the first claim from a topic, which a paused plugin may have gained.
     pub fn guarded_by<F>(self, guard: impl Fn() -> F + Send + Sync + 'static) -> Self
     where
         F: Future<Output = Result<(), StoreError>> + Send + 'static,
@@ -263,7 +267,7 @@ impl Relay {
         while !stop.is_cancelled() {
             let state = self.relay_state(attempts);
             let step = planner.step(&state, |due, mode| self.reserve(attempts, due, state.buffer_free, mode));
-            // The outbox can react to a wakeup from a wait list only while it waits for work.
+            // A wait list notifies only the outboxes that are ready: those that wait for work.
             let is_ready = matches!(step, Step::Wait(WaitFor::Work(_)));
             update_wait_list(attempts, &planner.awaited_plugins, is_ready);
             let result = match &step {
@@ -306,7 +310,8 @@ impl Relay {
                         && let Some(recheck) = &self.recheck
                     {
                         // This may take long, so leave all wait lists first.
-                        update_wait_list(attempts, &[], false);
+                        let is_ready = false;
+                        update_wait_list(attempts, &[], is_ready);
                         stop.run_until_cancelled(wait_until_schema_is_complete(recheck)).await;
                     }
                 }
@@ -317,14 +322,14 @@ impl Relay {
     }
 
     /// Groups the due topics by plugin, and reserves slots for a claim. It leaves out plugins that
-    /// are paused because they keep exhausting their CPU, and those that wait for space for their
-    /// follow-ups.
+    /// are parked because they keep exhausting their CPU or memory, and those that wait for space
+    /// for their follow-ups.
     fn reserve(&self, attempts: &Attempts, due: &[DueTopic], calls_max: usize, mode: ClaimMode) -> ClaimPlan {
         let mut demands: Vec<Demand> = Vec::new();
         for DueTopic { topic, .. } in due {
             let Some(route) = self.plugins.route(topic) else { continue };
-            let is_paused = matches!(route.admission, Admission::Parked { .. });
-            if is_paused || attempts.follow_ups.is_full_for(&route.plugin) {
+            let is_parked = matches!(route.admission, Admission::Parked { .. });
+            if is_parked || attempts.follow_ups.is_full_for(&route.plugin) {
                 continue;
             }
             let topic = (topic.as_str().into(), route.order);
@@ -370,6 +375,7 @@ impl Relay {
 
     async fn read_due(&self, planner: &mut Planner, attempts: &Attempts) -> Result<(), StoreError> {
         let requested_at = Instant::now();
+        // `run --once` exits if this read finds nothing, so it needs a scan that misses nothing.
         let mut due: Due = if planner.may_end() {
             self.store.live_topics(Scan::Full).await?.into_iter().collect()
         } else {
@@ -401,15 +407,16 @@ impl Relay {
         attempts: &Arc<Attempts>,
     ) -> Result<(), StoreError> {
         let requested_at = Instant::now();
-        // A key's retries and first attempts may compete for one slot. A coin toss decides between
-        // them, because the store hands out keys' slots at intervals, and strict alternation could
-        // fall in step with those.
+        // In a topic that is limited by key, a key's retries and first attempts may compete for one
+        // slot. A coin toss decides between them, because the store hands out keys' slots at
+        // intervals, and strict alternation could fall in step with those.
         let retries_win_toss = (self.draw_jitter)().share() >= 0.5;
         let mut limited_by_key = claim_request
             .reservations
             .iter()
             .filter(|reservation| reservation.topics.iter().any(|(_, order)| matches!(order, Order::Limited { .. })));
-        // After a slow retry, a plugin keeps such a slot for first attempts, whoever wins the toss.
+        // After a slow retry, a plugin keeps such a slot for first attempts for a while, whoever
+        // wins the toss. `gets_odd_slot` is false during that time.
         let favors_retries = retries_win_toss && limited_by_key.all(|reservation| reservation.retries.gets_odd_slot);
         let pick = Pick::Any { favors_retries };
         let terms = ClaimTerms { lease: self.settings.lease, lapses_max: claim_request.lease_expiries_max, pick };
@@ -417,7 +424,8 @@ impl Relay {
         let mut claim = pin!(claimer.claim(&*self.store, &claim_request.reservations, terms));
         // Only the reservation times out. The claim runs to its end.
         let reserved_for = (*last_duration * 3).clamp(RESERVED_FOR_MIN, RESERVED_FOR_MAX);
-        let (claimed, drained) = match timeout(reserved_for, &mut claim).await {
+        // A plugin is drained if the claim found too few messages to fill its reserved slots.
+        let (claimed, drained_plugins) = match timeout(reserved_for, &mut claim).await {
             Ok(claimed) => claimed?,
             Err(_elapsed) => {
                 attempts.end_reservation();
@@ -426,10 +434,11 @@ impl Relay {
         };
         *last_duration = requested_at.elapsed();
         planner.record_claim(claim_request, &claimed, Instant::now());
-        attempts.start(claimed.claims, &drained, requested_at).await;
+        attempts.start(claimed.claims, &drained_plugins, requested_at).await;
         Ok(())
     }
 
+    /// Waits as the planner has asked, and returns what ended the wait.
     async fn wait(&self, wait: &WaitFor, attempts: &Attempts) -> Woken {
         match *wait {
             WaitFor::Buffer => {
@@ -496,7 +505,8 @@ impl Relay {
             suspect_gate: self.shared.suspect_gate.clone(),
         });
 
-        // The batcher writes results until `attempts` is dropped, so it gets only a weak reference.
+        // The batcher writes results, and may claim their *successors* with them: the next messages
+        // of their ordered keys. It runs until `attempts` is dropped, so it gets a weak reference.
         let weak_attempts = Arc::downgrade(&attempts);
         let lease = self.settings.lease;
         let successor_claim_for = move |batch: &ResultBatch| weak_attempts.upgrade()?.successor_claim(&batch.settlements, lease);

@@ -15,8 +15,8 @@ use tracing::warn;
 use super::locked::BacklogEntry;
 use super::publishing::Publishing;
 
-/// A failing batch is split into this many parts. Each part with a locked row costs one lock timeout, so isolating a
-/// row among 500 takes three.
+/// A failing batch is split into this many parts, repeatedly, until the row at fault is alone. If
+/// that row is locked, each split costs one lock timeout. Among 500 rows, it takes three splits.
 pub const PARTS: usize = 8;
 
 /// A result to be written.
@@ -27,8 +27,8 @@ pub struct PendingResult {
     pub resources: Resources,
     /// Once this many results are ready, they are written without waiting for more.
     pub flush_at: usize,
-    /// If its plugin takes batches, this counts the results of the same call that are still to
-    /// come.
+    /// If one slow call delivered several messages, this counts their results that are still to
+    /// come. The write waits briefly for them.
     pub siblings: Option<TaskTracker>,
 }
 
@@ -38,14 +38,17 @@ pub struct Resources {
     /// period.
     pub give_up_at: Instant,
     pub counted_in: CountedIn,
-    /// A crash suspect keeps this until its result is written, because the next suspect may kill this relay.
+    /// Messages that may have crashed a relay run one at a time, with this permit. The next one may
+    /// kill this relay, so it must not start before this result is written.
     pub _suspect_permit: Option<OwnedSemaphorePermit>,
-    /// Set if the result has follow-ups.
+    /// If the result has follow-ups, their buffer space and what it takes to fail the attempt if
+    /// the database rejects them.
     pub publishing: Option<Publishing>,
 }
 
-/// The limit that an unwritten result counts against. It moves to the backlog if its write meets a
-/// row lock or is rejected.
+/// The limit that an unwritten result counts against. It starts in the result buffer, which stops
+/// all new calls when it is full. If its write meets a row lock or is rejected, it moves to a
+/// backlog, which can only stop its own topic.
 pub enum CountedIn {
     ResultBuffer { _permit: OwnedSemaphorePermit },
     LockedBacklog { _entry: BacklogEntry },
@@ -91,6 +94,7 @@ impl ResultBatch {
         self.settlements.iter().map(|settlement| Held { id: settlement.id, lease_id: settlement.lease_id })
     }
 
+    /// With `successors`, a settle also claims the next messages of its ordered keys.
     pub async fn write(
         &self,
         store: &dyn DeliveryStore,

@@ -31,13 +31,14 @@ const BATCH_MAX: usize = 500;
 /// If this many results arrived during one statement, more are probably coming.
 const LINGER_BATCH_MIN: usize = 4;
 
-/// A batch of this size is written without lingering. Small batches cost about three times as much per result.
+/// Each result has a `flush_at`: the size from which its batch is written without lingering. This
+/// is the usual value. Small batches cost about three times as much per result.
 pub const FLUSH_AT: usize = 400;
 
 /// Like [`FLUSH_AT`], for a result that blocks its key's next message.
 pub const FLUSH_AT_KEYED: usize = FLUSH_AT / 3;
 
-/// Writes a result immediately, however small the batch is.
+/// The `flush_at` of a result that is written immediately, however small the batch is.
 pub const FLUSH_IMMEDIATELY: usize = 1;
 
 /// How long a small batch waits for more results. No call is blocked by this, but a crash in that time redelivers its
@@ -177,6 +178,7 @@ impl Batcher {
     ) {
         let outage = |doing: &str| Outage::reported(reports.add_on_demand("results"), doing);
         let writer = |doing| Writer::new(outage(doing), self.store.clone(), self.due_time_changed.clone());
+        // The isolator splits a failed batch until only the locked or rejected result is left.
         let isolator = Isolator::new(writer("settling locked rows"), self.locked.clone(), lease, end);
         let (to_isolator, failed_batches) = mpsc::unbounded_channel();
         tokio::join!(
@@ -227,8 +229,9 @@ impl Queue {
             () = std::future::ready(()) => {}
         }
         self.receive_queued(ready);
-        // Wait for the other results of the same batch call. If they were written separately,
-        // their keys' next messages would end up in separate calls too.
+        // If one plugin call has delivered several messages, wait for its other results, the
+        // `siblings`. If they were written separately, their keys' next messages would end up in
+        // separate calls too.
         if ready.len() < BATCH_MAX
             && let Some(siblings) = ready.last().and_then(|last| last.siblings.as_ref())
         {
@@ -263,14 +266,16 @@ fn should_linger(ready: &[PendingResult]) -> bool {
 /// stalled past its lease may have claimed a message twice, and a statement can settle each message only once.
 fn take_batches(ready: &mut Vec<PendingResult>) -> [ResultBatch; 3] {
     let mut seen = HashSet::with_capacity(ready.len());
+    // This is the first try, so no earlier one can have written these results.
     let may_be_written = false;
     let mut settled = ResultBatch::new(Statement::Settle, may_be_written);
     let mut released = ResultBatch::new(Statement::Release, may_be_written);
     let mut held_back = ResultBatch::new(Statement::Release, may_be_written);
     settled.settlements.reserve(ready.len());
     for result in ready.extract_if(.., |result| seen.insert(result.settlement.id)) {
-        // The store has a simpler statement for a batch of releases that change no key. Only that one
-        // keeps a single history entry for repeated holds, so held-back messages get their own batch.
+        // A message that is held back again and again should keep a single history entry. Only the
+        // store's statement for releases that change no key does that. So held-back messages get
+        // their own batch, apart from releases that may change a key.
         let is_held_back = result.note.as_ref().is_some_and(|note| note.carryover.held_back);
         let batch = if is_held_back {
             &mut held_back

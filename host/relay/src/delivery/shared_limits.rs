@@ -1,6 +1,9 @@
 //! Renews this relay's share of a limit that all relays share, for as long as it has messages for
 //! that limit.
 //!
+//! A *share* consists of slots, for a concurrency limit, and *start times*, for a rate limit. Each
+//! start time allows one call to start.
+//!
 //! The limit is one row in the database. A renewal reads the row, lets the [`Ledger`] in it compute
 //! this relay's share, and writes the row back unless another relay has changed it meanwhile.
 //! `capacity/shared.rs` decides what to ask for, and uses the share.
@@ -27,8 +30,11 @@ const BACKOFF_MAX: Duration = Duration::from_secs(1);
 pub struct Renewer {
     name: Arc<str>,
     store: Arc<dyn OutboxLimits>,
+    /// The relay's scheduler, whose `Capacity` has an account for this limit.
     pool: Arc<SlotPool<LeasedMessage>>,
+    /// How long a share lasts without a renewal.
     lease: Duration,
+    /// Returns a random jitter. Its `share()` is a fraction from 0 to 1, not a share of the limit.
     draw_jitter: DrawJitter,
     /// Identifies this relay in the row.
     id: u64,
@@ -57,6 +63,7 @@ impl Renewer {
         while !end.is_cancelled() {
             let needed = pool.shared_limit_needed.notified();
             let started = Instant::now();
+            // What to ask for follows from how much was used since the last renewal.
             let request = pool.with(|capacity, now| {
                 let usage = capacity.shared_usage(&self.name);
                 capacity.shared_account(&self.name).end_period(usage, now)
@@ -78,7 +85,8 @@ impl Renewer {
                 }
             }
             // The share may have grown, so wake the messages, outboxes and batches that wait for it.
-            pool.update(|capacity, now| capacity.wake_waiting(None, now));
+            let except_outbox = None;
+            pool.update(|capacity, now| capacity.wake_waiting(except_outbox, now));
             pool.shared_limit_may_have_room.notify_waiters();
             end.run_until_cancelled(sleep_until(next_renewal)).await;
         }
@@ -106,6 +114,7 @@ impl Renewer {
                 let account = capacity.shared_account(&self.name);
                 let limit = account.limit?;
                 let share = ledger.renew(limit, self.id, &request, self.lease, row.now_us);
+                // Give up slots first, because another relay may take them right after the write.
                 account.shrink_to(share.slots);
                 Some(share)
             });
@@ -121,8 +130,9 @@ impl Renewer {
                 self.has_share = request.slots > 0;
                 // Like a lease, the share is trusted for nine tenths of its duration.
                 let expires = requested_at + self.lease - self.lease / 10;
-                // The share's start times count from when the database read its clock. That is taken
-                // to be between the usual end of the read and its actual end.
+                // The start times are delays from the moment when the database read its clock. That
+                // moment is only known as a range: if a read usually takes 2 ms and this one took
+                // 10 ms, it is taken to be 2 to 10 ms after `requested_at`.
                 let usual_end = requested_at + round_trip;
                 // A start time can be used only after this write and a claim, so all are shifted by
                 // two round trips. All relays shift by about as much, so their starts stay apart.

@@ -1,5 +1,6 @@
 //! Keeps the pure [`Capacity`] behind a lock, and carries out its decisions: it starts workers,
-//! releases messages and wakes outboxes.
+//! releases messages and wakes outboxes. `Capacity` holds the *queue* of claimed messages that wait
+//! for a slot or a rate limit, and decides which starts next.
 //!
 //! A worker is a task that delivers a plugin's messages one after another, which saves about 2 µs
 //! per message over spawning a task for each.
@@ -28,7 +29,8 @@ pub trait Runnable: Sized + Send + 'static {
 /// The slots of one process, which all of its outboxes and plugins share.
 pub struct SlotPool<M> {
     state: Mutex<State<M>>,
-    /// Notified when a plugin with a shared limit has due messages, so that the share gets renewed.
+    /// Notified when a plugin has due messages and a limit that it shares with other relays. The
+    /// relay then renews its share of that limit in the database.
     pub shared_limit_needed: Notify,
     /// Notified when a shared limit may have room for a batch.
     pub shared_limit_may_have_room: Notify,
@@ -188,11 +190,12 @@ impl<M: Runnable> Drop for Worker<M> {
 }
 
 impl<M: Runnable> Pacer for SlotPool<M> {
+    /// Decides when a running call may send a request to its destination.
     fn pace_request(self: Arc<Self>, caller: &Caller, request: PacingRequest) -> PacingDecision {
         let (decision, has_freed_slot) = self.with(|capacity, now| capacity.take_turn(caller, request, now));
         if has_freed_slot {
-            // The call now counts against its server's limit instead of its plugin's. An update
-            // without a change starts a queued message in the slot that it has left.
+            // The call now counts against its destination's limit instead of its plugin's. An
+            // update without a change starts a queued message in the slot that it has left.
             self.update(|_, _| {});
         }
         decision

@@ -18,18 +18,20 @@ impl Attempts {
     /// Returns a claim for the successors of these results, or `None` if there can be none. It
     /// covers only topics in which an ordinary claim could take them now.
     pub fn successor_claim(self: Arc<Self>, results: &[Settlement], lease: Duration) -> Option<SuccessorClaim> {
+        // A lane is one topic's part of a claim. These allow one message for each freed key.
         let mut lanes = Successors::possible(results);
         lanes.retain(|lane| self.admits_successors(lane));
         if lanes.is_empty() || self.all_are_crash_suspects() {
             return None;
         }
-        // Take the token before checking for a shutdown. A shutdown is then either seen here, or
-        // waits for the successors.
+        // A shutdown waits until all tokens of `running` are dropped. Take one before checking for
+        // a shutdown, which is then either seen here, or waits for the successors.
         let running = self.running.token();
         if self.stopping.is_cancelled() {
             return None;
         }
         let requested_at = Instant::now();
+        // This runs after the settle, with the successors that it has claimed.
         let start = move |claims: Vec<_>| {
             let is_empty = claims.is_empty();
             self.enqueue_claims(claims, requested_at);
@@ -38,7 +40,8 @@ impl Attempts {
             }
             drop(running);
             if is_empty {
-                // `run --once` may be waiting for the token that was just dropped.
+                // No new result will wake the delivery loop, so do that here: `run --once` may be
+                // waiting for the token that was just dropped.
                 self.slots.may_claim.notify_one();
             }
         };
@@ -55,6 +58,9 @@ impl Attempts {
         self.max_lapses <= 1
     }
 
+    /// Returns whether an ordinary claim could take messages of this topic now. The topic must
+    /// still be ordered as it was, and its plugin must have room and not be parked. It also must
+    /// not have too many results that wait for locked rows.
     fn admits_successors(&self, lane: &Lane) -> bool {
         let Some(route) = self.plugins.route(&lane.topic) else { return false };
         route.order == lane.order

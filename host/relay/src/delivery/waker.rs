@@ -4,8 +4,12 @@
 //!   version, or to probe a target that is down. [`EarlyRetries`] decides that.
 //! - A held-back message is woken when its destination has room. [`HeldBackTopic`] decides that.
 //!
-//! Both are pure. This task asks them which pages of waiting messages to read, reads those, and
-//! wakes the messages that they choose. Now and then it also runs a *discovery*: it lists all
+//! Each waiting message has a *cause*, which is a [`Dependency`]. For a retry it is what failed,
+//! such as a target. For a held-back message it is the *line* that it waits in. A destination has
+//! one line for first attempts and one for retries.
+//!
+//! The two deciding types are pure. This task asks them which pages of waiting messages to read,
+//! and wakes the messages that they choose. Now and then it also runs a *discovery*: it lists all
 //! topics with unfinished messages, to find waiting ones that another relay has left.
 
 use std::collections::BTreeMap;
@@ -43,8 +47,8 @@ const CHECK_CAUSES_EVERY: Duration = Duration::from_millis(500);
 /// this one starts. Each discovery is also a full scan for due messages, which saves the delivery
 /// loop from running those slow scans.
 const DISCOVER_EVERY_MIN: Duration = Duration::from_secs(1);
-/// A topic's next page is read only once the woken messages have been claimed. A backlog of new
-/// messages looks the same, so that wait ends after this time.
+/// After a wake, a topic's next page is read only once the topic has *drained*, so that it has no
+/// due messages. With a backlog of new messages it never would, so that wait ends after this time.
 const DRAIN_WAIT_MAX: Duration = Duration::from_secs(5);
 /// Like [`DRAIN_WAIT_MAX`], for held-back messages, of which few are woken at once.
 const HELD_BACK_DRAIN_WAIT_MAX: Duration = Duration::from_secs(1);
@@ -61,6 +65,7 @@ pub struct Waker {
     topics: Mutex<BTreeMap<Arc<str>, Topic>>,
     outages: Arc<Mutex<Outages>>,
     read_line_room: PluginLineRoomFn,
+    /// `Stopped` in a normal relay, and `NothingIsDue` for `run --once`.
     until: Until,
     /// Whether the outbox has had unfinished messages since the last discovery. If not, no
     /// discovery runs, so an idle outbox needs no timer.
@@ -83,8 +88,8 @@ struct Topic {
 struct TopicPages {
     topic: Arc<str>,
     plugin: Arc<str>,
-    /// The position after which the page of retries starts, and the longest delay that they can
-    /// have.
+    /// The position after which the page of retries starts (`None` for the first page), and the
+    /// longest delay that they can have. Messages that are due later than that are not read.
     retries: Option<(Option<Position>, Duration)>,
     held_back: Option<PageRequest>,
     chosen_at: Instant,
@@ -165,8 +170,9 @@ impl Waker {
         topics.iter().any(|(name, topic)| topic.held_back.causes().any(|cause| is_worth_waiting_for(name, cause)))
     }
 
-    /// Returns the room for a plugin's held-back messages that wait for `cause`. `run --once` wakes
-    /// no retries that would only be refused again, or it would last as long as the outage.
+    /// Returns the room for a plugin's held-back messages that wait for `cause`. `is_refused` means
+    /// that they are retries for a destination that refuses every request. `run --once` wakes none
+    /// of those, or it would last as long as the outage.
     fn line_room(&self, plugin: &str, cause: Dependency) -> LineRoom {
         match (self.read_line_room)(plugin, cause) {
             room if room.is_refused && self.until == Until::NothingIsDue => LineRoom { calls: Some(0), ..room },
@@ -255,7 +261,7 @@ impl Waker {
     /// messages.
     async fn read_and_wake(&self, pages_by_topic: Vec<TopicPages>, scan: Scan, became_due: &Notify) -> Result<usize, StoreError> {
         let live = self.store.live_topics(scan).await?;
-        // For each live topic, how long it has had a due message.
+        // For each live topic, how long it has had a due message. It is negative if none is due.
         let due_for_ms = BTreeMap::from_iter(live.iter().map(|(ms, topic)| (topic.as_str(), *ms)));
         for pages in pages_by_topic {
             // If the topic has had a due message for a while, the messages that were last woken may
@@ -271,8 +277,8 @@ impl Waker {
                 continue;
             }
             if let Err(error) = self.store.wake(&pages.topic, &to_wake).await {
-                // The pass through the retries has gone past messages that were not woken, so it
-                // starts again.
+                // The position in the retries has already moved past the messages that could not be
+                // woken, so start again from the first page.
                 if let Some(topic) = self.topics.lock().get_mut(&pages.topic) {
                     topic.retries = EarlyRetries::new(now());
                 }
@@ -318,8 +324,8 @@ impl Waker {
         let topic = topics.entry(pages.topic.clone()).or_insert_with(Topic::new);
         let mut to_wake = Vec::new();
         if let Some(WaitingPage { mut messages, next }) = retries {
-            // The next page of retries starts after the last message in this list, so add a
-            // placeholder for the end of this page.
+            // `choose` continues after the last entry of `messages`. The store may have read rows
+            // beyond the last one that it returned, so add a placeholder for where it stopped.
             if let Some(position) = next {
                 messages.push(DelayedMessage { position, last: None });
             }

@@ -29,7 +29,8 @@ use crate::capacity::{Finished, MessageInfo, Released};
 
 impl Attempts {
     /// Queues the messages of a claim, and starts those that have a slot. `drained` are the plugins
-    /// for which the claim found fewer messages than it could take.
+    /// for which the claim found fewer messages than it could take. `requested_at` is when the
+    /// claim was sent to the database, from which its leases are timed.
     ///
     /// At most one crash suspect starts, and only after the other suspects have been released.
     pub async fn start(self: &Arc<Self>, claims: Vec<(Claim, Previous)>, drained: &[Arc<str>], requested_at: Instant) {
@@ -104,8 +105,8 @@ impl Attempts {
 
     /// Queues messages for their plugins, and starts those that can start.
     fn enqueue(self: &Arc<Self>, mut messages: Vec<LeasedMessage>) {
-        // A message holds a token of this tracker until it joins a batch. By waiting for the
-        // tracker, a batch can wait for all of these messages.
+        // If a plugin takes several messages per call, a batch should wait for the others that were
+        // claimed together. So each holds a token of this tracker until it has joined a batch.
         let same_claim = TaskTracker::new();
         same_claim.close();
         for message in &mut messages {
@@ -121,6 +122,7 @@ impl Attempts {
                     is_retry: message.previous.past.is_retry,
                     has_lost_lease: message.claim.lapses > 0,
                     may_have_successor: self.may_have_successor(&message.claim),
+                    // An endpoint is its copies' key, so the key's failures show its health.
                     endpoint: CopyTopic::is_for_endpoints(&message.claim.message.topic)
                         .then(|| EndpointStanding::after(message.claim.key_failures)),
                 };
@@ -148,8 +150,10 @@ impl Attempts {
 
     /// Makes the message's attempt if the buffers have space for its result, and otherwise queues
     /// it again once they do. That applies backpressure: no call starts while too many results are
-    /// unwritten.
+    /// unwritten. There are two buffers: `results` has a permit for each result, and `follow_ups`
+    /// limits the memory of the messages that they publish.
     async fn attempt_or_requeue(self: &Arc<Self>, mut leased: LeasedMessage, worker: &Worker<LeasedMessage>) -> Finished {
+        // The route may be outdated if the message has waited in the queue.
         let route = match &leased.route {
             Some(route) if !worker.has_waited => Ok(route.clone()),
             _ => self.current_route(&leased, &worker.slot.plugin),
@@ -157,6 +161,7 @@ impl Attempts {
         let route = match route {
             Ok(route) => route,
             Err(outcome) => {
+                // `skip` submits the outcome without calling the plugin.
                 self.skip(leased, outcome);
                 return Finished::NotCalled;
             }

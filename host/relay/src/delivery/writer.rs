@@ -16,6 +16,7 @@ use tracing::{info, warn};
 
 use super::result_batch::ResultBatch;
 
+/// Claimed messages, each with what its earlier attempts have recorded.
 type Claims = Vec<(Claim, Previous)>;
 
 /// A claim that runs in a settle's transaction. It takes *successors*: the next messages of the
@@ -29,6 +30,7 @@ pub struct SuccessorClaim {
 /// Writes batches of results, one statement at a time.
 pub struct Writer {
     pub store: Arc<dyn DeliveryStore>,
+    /// Logs failed writes. Its `note` returns the backoff delay, and `over` records a success.
     pub outage: Outage,
     /// Notified when a written result makes a message or a key due later.
     due_time_changed: Arc<Notify>,
@@ -39,7 +41,8 @@ impl Writer {
         Writer { store, outage, due_time_changed }
     }
 
-    /// Retries until every result is written or has expired. Returns the batch if a row is locked or rejected.
+    /// Retries until every result is written. It gives up on a result once its lease and a grace
+    /// period have ended. Returns the batch, for the isolator, if a row is locked or rejected.
     pub async fn write(&mut self, mut batch: ResultBatch) -> Option<ResultBatch> {
         while !batch.settlements.is_empty() {
             match self.try_once(&batch).await {
@@ -101,6 +104,7 @@ impl Writer {
         let Settled { statuses, successors } = batch.write(&*self.store, successors).await?;
         self.outage.over();
         count_lost(&batch.settlements, &statuses, batch.may_be_written);
+        // An event that announces a dead letter is a new message, which is due like a follow-up.
         let has_dead_letter_events = batch.notes.values().any(|note| !note.events.is_empty());
         if has_dead_letter_events || batch.settlements.iter().any(schedules_work) {
             self.due_time_changed.notify_one();

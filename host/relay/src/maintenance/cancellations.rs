@@ -3,6 +3,9 @@
 //! A producer that cancels messages deletes the waiting ones itself, and records the cancellation.
 //! The relay does the rest: it deletes messages that were in flight, frees their keys, and passes
 //! the cancellation on to their copies.
+//!
+//! Both tasks wait between passes with [`Cadence::next`], which returns false when they must end.
+//! After a pass that left no work, it can also wait until there is activity in the outbox.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,8 +25,9 @@ const PAUSE_MIN: Duration = Duration::from_millis(50);
 const REPLACE_KEY_RETENTION: Duration = Duration::from_secs(7 * 24 * 3600);
 const PURGE_EVERY: Duration = Duration::from_secs(600);
 
-/// Completes cancellations until `end` is cancelled, at least once per `poll_interval`. If the
-/// first message of an ordered key is cancelled, the key's other messages wait for this.
+/// Completes cancellations until `end` is cancelled, at least once per `poll_interval` while the
+/// outbox is active. If the first message of an ordered key is cancelled, the key's other messages
+/// wait for this.
 pub async fn complete_until(store: Arc<dyn OutboxAdmin>, poll_interval: Duration, end: impl Into<Cadence>) {
     let mut cadence: Cadence = end.into();
     let mut outage = cadence.outage("cancellations", "completing cancellations");
@@ -37,6 +41,7 @@ pub async fn complete_until(store: Arc<dyn OutboxAdmin>, poll_interval: Duration
                 outage.over();
                 next_pause(completed, started.elapsed(), pause).min(poll_interval)
             }
+            // `note` reports the failure, and returns the backoff delay.
             Err(error) => outage.note(&error),
         };
         if !cadence.next(pause, is_done).await {
@@ -73,7 +78,8 @@ pub async fn purge_replace_keys_until(store: Arc<dyn OutboxAdmin>, end: impl Int
     let mut cadence: Cadence = end.into();
     let mut outage = cadence.outage("retention", "purging replace keys");
     let mut pause = PURGE_EVERY;
-    // A shorter pause means that the last pass has left work.
+    // The pause is only shortened after a full batch or an error, so the regular one means that no
+    // work is left.
     while cadence.next(pause, pause == PURGE_EVERY).await {
         pause = PURGE_EVERY;
         let purged = match store.schema().await {

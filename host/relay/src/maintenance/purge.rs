@@ -35,6 +35,7 @@ pub(super) const RETRY_AFTER: Duration = Duration::from_secs(10);
 pub(super) const BATCH_DELAY: Duration = Duration::from_millis(50);
 
 /// Purges every minute until `end` is cancelled. A change to `retention` applies from the next purge.
+/// `end` is a cancellation token, or a [`Cadence`], which can also skip passes in an idle outbox.
 pub async fn purge_until(store: Arc<dyn OutboxAdmin>, retention: Arc<ArcSwap<Retention>>, end: impl Into<Cadence>) {
     let mut cadence: Cadence = end.into();
     let mut outage = cadence.outage("retention", "purging");
@@ -64,7 +65,8 @@ pub async fn purge_until(store: Arc<dyn OutboxAdmin>, retention: Arc<ArcSwap<Ret
         }
         outage.track(&result);
         // A shorter wait means that this pass has left work.
-        if !cadence.next(wait, wait == PURGE_EVERY).await {
+        let is_done = wait == PURGE_EVERY;
+        if !cadence.next(wait, is_done).await {
             return;
         }
     }

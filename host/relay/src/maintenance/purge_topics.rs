@@ -39,6 +39,8 @@ pub async fn purge_until(store: Arc<dyn OutboxAdmin>, rules: Arc<ArcSwap<TopicRe
 struct Purger {
     store: Arc<dyn OutboxAdmin>,
     rules: Arc<ArcSwap<TopicRetention>>,
+    /// Has the token that ends the task, and creates each loop's `Outage`, which logs its failures
+    /// and lists them as a problem until a pass succeeds.
     cadence: Cadence,
 }
 
@@ -63,6 +65,8 @@ impl Purger {
     async fn purge_expired_since(&self, since: Instant) -> Result<(), StoreError> {
         for state in STATES {
             for period in self.periods(state).distinct() {
+                // With a period of 1 h and a last pass 1 min ago, this reads the ages from 60 to 61
+                // min, plus a margin for results that the last pass could not see yet.
                 self.purge(state, period..=period + since.elapsed() + COMMIT_DELAY_MAX).await?;
             }
         }

@@ -19,12 +19,14 @@ const BATCH: u32 = 1000;
 const BATCHES_MAX: u32 = 100;
 const EVERY: Duration = Duration::from_secs(5);
 
-/// Runs [`unorder`] every few seconds until `end` is cancelled.
+/// Runs [`unorder`] every few seconds until `end` is cancelled. Failures are logged, and listed
+/// among the relay's problems.
 pub async fn unorder_until(store: Arc<dyn OutboxAdmin>, handlers: Arc<dyn Handlers>, end: impl Into<Cadence>) {
     let mut cadence: Cadence = end.into();
     let mut outage = cadence.outage("keys", "releasing messages that were held for their key");
     loop {
         let released = unorder(&*store, &*handlers, &cadence.end).await;
+        // If nothing was left to free, the cadence may skip passes while the outbox is idle.
         let is_done = matches!(released, Ok(0));
         outage.track(&released);
         if !cadence.next(EVERY, is_done).await {
@@ -43,6 +45,7 @@ pub async fn unorder(
 ) -> Result<u64, StoreError> {
     let mut total = 0;
     let is_unordered = |topic: &String| handlers.route(topic).is_some_and(|route| route.order == Order::None);
+    // The store also lists the topics that were once ordered. Only the route says which still are.
     for topic in store.ordered_topics().await?.into_iter().filter(is_unordered) {
         let mut changed = 0;
         for _ in 0..BATCHES_MAX {

@@ -14,29 +14,30 @@ use outboxd_store::{OutboxAdmin, StoreError};
 use super::cadence::Cadence;
 
 const EVERY: Duration = Duration::from_secs(2);
-/// The most changes that are remembered.
+/// [`ResumeCounts`] is cleared when it has more entries than this.
 const REMEMBERED_CHANGES_MAX: usize = 10_000;
 
-/// How often an endpoint's key is resumed after one change. The first time ends the pause, and the
-/// second ends the backoff delay of an ordered key's first message. A pause after that was caused
-/// by the new server, and stays.
+/// How many times an endpoint's key is resumed after one change. The first time ends the pause,
+/// and the second ends the backoff delay of an ordered key's first message. A pause after that
+/// means that the changed endpoint fails too, so it stays.
 const RESUMES_PER_CHANGE: u8 = 2;
 
-/// How often each change has resumed its endpoint, by topic, endpoint ID and the endpoint's
-/// revision.
+/// How many times each change has resumed its endpoint. A change is identified by the topic, the
+/// endpoint's ID and its revision, which rises with a new URL or state.
 type ResumeCounts = BTreeMap<(String, String, i64), u8>;
 
 /// Checks for such endpoints every few seconds until `end` is cancelled.
 pub async fn resume_until(store: Arc<dyn OutboxAdmin>, handlers: Arc<dyn Handlers>, end: impl Into<Cadence>) {
     let mut cadence: Cadence = end.into();
+    // Logs this task's failures, and lists them among the relay's problems until `over` is called.
     let mut outage = cadence.outage("endpoints", "resuming repaired endpoints");
     let mut resume_counts = ResumeCounts::new();
-    // While this is set, the next pass waits for activity in the outbox.
-    let mut is_done = false;
-    while cadence.next(EVERY, is_done).await {
+    // Set after a pass that left no work, so that an idle outbox is not polled.
+    let mut waits_for_activity = false;
+    while cadence.next(EVERY, waits_for_activity).await {
         // Only a plugin with a `tenant` delivers to endpoints.
         let has_endpoint_plugin = handlers.routing().iter().any(|plugin| plugin.tenant.is_some());
-        is_done = !has_endpoint_plugin;
+        waits_for_activity = !has_endpoint_plugin;
         if !has_endpoint_plugin {
             outage.over();
             continue;
@@ -44,7 +45,7 @@ pub async fn resume_until(store: Arc<dyn OutboxAdmin>, handlers: Arc<dyn Handler
         match resume(&*store, &mut resume_counts).await {
             Ok(has_undelivered) => {
                 outage.over();
-                is_done = !has_undelivered;
+                waits_for_activity = !has_undelivered;
             }
             Err(error) => drop(outage.note(&error)),
         }
@@ -53,7 +54,8 @@ pub async fn resume_until(store: Arc<dyn OutboxAdmin>, handlers: Arc<dyn Handler
 
 /// Runs one pass, and returns whether any endpoint has undelivered copies.
 async fn resume(store: &dyn OutboxAdmin, resume_counts: &mut ResumeCounts) -> Result<bool, StoreError> {
-    // Endpoints' copies are limited by key, which is the endpoint's ID, so their topics are in this list.
+    // Despite its name, this also lists topics that are only limited by key. Endpoints' copies are,
+    // with the endpoint's ID as their key.
     let mut topics = store.ordered_topics().await?;
     topics.retain(|topic| CopyTopic::is_for_endpoints(topic));
     if resume_counts.len() > REMEMBERED_CHANGES_MAX {

@@ -1,5 +1,7 @@
 //! The gauges of a relay with several outboxes, which is called a fleet. One task exports the
 //! gauges of all outboxes, because outboxes that share an `outbox` label have to be added up.
+//! The number of labels is limited, so discovered outboxes beyond that limit share one, such as
+//! `tenants/*`.
 
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
@@ -45,11 +47,12 @@ struct Sums(BTreeMap<Arc<str>, Sum>);
 struct Sum {
     up: u32,
     down: u32,
-    /// Whether every listener is connected, if there is any.
+    /// Whether every listener for new messages is connected. `None` if no outbox listens.
     is_listening: Option<bool>,
     /// The age of the oldest transaction that blocks vacuum.
     oldest_transaction_s: f64,
     endpoints: Option<EndpointCounts>,
+    /// Each topic's counts, and the ages of its oldest failed and held messages.
     topics: BTreeMap<Arc<str>, (TopicStats, Ages)>,
     /// The topics whose messages have ever been counted. For the others, only the age of the oldest
     /// due message is known.
@@ -139,7 +142,7 @@ impl Sum {
             sum.newly_failing += counts.newly_failing;
             sum.failing += counts.failing;
         }
-        let age_s = snapshot.current_holder().and_then(|holder| holder.age_s);
+        let age_s = snapshot.current_holder().and_then(|oldest_transaction| oldest_transaction.age_s);
         self.oldest_transaction_s = self.oldest_transaction_s.max(age_s.unwrap_or(0.0));
     }
 }

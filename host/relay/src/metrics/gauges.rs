@@ -3,6 +3,10 @@
 //! It reads the message counts by topic, whether the relay gets notifications, and the oldest open
 //! transaction, which can block vacuum. It also reads each topic's *lag*: how long its oldest due
 //! message has waited.
+//!
+//! An outbox is *watched* if its store looks for new work and outages in the background. While such
+//! an outbox is idle, it isn't polled here. A *holder* is whatever holds the oldest snapshot in the
+//! database, which is unrelated to the type [`Snapshot`].
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -99,8 +103,9 @@ pub async fn watch_until(
     count_until(store, outbox, handlers, latest, Arc::default(), gauges, cadence).await;
 }
 
-/// Keeps `latest` and `waits` up to date until `cadence` ends. Each round pings the database, and
-/// then counts the messages. If it is too early for another count, it reads only the lag.
+/// Keeps `latest` and `waits` up to date. `waits` says how long failed and held messages have
+/// waited, and `cadence` paces the rounds and ends them. Each round pings the database, and then
+/// counts the messages. If it is too early for another count, it reads only the lag.
 pub async fn count_until(
     store: Arc<dyn OutboxAdmin>,
     outbox: Arc<dyn OutboxStore>,
@@ -122,6 +127,7 @@ pub async fn count_until(
         holder_first_seen: None,
         exported: HashSet::new(),
         unrouted: HashSet::new(),
+        // Each of these logs the failures of one query, and lists them as a problem.
         count_outage: cadence.outage("counts", "counting the messages"),
         waits_outage: cadence.outage("counts", "reading the waiting messages and the endpoints"),
         holder_outage: cadence.outage("counts", "looking for old transactions"),

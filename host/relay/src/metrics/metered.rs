@@ -19,6 +19,7 @@ use super::writes::Statement;
 /// A [`DeliveryStore`] that counts claims and results by the rows that its statements return.
 pub struct Metered {
     inner: Arc<dyn DeliveryStore>,
+    /// Chooses each topic's label. The first topics get their own, and the others share one.
     topics: Arc<TopicLabels>,
     /// If the relay has several outboxes: this one's name, and what chooses its label.
     outbox: Option<(Arc<str>, Arc<OutboxLabels>)>,
@@ -43,7 +44,8 @@ impl Metered {
         Metered { topics: fleet.labels.topics.clone(), outbox: Some((outbox, fleet.labels.clone())), ..self }
     }
 
-    /// Returns the labels of a topic's series, followed by the `extra` label.
+    /// Returns the labels of a topic's series, followed by the `extra` label. `topic` is a label
+    /// from `self.topics`.
     fn labels(&self, topic: &Arc<str>, extra: Option<(&'static str, &'static str)>) -> Vec<Label> {
         let outbox = self.outbox.iter().map(|(name, labels)| Label::new("outbox", labels.outbox_in_topic(name, topic)));
         let extra = extra.map(|(name, value)| Label::new(name, value));
@@ -135,9 +137,11 @@ impl Metered {
             reason: reason.as_str().into(),
             error: one_line(error, ERROR_CHARS_MAX),
         };
+        // The clues are details of the failure, such as the request that failed.
         let (status, clues) = (settlement.record.http_status, settlement.record.clues.clone().unwrap_or_default());
-        // Failures are grouped by cause, which is also derived from stored rows. Both must agree,
-        // so the error is first sanitized and shortened as it is for the message's row.
+        // The admin UI groups failures by a *cause*, such as `503 from hooks.example.com`. It also
+        // derives causes from stored rows, and both must agree. So the error is first sanitized and
+        // shortened as it is for the message's row.
         let stored_error = outboxd_core::safe_text(error, STORED_ERROR_BYTES_MAX);
         let cause = outboxd_core::cause(reason.as_str(), &stored_error, status, &clues);
         self.recent.failed(cause, failure);
@@ -167,6 +171,7 @@ impl TopicResults {
 #[async_trait]
 impl DeliveryStore for Metered {
     async fn due_topics(&self) -> Result<Due, StoreError> {
+        // `writes.note` records whether the statement failed, and passes its result on.
         let due = self.recent.writes.note(Statement::DueTopics, self.inner.due_topics().await);
         self.recent.activity.note();
         due

@@ -24,11 +24,13 @@ pub struct Recent {
     pub tallying: Tallying,
     /// Whether the database accepts the delivery loop's statements.
     pub writes: Writes,
+    /// What stops delivery: the outbox belongs to another environment, or a part of it is missing.
     #[doc(hidden)]
     pub stop_reasons: StopReasons,
     /// The current failures of the outbox's tasks.
     #[doc(hidden)]
     pub reports: Reports,
+    /// Tells the background tasks that the outbox may have changed, so they can skip idle ones.
     pub activity: Activity,
     /// How long failed and held messages have been waiting.
     pub waits: Arc<LatestWaits>,
@@ -42,8 +44,8 @@ struct State {
     results: BTreeMap<&'static str, u64>,
 }
 
-/// The key in `results` for those delivered messages that were only copied for their subscribers or
-/// endpoints.
+/// The key in `results` for messages that were fanned out, which means that they were only copied
+/// for their subscribers or endpoints. They count as delivered too.
 const ROUTED: &str = "routed";
 
 /// An attempt that did not deliver.
@@ -69,7 +71,7 @@ impl Recent {
         reason
     }
 
-    /// Counts attempts that delivered.
+    /// Counts attempts that delivered, for the charts only. [`Recent::settled`] adds to the totals.
     pub fn delivered(&self, topic: &str, count: u64) {
         self.tallying.note(Tally { topic: topic.into(), delivered: count as i64, ..Tally::default() });
     }
@@ -91,7 +93,8 @@ impl Recent {
         self.state.lock().failures.retain(|failure| !ids.contains(&failure.id));
     }
 
-    /// Counts a failed attempt and adds it to the latest failures.
+    /// Counts a failed attempt for the charts, which group it by `cause`, and adds it to the latest
+    /// failures.
     pub fn failed(&self, cause: String, failure: Failure) {
         self.tallying.note(Tally { topic: failure.topic.clone(), cause, failed: 1, ..Tally::default() });
         let mut state = self.state.lock();
@@ -99,7 +102,7 @@ impl Recent {
         state.failures.push_front(failure);
     }
 
-    /// Counts attempts by `result`, as returned by `Transition::result`.
+    /// Adds attempts to the total of `result`, a name from `Transition::result` such as "retry".
     pub fn settled(&self, result: &'static str, count: u64) {
         *self.state.lock().results.entry(result).or_default() += count;
     }

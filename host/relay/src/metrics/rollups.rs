@@ -1,8 +1,9 @@
 //! Collects the counts for the admin UI's charts.
 //!
 //! A [`Tally`] has the counts of one topic and failure cause. This relay adds up its tallies in
-//! memory, and then *shares* them: it adds them to the rollup table that all relays write. One
-//! statement is sent per [`SHARE_EVERY`], and none if nothing happened.
+//! memory, and then *shares* them: it adds them to the *rollups*, which are the sums per interval
+//! of time in a table that all relays write. One statement is sent per [`SHARE_EVERY`], and none if
+//! nothing happened.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -27,7 +28,7 @@ pub const SHARE_EVERY: Duration = Duration::from_secs(10);
 const WAIT_MS_MIN: i64 = 1000;
 
 /// How long to stop querying after the database reports a missing table or privilege.
-const MISSING_FOR: Duration = Duration::from_secs(300);
+const PAUSE_AFTER_MISSING: Duration = Duration::from_secs(300);
 
 /// The most topic and cause pairs in one statement. Further failures count under [`OTHER_CAUSES`].
 const CAUSES_MAX: usize = 20;
@@ -82,7 +83,8 @@ impl Tallying {
 
     /// Writes the unwritten counts. A failed write is not retried, since it may have been applied.
     ///
-    /// It first waits for a write in flight, so that an erasure that follows finds all earlier counts in the table.
+    /// It first waits for a write in flight, so that all earlier counts are in the table when it
+    /// returns. Erasing a message relies on that, because a cause may quote the message.
     pub async fn share(&self, store: &dyn OutboxAdmin) {
         self.try_share(store).await;
     }
@@ -105,9 +107,10 @@ impl Tallying {
     /// Periodically writes the counts, and how long each topic's oldest due message has waited. It
     /// writes once more after `cadence` ends.
     pub async fn share_until(&self, store: &dyn OutboxAdmin, snapshot: Arc<ArcSwap<Snapshot>>, mut cadence: Cadence) {
+        // This reports failing writes as one of the relay's problems.
         let mut outage =
             Outage::reported(cadence.reports.add_on_demand("rollups"), "writing the counts for the charts");
-        // A round leaves no work behind, so the task may sleep while the outbox is idle.
+        // Each round writes everything, so `cadence` may skip rounds while the outbox is idle.
         let is_done = true;
         while cadence.next(SHARE_EVERY, is_done).await {
             for stats in &snapshot.load_full().topics {
@@ -129,7 +132,7 @@ impl Tallying {
         self.query(store.tallies(period)).await.ok()
     }
 
-    /// Renames causes in this relay's own rollups.
+    /// Renames causes in this relay's own rollups, to remove what they quote of erased messages.
     #[doc(hidden)]
     pub fn rename_causes(&self, rename: impl Fn(&str) -> Option<String>) {
         self.own.lock().rename_causes(rename);
@@ -144,7 +147,7 @@ impl Tallying {
     /// error again.
     async fn query<T>(&self, statement: impl Future<Output = Result<T, StoreError>>) -> Result<T, StoreError> {
         let missing = self.missing.lock().clone();
-        if let Some((_, error)) = missing.filter(|(since, _)| since.elapsed() < MISSING_FOR) {
+        if let Some((_, error)) = missing.filter(|(since, _)| since.elapsed() < PAUSE_AFTER_MISSING) {
             return Err(error);
         }
         let result = statement.await;

@@ -12,7 +12,8 @@ use super::{retention, schedules};
 use crate::config::Config;
 
 /// Runs the store's own checks of the database and its schema, and then checks the outbox's
-/// content. `features` are those that the role needs privileges for.
+/// content. `features` are those that the role needs privileges for. A session that holds a
+/// snapshot for longer than `snapshot_max` causes a warning.
 pub async fn examine(
     options: StoreOptions,
     config: &Config,
@@ -55,6 +56,7 @@ pub async fn examine(
         add("schedules", schedules::examine(admin, &options.table, folder).await.map(Vec::from_iter));
     }
     add("messages", check_messages(admin, folder).await);
+    // An outbox's *stamp* is the name of its environment, which is stored in its database.
     let other_stamp = environment::foreign_stamp(admin, config.environment.as_deref()).await;
     add("environment", other_stamp.map(|stamp| Vec::from_iter(stamp.as_deref().map(other_environment))));
     add("retention", retention::examine(admin, config.retention.delivered).await.map(|finding| vec![finding]));

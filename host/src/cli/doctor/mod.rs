@@ -32,9 +32,10 @@ use crate::config::{Overrides, Purpose, Settings};
 /// Prints the findings. The exit code is 1 if one of them is a failure.
 pub async fn doctor(global: &Global, args: DoctorArgs) -> anyhow::Result<ExitCode> {
     let overrides = || Overrides { plugins: args.plugins.clone(), admin: args.admin.clone(), ..Overrides::default() };
+    // `Purpose::Outbox` tolerates secrets without a value, so that the checks can still run.
     let Settings { config, limits, .. } = settings::load_all(global, overrides(), Purpose::Outbox)?;
     let folder = PluginFolder::read(&config);
-    // Most findings are not about a particular one of several outboxes.
+    // With several outboxes, a finding names the one that it is about. Others have an empty name.
     let unnamed = |item| Named { outbox: String::new(), item };
     // Loading the settings again, as `outboxd run` does, also checks what only plugins need.
     let run_error = settings::load(global, overrides(), Purpose::Plugins).err();
@@ -42,6 +43,7 @@ pub async fn doctor(global: &Global, args: DoctorArgs) -> anyhow::Result<ExitCod
     let has_single_database = config.outboxes.is_empty();
     if has_single_database {
         let options = crate::daemon::store_options(&config)?;
+        // These are the features that the plugins use, such as schedules. Each needs privileges.
         let features = folder.features(&config.single_outbox(), &limits);
         let database_findings = database::examine(options, &config, &folder, &features, args.snapshot_max).await?;
         findings.extend(database_findings.into_iter().map(unnamed));
@@ -54,7 +56,8 @@ pub async fn doctor(global: &Global, args: DoctorArgs) -> anyhow::Result<ExitCod
     findings.extend(brokers::examine(&config, &folder).await.into_iter().map(unnamed));
     // The running relay is asked last, so that it doesn't repeat what is already known.
     let known = Vec::from_iter(findings.iter().map(|finding| &finding.item));
-    let relay_findings = relay::examine(&config, args.admin.is_some(), &known).await;
+    let has_admin_flag = args.admin.is_some();
+    let relay_findings = relay::examine(&config, has_admin_flag, &known).await;
     findings.extend(relay_findings.into_iter().map(unnamed));
 
     for Named { item: finding, .. } in &mut findings {
@@ -67,6 +70,7 @@ pub async fn doctor(global: &Global, args: DoctorArgs) -> anyhow::Result<ExitCod
         let mut outbox_names: Vec<&String> =
             findings.iter().map(|finding| &finding.outbox).filter(|name| !name.is_empty()).collect();
         outbox_names.dedup();
+        // With several outboxes, show only each one's problems, or one line if it has none.
         let shown = if outbox_names.len() > 1 { outboxes::condensed(&findings) } else { findings };
         output::line(shown.iter().map(format_finding).collect::<Vec<_>>().join("\n"));
     }

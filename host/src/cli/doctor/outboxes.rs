@@ -1,4 +1,8 @@
 //! Checks every outbox of `[outboxes]`, and the queries and Citus clusters that list them.
+//!
+//! An outbox's *stamp* is the name of its environment, which is stored in its database. A relay
+//! refuses an outbox with another environment's stamp. A discovered outbox without a stamp inherits
+//! that of the others from the same query.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -17,6 +21,7 @@ use crate::daemon::outbox_options;
 const CHECK: &str = "outbox";
 
 /// Returns the findings, sorted by outbox. Those about a query or a cluster have no outbox name.
+/// `snapshot_max` is the age at which an open transaction's snapshot gets a warning.
 pub async fn examine(
     global: &Global,
     config: &Config,
@@ -24,7 +29,7 @@ pub async fn examine(
     folder: &PluginFolder,
     snapshot_max: Duration,
 ) -> anyhow::Result<Vec<Named<Finding>>> {
-    let (listed, warnings) = outbox::list_with_warnings(config).await?;
+    let (listed, rejections) = outbox::list_with_warnings(config).await?;
 
     // Check each outbox. One that can't be checked moves to `across.unavailable`.
     let mut across = outbox::keep_writable(config, listed).await;
@@ -44,8 +49,9 @@ pub async fn examine(
     // duplicate.
     findings.retain(|inherited| findings_of(&inherited.outbox).iter().all(|finding| finding.check != inherited.item.check));
 
-    // Check the queries and clusters.
-    for (entry, found) in warnings {
+    // Check the queries and clusters. Each rejection says why a row or a shard that an entry of
+    // `[outboxes]` has listed is not used as an outbox.
+    for (entry, found) in rejections {
         let item = match config.outboxes.iter().find(|source| source.name() == entry) {
             Some(OutboxSource::Citus(_)) => Finding::fail("shards", found, "relays deliver from the other shards only"),
             _ => Finding::warn("discovery", found, "check the query and its table"),

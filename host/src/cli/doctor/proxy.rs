@@ -14,6 +14,8 @@ use crate::process::proxy;
 const CHECK: &str = "proxy";
 const TIMEOUT: Duration = Duration::from_secs(5);
 
+/// Tests the configured proxy. Without one, it only warns if a variable such as `HTTPS_PROXY` is
+/// set, which outboxd ignores.
 pub async fn examine(config: &Config, folder: &PluginFolder) -> Option<Finding> {
     let Some(first_proxy) = config.proxies.https.as_ref().or(config.proxies.http.as_ref()) else {
         return proxy::ignored(&config.proxies).map(|found| Finding::warn(CHECK, found, proxy::ADVICE));
@@ -47,6 +49,7 @@ fn proxied_target<'a>(config: &'a Config, manifest: &Manifest) -> Option<(Addres
     let grants = &manifest.grants;
     let mut targets = grants.hosts.iter().filter_map(|host| Destination::of(&host.to_string().parse().ok()?).ok());
     let (proxy, target) = targets.find_map(|target| Some((config.proxies.for_destination(&target)?, target)))?;
+    // `literals` lets a URL use an IP address that a grant names. `manifest` is a name for errors.
     let (private_networks, literals) = (grants.private_networks.clone(), grants.hosts.clone());
     Some((
         AddressGuard { private_networks, literals, manifest: grants.manifest.clone(), ..AddressGuard::default() },

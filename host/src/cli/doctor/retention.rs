@@ -14,14 +14,15 @@ const PURGED_WITHIN: Duration = Duration::from_secs(3600);
 
 pub async fn examine(store: &dyn OutboxAdmin, retention: Option<Duration>) -> Result<Finding, StoreError> {
     let delivered = store.kept().await?;
-    // Schema 4 has no rollups, and a role may lack the privilege to read them.
+    // The rollups are the counts for the admin UI's charts. Schema 4 has none, and a role may lack
+    // the privilege to read them. The size is then not projected.
     let rollups = store.tallies(Period::Day).await.unwrap_or_default().rows;
     let per_day = rollups.iter().fold(0_u64, |sum, (_, tally)| sum.saturating_add(tally.delivered.unsigned_abs()));
     Ok(assess(retention, delivered, per_day))
 }
 
-/// Builds the finding from the retention period, the age and size of the stored messages, and the
-/// number of deliveries in the last day.
+/// Builds the finding. `delivered` has the age of the oldest delivered message and the average size
+/// of recent ones, and `per_day` is the number of deliveries in the last day.
 fn assess(retention: Option<Duration>, delivered: Option<Kept>, per_day: u64) -> Finding {
     let format_span = |time: Duration| span(time.as_millis().try_into().unwrap_or(u64::MAX));
     let mut found = match retention {
@@ -32,6 +33,7 @@ fn assess(retention: Option<Duration>, delivered: Option<Kept>, per_day: u64) ->
     let Some(delivered) = delivered else { return Finding::ok(CHECK, found) };
     if per_day > 0 && retention != Some(Duration::ZERO) {
         let bytes_per_day = per_day as f64 * stored_bytes(delivered.content_bytes);
+        // If messages are kept forever, the size has no limit, so report one day's growth.
         let bytes = DecimalBytes((bytes_per_day * retention.unwrap_or(DAY).div_duration_f64(DAY)) as u64);
         let period = if retention.is_none() { " more each day" } else { "" };
         let rate = counted(per_day, "message");

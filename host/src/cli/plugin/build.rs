@@ -44,6 +44,8 @@ pub async fn build(global: &Global, args: BuildArgs) -> anyhow::Result<()> {
     };
     let content = std::fs::File::open(file).and_then(|file| input::file(file, COMPONENT_BYTES_MAX));
     let content = content.with_context(|| format!("cannot read {file:?}"))?;
+    // By default, a JavaScript bundle becomes a *snapshot* of the engine's memory after its
+    // top-level code has run. The alternative is to append its bytecode to the unchanged engine.
     let form = if args.no_snapshot { Form::Bytecode } else { Form::Snapshot };
     let component = if is_source(file) {
         bundle::component_of(&settings::load_for_command(global)?, file, content, form).await

@@ -22,8 +22,8 @@ struct Report {
     file: String,
     bytes: u64,
     digest: String,
-    /// Why `[trust]` rejects the component, if it does. Pinning its digest or signing it fixes
-    /// that.
+    /// Why `[trust]` in outboxd.toml rejects the component, if it does. Listing its digest there or
+    /// signing it fixes that.
     untrusted: Option<String>,
     exports: Vec<String>,
     imports: Vec<String>,
@@ -78,15 +78,18 @@ pub async fn check(global: &Global, file: &Path, json: bool) -> anyhow::Result<(
     let config = settings::load_for_command(global)?;
     let test_cases = super::test_cases(file)?;
     let (name, content) = super::read(file)?;
-    // An untrusted component is not an error here, because this command shows the digest to pin.
+    // An untrusted component is not an error here, because this command shows the digest to trust.
     let untrusted = config.trust.admit(&name, &content).err();
     let bytes = content.component.len() as u64;
-    // An interpreted plugin reuses its compiled interpreter for each new version, so the cache
-    // gives its real compile time. Any other component is compiled again to measure that.
+    // A source file, or a component that carries code for its interpreter, reuses the compiled
+    // interpreter in each new version. So the time with the cache is what a new version costs. Any
+    // other component is compiled again to measure that.
     let is_interpreted = content.source_file.is_some() || !content.code.is_empty();
     let compile = if is_interpreted { super::Compile::Cached } else { super::Compile::Always };
+    let extra_hosts = vec![];
+    // Test cases send nothing, so a secret that this machine lacks gets a made-up value.
     let plugin =
-        super::load_content(&config, file, &name, content, vec![], super::AbsentSecrets::Replaced, compile).await?;
+        super::load_content(&config, file, &name, content, extra_hosts, super::AbsentSecrets::Replaced, compile).await?;
     let measured = plugin.measure().await.map_err(|why| super::load_error(file, &why))?;
     for (name, test_case) in &test_cases {
         let test_result = plugin.rehearse(test_case).await;

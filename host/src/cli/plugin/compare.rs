@@ -25,10 +25,14 @@ pub async fn run(
     // The topics of a subscriber's copies contain its name, so both versions run under the old one.
     let (name, old_content) = read(old)?;
     let (_, new_content) = read(&args.file)?;
-    let load =
-        |file, content| load_content(&config, file, &name, content, vec![], AbsentSecrets::Replaced, Compile::Cached);
+    // Nothing is sent, so a secret that this machine lacks can get a made-up value.
+    let load = |file, content| {
+        let extra_hosts = vec![];
+        load_content(&config, file, &name, content, extra_hosts, AbsentSecrets::Replaced, Compile::Cached)
+    };
     let old = load(old, old_content).await?;
     let new = load(&args.file, new_content).await?;
+    // Without IDs, compare on the newest messages of the plugin that match the filter.
     let ids = if args.ids.is_empty() {
         choose(store, &old, filter, args.limit as usize).await?
     } else {

@@ -16,12 +16,13 @@ use crate::cli::{outbox, output, responses, user};
 use crate::config::WrongSettings;
 
 pub async fn run(global: &Global, args: TryArgs) -> anyhow::Result<()> {
-    // Dead letters are the default, except in a comparison.
+    // Dead letters are the default, except when `--against` compares two plugin versions.
     let terms = args.filters.terms();
     let has_no_state_filter = terms.values("state").is_empty() && terms.values("failed").is_empty();
     let defaults_to_dead = has_no_state_filter && args.against.is_none();
     let terms = if args.dead || defaults_to_dead { terms.with("state", &["dead"]) } else { terms };
     let filter = crate::cli::filters::parse(global, &terms)?;
+    // If messages are named by ID, use the outbox that contains the first of them.
     let store = match args.ids.first() {
         Some(id) => {
             let (its_outbox, _) = outbox::locate_message(&mut outbox::open_all(global).await?, id).await?;
@@ -37,8 +38,10 @@ pub async fn run(global: &Global, args: TryArgs) -> anyhow::Result<()> {
         Some(simulated) => ResponseSource::Assumed(simulated),
         None => ResponseSource::Recorded,
     };
+    // Unless requests are really sent, a secret that has no value here gets a made-up one.
     let absent = if args.live { AbsentSecrets::Missing } else { AbsentSecrets::Replaced };
-    let plugin = super::load(&settings::load_for_command(global)?, &args.file, vec![], absent).await?;
+    let extra_hosts = vec![];
+    let plugin = super::load(&settings::load_for_command(global)?, &args.file, extra_hosts, absent).await?;
     let mut ids = full_ids(&*store, &args.ids).await?;
     if ids.is_empty() {
         // Ask for one more than the limit, to find out whether more messages match.
@@ -78,6 +81,7 @@ pub async fn run(global: &Global, args: TryArgs) -> anyhow::Result<()> {
     } else {
         output::line(format!("{}; {sent}; the outbox is unchanged", summary(&results)))
     }
+    // A run may have failed only because its simulated response had no complete body.
     if let Some(tried) = results.iter().find(|tried| tried.may_need_a_body) {
         responses::suggest_response_body(&*store, &tried.topic).await;
     }

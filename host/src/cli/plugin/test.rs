@@ -20,7 +20,9 @@ pub async fn test(global: &Global, path: &Path) -> anyhow::Result<()> {
             output::line(format!("{}: no test cases in {:?}", file.display(), file.with_extension("tests")));
             continue;
         }
-        let plugin = super::load(&config, &file, vec![], AbsentSecrets::Replaced).await?;
+        let extra_hosts = vec![];
+        // Test cases send nothing, so a secret that this machine lacks gets a made-up value.
+        let plugin = super::load(&config, &file, extra_hosts, AbsentSecrets::Replaced).await?;
         let mut warned = BTreeSet::new();
         for (name, test_case) in test_cases {
             total += 1;

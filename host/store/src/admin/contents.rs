@@ -28,7 +28,9 @@ pub trait OutboxContents: Send + Sync {
     /// Loads histories, oldest attempt first.
     async fn histories(&self, ids: &[MessageId]) -> Result<BTreeMap<MessageId, Vec<EntryDetails>>, StoreError>;
 
-    /// Implements [`RecipientSearch::scan`]. Call that instead, because it works with every store.
+    /// Examines the first `window` messages in the scope of `search`, and returns at most `limit`
+    /// that also match `recipients`, the filter on plugins and endpoints. Call
+    /// [`RecipientSearch::scan`] instead, because it works with every store.
     async fn scan_recipients(
         &self,
         search: &Search,
@@ -37,7 +39,8 @@ pub trait OutboxContents: Send + Sync {
         limit: u32,
     ) -> Result<Scanned, StoreError>;
 
-    /// Implements [`RecipientSearch::scan_failures`]. Call that instead.
+    /// Like `scan_recipients`, but also loads the matches, so that they can be grouped by cause.
+    /// Call [`RecipientSearch::scan_failures`] instead.
     async fn scan_failed_recipients(
         &self,
         search: &Search,
@@ -46,7 +49,8 @@ pub trait OutboxContents: Send + Sync {
         limit: u32,
     ) -> Result<(Scanned, Vec<Listed>), StoreError>;
 
-    /// Finds the copies of `originals` among the first `window` messages of a range of IDs.
+    /// Finds the copies of `originals`. It examines only the first `window` messages whose IDs are
+    /// in the range `among`.
     async fn copies(
         &self,
         originals: &[MessageId],
@@ -57,7 +61,8 @@ pub trait OutboxContents: Send + Sync {
     /// Replaces a dead letter's stored payload and redrives it, in one transaction.
     async fn repair(&self, id: MessageId, payload: &str) -> Result<Changed, StoreError>;
 
-    /// Reads a page of finished messages of all topics, oldest first.
+    /// Reads a page of the delivered or dead messages of all topics, oldest first. `ages` limits
+    /// how long ago they finished, and `after` is the last message of the previous page.
     async fn finished(
         &self,
         state: Finished,
@@ -70,7 +75,7 @@ pub trait OutboxContents: Send + Sync {
     /// don't block their key. Returns how many it deleted.
     async fn purge_ids(&self, ids: &[MessageId], state: Finished, older_than: Duration) -> Result<u64, StoreError>;
 
-    /// Lists the causes of failures that occur in the rollups.
+    /// Lists the causes of failures that occur in the rollups, which are the counts for the charts.
     async fn rollup_causes(&self) -> Result<Vec<String>, StoreError>;
 
     async fn erase_remnant(&self, remnant: Remnant<'_>) -> Result<(), StoreError>;

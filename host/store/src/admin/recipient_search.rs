@@ -18,8 +18,8 @@ pub struct RecipientSearch {
     pub topics: Vec<TopicPattern>,
     /// Endpoint IDs. Unless this is empty, a message must be a copy for one of them.
     pub endpoints: Vec<String>,
-    /// Set if the outbox has no endpoints. Every copy then has its event's key, so the index of
-    /// keys can find it.
+    /// Set if the outbox has no endpoints. Every copy then has its event's key, so the table's
+    /// index on `key` can find it.
     pub outbox_has_no_endpoints: bool,
 }
 
@@ -34,8 +34,11 @@ pub enum Copies {
 }
 
 impl RecipientSearch {
-    /// Like [`crate::OutboxRecords::scan`], with these filters. A store without
-    /// [`crate::OutboxContents`] cannot match copies by their event.
+    /// Examines `window` rows, and returns at most `limit` that match `search` and these filters.
+    ///
+    /// The filters need the optional trait [`crate::OutboxContents`]. A store without it runs the
+    /// plain search, in which copies don't match by their event. If the search is restricted to
+    /// plugins or endpoints, it fails instead.
     pub async fn scan(
         &self,
         store: &dyn OutboxAdmin,
@@ -68,8 +71,8 @@ impl RecipientSearch {
         !self.topics.is_empty() || !self.endpoints.is_empty()
     }
 
-    /// Returns the keys by which the index of keys can find the delivered matches: every such match
-    /// has one of them in its `key` column. The list is empty if that index cannot be used.
+    /// Returns the keys to look up in the index on `key`. Every delivered message that matches has
+    /// one of them. The list is empty if that index cannot be used.
     pub(crate) fn delivered_keys<'a>(&'a self, search: &'a Search) -> &'a [String] {
         if !search.takes(State::Delivered) {
             &[]
@@ -77,6 +80,7 @@ impl RecipientSearch {
             // The key of an endpoint's copy is the endpoint's ID.
             &self.endpoints
         } else if self.copies != Copies::All || self.outbox_has_no_endpoints {
+            // Delivered copies either don't match by their event, or have its key themselves.
             &search.keys
         } else {
             // A delivered copy for an endpoint may match by its event's key, which is not its own.

@@ -8,7 +8,8 @@ use crate::row::{SummaryRow, count};
 use crate::text::Text;
 use crate::{Intervention, Listed, MessageStatus, Scanned, StoreError, Tallies, Tally};
 
-/// Reads the result of `scan.sql`. Each row has an ID, its position in the window, and whether it
+/// Reads the result of `scan.sql`, which searches only the next `window` messages, and returns up
+/// to `limit` matches. Each row has an ID, its position among those messages, and whether it
 /// matches. Besides the matches, the statement returns the window's last row, and the next row if
 /// there is one, which shows that the search can continue.
 pub(crate) fn read_scan(rows: impl IntoIterator<Item = (Uuid, i64, bool)>, window: u32, limit: u32) -> Scanned {
@@ -54,7 +55,9 @@ from_row! {
         dead_at_ms: Option<i64>,
         is_due: bool,
         is_expired: bool,
+        /// Whether the message is the head of its ordered key's queue.
         is_head: bool,
+        /// It has a key and is due within a second, so a relay may be making it the head right now.
         may_become_head: bool,
     }
 }
@@ -79,8 +82,8 @@ pub(crate) fn statuses(rows: Vec<StatusRow>) -> Vec<MessageStatus> {
 
 pub(crate) type CheckpointRow = (Option<Vec<u8>>,);
 
-/// Reads the result of `show_checkpoint.sql`. A table of schema 4 lacks the column, and so has no
-/// checkpoint.
+/// Reads the result of `show_checkpoint.sql`. An outbox that is still at version 4 of the schema
+/// lacks the column, and so has no checkpoint.
 pub(crate) fn checkpoint(result: Result<Vec<CheckpointRow>, StoreError>) -> Result<Option<Checkpoint>, StoreError> {
     match result {
         // The database's error names the missing column.
@@ -108,8 +111,9 @@ impl From<AuditEntryRow> for Intervention {
     }
 }
 
-/// A row of `read_rollups.sql`: the time slot, topic, cause, delivered count, failed count and
-/// longest wait. One row has no topic, and only carries the current time slot.
+/// A row of `read_rollups.sql`, which reads the aggregated counts for charts: the time slot, topic,
+/// cause, delivered count, failed count and longest wait. One row has no topic, and only carries
+/// the current time slot.
 pub(crate) type RollupRow = (i64, Option<Text>, Text, i64, i64, i64);
 
 pub(crate) fn rollups(rows: Vec<RollupRow>) -> Tallies {

@@ -50,6 +50,7 @@ pub struct Requeue {
     /// Whether to clear the dedup key. A copy needs that, or it would suppress the copy of a newer
     /// message while it waits.
     pub frees_dedup_key: bool,
+    /// The delay until the message is due.
     pub after: Duration,
 }
 
@@ -63,6 +64,7 @@ pub struct NewCopy {
     pub key: Option<String>,
     /// Added to the original's headers.
     pub headers: Vec<(String, String)>,
+    /// The delay until the copy is due.
     pub after: Duration,
 }
 

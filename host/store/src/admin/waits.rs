@@ -23,7 +23,8 @@ pub struct TopicWaits {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct KeyWait {
-    /// The head of an ordered key's queue. For a limited key, it only marks that no slot is free.
+    /// The message at the head of an ordered key's queue. For a key with a concurrency limit, it
+    /// only marks that none of the key's slots is free.
     pub head: Option<MessageId>,
     /// While the key is paused: the name of the cause, and the time that is left.
     pub pause: Option<(String, Duration)>,
@@ -35,8 +36,9 @@ pub struct KeyWait {
 pub struct EndpointCounts {
     /// This includes those that have had no attempt.
     pub healthy: u64,
+    /// Those that started to fail within the time that was passed to `endpoint_counts`.
     pub newly_failing: u64,
-    /// Those that have been failing for longer.
+    /// Those that have been failing for longer than that.
     pub failing: u64,
 }
 

@@ -6,6 +6,13 @@
 //!
 //! `Claimed`, `Note` and `Notes` are the released types here, and their counterparts are written
 //! with `delivery::`. In the released names, a *sleeper* is a message that waits for a retry.
+//!
+//! The *released traits* are those of published versions of this crate, which can't change. That is
+//! unrelated to the method `release` and its `released` messages.
+//!
+//! The released traits know only a claimed message's `Past`, which describes its earlier attempts.
+//! `DeliveryStore` wraps that in `Previous`, with the `Carryover` that one attempt passes to the
+//! next.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -151,8 +158,8 @@ impl DeliveryStore for ExternalStore {
                 (claimed, pasts)
             }
         };
-        // An external store cannot count how often a message was throttled. The maximum count means
-        // that every throttled call uses an attempt.
+        // A throttled call is normally repeated a few times without using an attempt. An external
+        // store cannot count those repeats, so report them as used up.
         let carryover = Carryover { throttled: u8::MAX, ..Carryover::default() };
         let previous = |past| Previous { past, carryover, ..Previous::default() };
         Ok(delivery::Claimed { claims: claims.into_iter().zip(pasts.into_iter().map(previous)).collect(), more })

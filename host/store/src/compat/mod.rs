@@ -1,7 +1,7 @@
-//! The released traits of a store, which are kept for programs that call or implement them.
+//! The store's traits as earlier versions published them, for programs that call or implement them.
 //!
-//! Released traits and types cannot grow, so relays use [`crate::delivery`] instead. `adapters.rs`
-//! converts in both directions.
+//! Extending these traits and types would break such programs, so relays use [`crate::delivery`]
+//! instead. `adapters.rs` converts in both directions.
 
 mod adapters;
 
@@ -20,8 +20,8 @@ use crate::{ClaimTerms, Due, SleeperPage, StoreError, Wake};
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Claimed {
     pub claims: Vec<Claim>,
-    /// Whether another claim may find more. Messages without a per-key slot were hiding the ones
-    /// behind them, and are now held.
+    /// Whether another claim may find more. This claim read messages whose keys had no free slot,
+    /// and marked them as held, so the next one reaches the messages behind them.
     pub more: bool,
 }
 
@@ -33,9 +33,10 @@ pub trait OutboxStore: Send + Sync {
     /// topic, not per row.
     async fn due_topics(&self) -> Result<Due, StoreError>;
 
-    /// Leases due messages, oldest due first, up to each lane's `slots`. It skips paused topics, and messages that
-    /// would have more than `lapses_max` lease expiries. In topics that are ordered or limited by key, a message must
-    /// have a slot.
+    /// Leases due messages, oldest due first. Each [`Lane`] names a topic and the most messages to
+    /// take from it. It skips paused topics, and messages that would have more than `lapses_max`
+    /// lease expiries. In topics that are ordered or limited by key, a message must have one of its
+    /// key's slots.
     ///
     /// The claim counts an attempt, and a lease expiry if the message was still `processing`. The lease lasts for
     /// `lease` on the database's clock.
@@ -84,8 +85,8 @@ pub trait OutboxStore: Send + Sync {
         None
     }
 
-    /// Waits until something may be due, or for `at_most`. Spurious wakeups are harmless. A wait under 25 ms is not
-    /// announced to producers, so they don't send notifications for it.
+    /// Waits until something may be due, or for `at_most`. Spurious wakeups are harmless. Producers
+    /// notify a relay only if it has announced that it waits, which it doesn't for under 25 ms.
     ///
     /// This is safe to cancel, because it waits for the listener task and not for the database. A signal that arrives
     /// between waits is kept for the next one.

@@ -1,7 +1,8 @@
 //! Implements [`OutboxAdmin`] for all databases.
 //!
 //! Most methods run one statement. Several of the trait's released names differ from those of their
-//! statements, which say best what the method does.
+//! statements, which say best what the method does. `query!` binds arguments to a statement, and
+//! `wake_relay_after` wakes the delivery loop after a change that may have made messages due.
 
 use std::time::Duration;
 
@@ -20,9 +21,9 @@ use crate::{
     Selection, SnapshotHolder, SpacedTopic, StoreError, TopicStats, TopicWaits,
 };
 
-/// The prefix of the marker that names the outbox's environment (`deploys.rs` explains markers).
-/// The name and a closing quote follow it. The key's length and that quote keep relays from
-/// mistaking it for a cancellation.
+/// The outbox's environment is stored as a *marker*: a row of the control table without a topic.
+/// Its key is this prefix, the name and a closing quote. Cancellations are in the same table, and
+/// the key's length and that quote keep relays from mistaking the marker for one.
 const ENVIRONMENT_MARKER: &str = "this outbox belongs to the environment \"";
 
 #[async_trait]
@@ -91,6 +92,7 @@ impl<D: Database> OutboxAdmin for D {
     async fn discard(&self, selection: &Selection, limit: u32) -> Result<u64, StoreError> {
         let (ids, states) = selection.resolve(self, Operation::Discard).await?;
         let discarded = self.wake_relay_after(self.discard_ids(&ids, &states, limit).await)?;
+        // Dead rows are old row versions, not dead letters. They tell PostgreSQL's store to vacuum.
         self.count_dead_rows(discarded);
         Ok(discarded)
     }
@@ -102,6 +104,7 @@ impl<D: Database> OutboxAdmin for D {
     }
 
     async fn purge(&self, state: Finished, older_than: Duration, limit: u32) -> Result<u64, StoreError> {
+        // These skip and log the rows that the database refuses to delete.
         let (undeletable, refusals) = self.undeletable();
         let purge = |limit, skip| self.purge_batch(state, older_than, limit, skip);
         let purged = purge_in_batches(state, limit, undeletable, refusals, purge).await?;
@@ -129,6 +132,7 @@ impl<D: Database> OutboxAdmin for D {
         self.execute(query!(self.sql().delete_markers, ENVIRONMENT_MARKER, key_to_keep)).await.map(drop)
     }
 
+    // The next five methods return optional parts of the store, and every database has them all.
     fn limits(&self) -> Result<&dyn crate::OutboxLimits, StoreError> {
         Ok(self)
     }
@@ -219,9 +223,9 @@ impl<D: Database> OutboxAdmin for D {
     }
 }
 
-/// Marks the topics that are paused through their plugin's pattern. A topic that first appeared
-/// during that pause has no pause of its own. The pauses are read only if some unpaused topic has
-/// unfinished messages.
+/// Sets `paused` on the topics whose whole plugin is paused. If a plugin with the pattern
+/// `orders.*` is paused and `orders.new` first appears afterwards, that topic has no pause of its
+/// own. The plugins' pauses are read only if some unpaused topic has unfinished messages.
 async fn with_plugin_pauses(
     database: &impl Database,
     mut topics: Vec<TopicStats>,

@@ -1,5 +1,8 @@
-//! Implements [`CancellationOperations`] for all databases. `../cancellations.rs` explains the
-//! *records* that producers write, and the steps in which a relay completes them.
+//! Implements [`CancellationOperations`] for all databases.
+//!
+//! A producer that cancels or replaces a message leaves a *record* (a [`Cancellation`]) in the
+//! control table. A relay later deletes the message, frees its key, and cancels its copies. This
+//! file runs the statements for those steps, and `../cancellations.rs` decides their order.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -33,6 +36,9 @@ impl<D: Database> CancellationOperations for D {
         Ok(rows.into_iter().filter_map(parse).collect())
     }
 
+    /// Finds the copies of the cancelled `parents`, and the later messages of any cancelled
+    /// *series*, which is a chain of follow-ups with one key. Dead letters are included only if
+    /// they are copies that were dead-lettered since `dead_since_ms`.
     async fn descendants(
         &self,
         parents: &[Cancellation],
@@ -52,6 +58,8 @@ impl<D: Database> CancellationOperations for D {
         Ok(self.rows_for(Reader::Maintenance, search).await?.into_iter().filter_map(parse).collect())
     }
 
+    /// Lists the waiting copies that were replaced only after they had reached their maximum wait.
+    /// They still get one attempt.
     async fn replaced_past_max_wait(&self, cancellations: &[Cancellation]) -> Result<Vec<PastMaxWait>, StoreError> {
         let parse = |(topic, id, key, stored_headers): (Text, Text, Option<Text>, Text)| {
             let (key, stored_headers) = (key.map(|key| key.0), parse_headers(&stored_headers.0));
@@ -74,6 +82,7 @@ impl<D: Database> CancellationOperations for D {
                 }
                 Ok(freed)
             }
+            // Marks the delivered messages as expired, so that a replay skips them.
             Step::Expire => self.change_messages(query!(sql.expire_cancelled, &ids[..])).await,
             Step::WriteRecords => {
                 let mut written = 0;
@@ -85,8 +94,9 @@ impl<D: Database> CancellationOperations for D {
             Step::DeleteRecords => {
                 let mut deleted = 0;
                 for (topic, keys) in record_keys_by_topic(cancellations) {
-                    // Producers have deleted most of these messages themselves, and PostgreSQL has
-                    // to vacuum those too. `change_messages` counts one message for each record.
+                    // Unlike `execute`, `change_messages` adds the deleted rows to the count that
+                    // leads to a vacuum. Most records stand for a message that a producer has
+                    // deleted, which would otherwise not be counted.
                     deleted += self.change_messages(query!(sql.delete_cancellations, topic, keys)).await?;
                 }
                 Ok(deleted)
@@ -95,7 +105,7 @@ impl<D: Database> CancellationOperations for D {
     }
 }
 
-/// Implements [`crate::delivery::DeliveryStore::cancelled`].
+/// Returns the cancelled messages among `ids`, for [`crate::delivery::DeliveryStore::cancelled`].
 pub(crate) async fn cancelled(database: &impl Database, ids: &[MessageId]) -> Result<Vec<MessageId>, StoreError> {
     let rows: Vec<(Text,)> = database.rows_for(Reader::Attempt, query!(database.sql().cancelled_ids, ids)).await?;
     Ok(rows.into_iter().filter_map(|(id,)| id.0.parse().ok().map(MessageId)).collect())

@@ -43,6 +43,7 @@ impl<D: Database> OutboxContents for D {
         rows.into_iter().map(|(id, history)| Ok((message_id(id)?, entries(&history.0)))).collect()
     }
 
+    /// Finds the IDs of the matching messages. `recipients` adds conditions on fan-out's copies.
     async fn scan_recipients(
         &self,
         search: &Search,
@@ -53,6 +54,7 @@ impl<D: Database> OutboxContents for D {
         self.scan_window(search, recipients, window, limit).await
     }
 
+    /// Like `scan_recipients`, but also loads each match with its last failure.
     async fn scan_failed_recipients(
         &self,
         search: &Search,
@@ -60,6 +62,7 @@ impl<D: Database> OutboxContents for D {
         window: u32,
         limit: u32,
     ) -> Result<(Scanned, Vec<Listed>), StoreError> {
+        // A database that can't do both faster in one statement returns `None`.
         if let Some(found) = self.scan_with_failures(search, recipients, window, limit).await? {
             return Ok(found);
         }
@@ -85,8 +88,9 @@ impl<D: Database> OutboxContents for D {
     async fn repair(&self, id: MessageId, payload: &str) -> Result<Changed, StoreError> {
         let set_payload = self.set_payload_statement().await?;
         let limit = 1_u32;
-        let no_delay = Duration::ZERO;
-        let redrive = query!(self.sql().redrive, &[id][..], limit, no_delay, no_delay);
+        let (spacing, first_delay) = (Duration::ZERO, Duration::ZERO);
+        let redrive = query!(self.sql().redrive, &[id][..], limit, spacing, first_delay);
+        // The redrive runs only if setting the payload has found the dead letter.
         let was_dead = self.wake_relay_after(self.execute_if(query!(set_payload, id, payload), redrive).await)?;
         Ok(Changed::from_rows(was_dead.into()))
     }
@@ -99,6 +103,7 @@ impl<D: Database> OutboxContents for D {
         after: Option<&FinishedMessage>,
         limit: u32,
     ) -> Result<Vec<FinishedMessage>, StoreError> {
+        // Pages are sorted by `position`, the time at which a message finished, and then by ID.
         let position = after.map_or(0, |last| last.position);
         let id = after.map_or(MessageId(Uuid::nil()), |last| last.id);
         let page = query!(for_state(&self.sql().finished_page, state), *ages.start(), *ages.end(), position, id, limit);
@@ -114,8 +119,8 @@ impl<D: Database> OutboxContents for D {
             match self.change_messages(query!(purge, batch, older_than)).await {
                 Err(StoreError::Refused(_)) if batch.len() > 1 => batches.extend(batch.chunks(batch.len().div_ceil(2))),
                 Err(StoreError::Refused(error)) => {
-                    let (_, refusals) = self.undeletable();
-                    refusals.log("a finished message cannot be purged and is skipped", &error);
+                    let (_, refusal_log) = self.undeletable();
+                    refusal_log.log("a finished message cannot be purged and is skipped", &error);
                 }
                 Err(error) => return Err(error),
                 Ok(count) => deleted += count,

@@ -1,8 +1,9 @@
-//! Implements [`OutboxDeploys`] for all databases.
+//! Implements [`OutboxDeploys`] for all databases. It records what relays must know about plugins
+//! across deploys: which are paused, have delivered or have loaded, and which are subscribers.
 //!
 //! Each record is a *marker*: a row of the control table with an empty topic, whose key is a fixed
-//! prefix followed by the data. Cancellations are in the same table. Relays recognize those by a
-//! length of 36 or by their last word, so no marker may look like that.
+//! prefix followed by the data. Cancellations are in the same table. Their keys are a message ID
+//! of 36 characters, or end in a word such as ` deleted`, so no marker's key may look like that.
 
 use std::time::Duration;
 
@@ -21,9 +22,10 @@ use crate::{OutboxDeploys, Paused, PluginPause, StoreError};
 const PROOF: &str = "this plugin version has delivered: ";
 
 /// The prefix for a plugin that has loaded. A JSON pair of the environment and the plugin follows.
+/// A pair whose plugin is null only records that tracking has started.
 const LOADED: &str = "this environment has loaded this plugin: ";
 
-/// The prefix for a subscriber that a relay has seen. A JSON object follows.
+/// The prefix for a *sighting*: a subscriber that a relay has seen recently. A JSON object follows.
 const SIGHTING: &str = "a relay has seen this subscriber lately: ";
 
 /// The prefix for a pattern that is paused with its plugin. The pattern follows, and then the
@@ -172,6 +174,8 @@ impl<D: Database> OutboxDeploys for D {
         }
     }
 
+    /// Checks whether `key` has unfinished messages with an ID below `before`. After a subscriber
+    /// is renamed, its new copies have to wait for those in its former topic.
     async fn key_backlog(&self, topic: &str, key: &str, before: MessageId) -> Result<KeyBacklog, StoreError> {
         let counts = query!(self.sql().key_backlog, topic, key, PENDING_READ_MAX, before);
         // The row has the size of a sample of the topic's unfinished messages, and how many of those

@@ -1,4 +1,7 @@
 //! Implements [`OutboxEndpoints`] for all databases.
+//!
+//! An endpoint's *revision* rises when its URL or its state changes. An attempt's result is written
+//! only if the revision is still the one that the attempt read.
 
 use async_trait::async_trait;
 use outboxd_core::{Draft, MessageId, endpoint_rules as rules};
@@ -53,6 +56,7 @@ impl<D: Database> OutboxEndpoints for D {
         notification: &Draft,
     ) -> Result<bool, StoreError> {
         let disable = query!(self.sql().disable_endpoint, replace_nul(id), revision, replace_nul(&stored_text(reason)));
+        // The notification is published in the same transaction, and only if `disable` matched.
         self.wake_relay_after(self.execute_if(disable, publish_query(self, Uuid::now_v7(), notification)).await)
     }
 
@@ -178,7 +182,7 @@ fn without_nul(texts: &[String]) -> Vec<String> {
 }
 
 /// Reads endpoints for an attempt. A message whose endpoint doesn't exist is dropped, so an empty
-/// result is double-checked.
+/// result is an error if endpoints may be hidden, for example by row level security.
 async fn read_for_attempt(database: &impl Database, query: Query) -> Result<Vec<EndpointRow>, StoreError> {
     let rows = database.rows_for(Reader::Attempt, query).await?;
     if rows.is_empty() {

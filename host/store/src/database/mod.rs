@@ -185,13 +185,13 @@ pub(crate) trait Database: Send + Sync {
         Ok(query!(self.sql().topic_waits, rows_max))
     }
 
-    /// Runs a query of `list_keys.sql`. MySQL needs further statements for the keys' depths.
+    /// Runs a query of `list_keys.sql`. MySQL counts each key's messages in further statements.
     async fn key_rows(&self, keys: Query) -> Result<Vec<KeySummaryRow>, StoreError> {
         self.rows(keys).await
     }
 
-    /// Returns the first `limit` of the messages that an operation applies to. The default returns
-    /// all IDs, for databases whose statement applies the limit itself.
+    /// Returns the first `limit` of `ids` that an operation, such as a redrive, applies to. The
+    /// default returns them all, for databases whose statement applies the limit itself.
     async fn first_eligible(&self, ids: Vec<MessageId>, _: Operation, _limit: u32) -> Result<Vec<MessageId>, StoreError> {
         Ok(ids)
     }
@@ -216,10 +216,11 @@ pub(crate) trait Database: Send + Sync {
         self.execute(query!(self.sql().delete_cancelled, ids)).await
     }
 
-    /// Makes the held messages of a topic pending, for [`crate::OutboxAdmin::unorder`].
+    /// Makes at most `limit` held messages pending, in a topic that is no longer ordered or limited
+    /// by key. See [`crate::OutboxAdmin::unorder`].
     async fn unhold_topic(&self, topic: &str, limit: u32) -> Result<u64, StoreError>;
 
-    /// Refuses a topic that the control table cannot hold.
+    /// Refuses a topic that doesn't fit into `_control`, the table that stores pauses.
     fn check_topic(&self, _topic: &str) -> Result<(), StoreError> {
         Ok(())
     }
@@ -266,7 +267,8 @@ pub(crate) trait Database: Send + Sync {
         self.execute(query!(self.sql().insert_replay_copies, copies_json(copies))).await
     }
 
-    /// Called after a statement has found no endpoints. Fails if that result cannot be trusted.
+    /// Called after a statement has found no endpoints. Fails if some may exist anyway, for example
+    /// because row level security hides them from this role.
     async fn confirm_no_endpoints(&self) -> Result<(), StoreError> {
         Ok(())
     }
@@ -281,7 +283,7 @@ pub(crate) trait Database: Send + Sync {
         Ok(None)
     }
 
-    /// Returns the session whose open snapshot is the oldest.
+    /// Returns the session with the oldest open snapshot, which keeps dead rows from being removed.
     async fn snapshot_holder(&self) -> Result<Option<SnapshotHolder>, StoreError> {
         Ok(None)
     }

@@ -1,7 +1,10 @@
 //! Reads what the IDs of copies and ticks are derived from, and implements [`OutboxStableIds`].
 //!
 //! A copy or a tick that a failover repeats must get the same ID again, so that its target can
-//! recognize the duplicate. Settings are stored as *markers*, which `deploys.rs` explains.
+//! recognize the duplicate. So such *stable* IDs are hashes, instead of being random.
+//!
+//! The seed for ticks, and whether copies get stable IDs, are stored as *markers*: rows of the
+//! control table whose key is a fixed prefix, followed by any data.
 
 use std::collections::{BTreeSet, HashMap};
 
@@ -49,6 +52,7 @@ pub(super) async fn publish_tick_as(database: &impl Database, id: MessageId, tic
     let Tick { schedule, at_ms, message: Draft { topic, key, payload, headers, .. }, expires_at_ms } = tick;
     let headers = json!(headers).to_string();
     let publish = query!(database.sql().publish_tick, topic, key.as_deref(), payload, headers, *expires_at_ms, id);
+    // `execute_if` runs `publish` only if `record_tick` has matched a row.
     database.wake_relay_after(database.execute_if(query!(database.sql().record_tick, schedule, *at_ms), publish).await)
 }
 
@@ -105,10 +109,10 @@ impl CopySources {
 impl Effects {
     /// Adds the header with its stable ID to each copy that gets one.
     pub(crate) async fn with_stable_ids(mut self, database: &impl Database) -> Result<Effects, StoreError> {
-        let copies = self.copies.iter().map(|(held, copy)| (held.id, copy.topic.as_str())).collect();
+        let copies = self.copies.iter().map(|(original, copy)| (original.id, copy.topic.as_str())).collect();
         let sources = CopySources::read(database, Reader::Settle, copies).await?;
-        for (held, copy) in &mut self.copies {
-            copy.headers.extend(sources.header(held.id, &copy.topic));
+        for (original, copy) in &mut self.copies {
+            copy.headers.extend(sources.header(original.id, &copy.topic));
         }
         Ok(self)
     }

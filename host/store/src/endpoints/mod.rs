@@ -6,9 +6,8 @@
 //! because a relay's MySQL account can't call procedures. `tests/store/endpoints/` checks that both
 //! have the same effect.
 //!
-//! Each of a tenant's endpoints has a slot number, and `unique (tenant, slot)` enforces the
-//! tenant's limit at every isolation level, without a lock. A relay's writes are conditional on the
-//! row's `revision`, so a late 410 response from an old URL disables nothing.
+//! A tenant may have only a limited number of endpoints. The column `slot` numbers them up to that
+//! limit, so `unique (tenant, slot)` enforces it at every isolation level, without a lock.
 
 pub(crate) mod rows;
 
@@ -29,7 +28,7 @@ use crate::StoreError;
 /// invalid input is [`StoreError::Refused`].
 ///
 /// The relay's writes change nothing unless the endpoint is enabled and still has `revision`, so the late result of an
-/// attempt at an earlier URL has no effect.
+/// attempt at an earlier URL, such as a 410 response that would disable it, has no effect.
 #[async_trait]
 pub trait OutboxEndpoints: Send + Sync {
     /// Reads the enabled and disabled endpoints of these tenants, sorted by ID. Costs one index probe per tenant.

@@ -14,6 +14,7 @@ from_row! {
     pub(crate) struct EndpointRow {
         id: Text,
         tenant: Text,
+        /// The endpoint's number among those of its tenant, from 1. It is not a concurrency slot.
         pub(crate) slot: i64,
         url: Text,
         topics: Text,
@@ -41,6 +42,7 @@ impl From<EndpointRow> for EndpointTarget {
         let headers: BTreeMap<String, Value> = serde_json::from_str(&row.headers.0).unwrap_or_default();
         let headers: BTreeMap<String, String> =
             headers.into_iter().filter_map(|(name, value)| Some((name, value.as_str()?.to_owned()))).collect();
+        // After a secret is rotated, the previous one stays valid for a grace period.
         let grace_ends_at_ms = row.previous_secret_expires_at_ms.filter(|at_ms| *at_ms > row.now_ms);
         let is_in_grace_period = grace_ends_at_ms.is_some();
         let previous_secret = if is_in_grace_period { row.previous_secret } else { None };

@@ -1,5 +1,8 @@
 //! Implements the operator actions for the memory store. An action that may make a message due
 //! raises `signal`, which wakes a waiting relay.
+//!
+//! Times are in milliseconds. A message is *live* if it is pending or processing. Results are built
+//! by the same `from_rows` functions as in the SQL stores, so their arguments imitate SQL rows.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -96,6 +99,7 @@ impl OutboxAdmin for MemoryStore {
                 && matches!(&*last.result, "retry" | "released")
                 && !is_discarded(row)
             {
+                // The history keeps few entries, so the row stores how long it had been failing.
                 let failing_before_last_ms = row.wait.map_or(0, |wait| wait.failing_ms as i64);
                 *failed_ms = Some(now - last.at_ms + failing_before_last_ms).max(*failed_ms);
             }
@@ -108,6 +112,7 @@ impl OutboxAdmin for MemoryStore {
         ))
     }
 
+    /// Finds the message at the head of a key's queue, and why and how long the key is paused.
     async fn key_wait(&self, topic: &str, key: &str) -> Result<KeyWait, StoreError> {
         let filter = KeyFilter { topic: Some(topic.into()), state: None };
         let summaries = self.table().key_summaries(&filter, u32::MAX);
@@ -119,15 +124,20 @@ impl OutboxAdmin for MemoryStore {
         Ok(KeyWait::from_rows(rows.collect()))
     }
 
+    /// Counts the enabled endpoints by health. Those that began to fail in the last `within` count
+    /// as newly failing.
     async fn endpoint_counts(&self, within: Duration) -> Result<EndpointCounts, StoreError> {
         let filter = EndpointFilter { tenant: None, state: Some(EndpointState::Enabled) };
-        let enabled = self.list_endpoints(&filter, None, u32::MAX).await?;
+        let (after, no_limit) = (None, u32::MAX);
+        let enabled = self.list_endpoints(&filter, after, no_limit).await?;
         let recent_from_ms = self.table().now() - milliseconds(within);
         let failing_since = Vec::from_iter(enabled.iter().filter_map(|endpoint| endpoint.failing_since_ms));
         let newly_failing = failing_since.iter().filter(|since_ms| **since_ms > recent_from_ms).count();
         Ok(EndpointCounts::from_rows(vec![(enabled.len() as i64, failing_since.len() as i64, newly_failing as i64)]))
     }
 
+    /// Makes dead letters pending, in the order in which they died. The first is due after
+    /// `first_after`, and the others follow at intervals of `spacing`.
     async fn redrive(
         &self,
         selection: &Selection,
@@ -135,7 +145,7 @@ impl OutboxAdmin for MemoryStore {
         first_after: Duration,
         spacing: Duration,
     ) -> Result<u64, StoreError> {
-        let (ids, _) = selection.resolve(self, Operation::Redrive).await?;
+        let (ids, _states) = selection.resolve(self, Operation::Redrive).await?;
         let mut table = self.table();
         let now = table.now();
         let is_dead = |row: &Row| row.state == State::Dead;
@@ -164,12 +174,12 @@ impl OutboxAdmin for MemoryStore {
     }
 
     async fn discard(&self, selection: &Selection, limit: u32) -> Result<u64, StoreError> {
-        let (ids, states) = selection.resolve(self, Operation::Discard).await?;
+        let (ids, eligible_states) = selection.resolve(self, Operation::Discard).await?;
         let mut table = self.table();
         let now = table.now();
         let is_eligible = |row: &Row| {
             let is_already_discarded = row.state == State::Dead && is_discarded(row);
-            states.contains(&row.state) && !is_already_discarded
+            eligible_states.contains(&row.state) && !is_already_discarded
         };
         let discarded = change_rows(&mut table.rows, &ids, limit, is_eligible, |row| {
             row.lease_id = None;
@@ -195,7 +205,7 @@ impl OutboxAdmin for MemoryStore {
     }
 
     async fn retry_now(&self, selection: &Selection, limit: u32) -> Result<u64, StoreError> {
-        let (ids, _) = selection.resolve(self, Operation::RetryNow).await?;
+        let (ids, _states) = selection.resolve(self, Operation::RetryNow).await?;
         let mut table = self.table();
         let now = table.now();
         let is_eligible = |row: &Row| row.state == State::Pending;
@@ -266,6 +276,7 @@ impl OutboxAdmin for MemoryStore {
         Ok(Changed::from_rows(u64::from(resumed)))
     }
 
+    /// Lists the topics whose due messages wait only for a per-key rate limit.
     async fn spaced(&self) -> Result<Vec<SpacedTopic>, StoreError> {
         Ok(self.table().rate_limited_topics())
     }

@@ -2,7 +2,13 @@
 //! procedures and triggers.
 //!
 //! A producer deletes the messages that are waiting, and records each cancellation for the relays
-//! to complete. `cancellations.rs` explains those records.
+//! to complete. A record has a message's ID and a [`Kind`]:
+//!
+//! - `Started`: the message was in flight or delivered, so claims skip it and its copies.
+//! - `Deleted`: the producer has deleted it, but its key may still have to be freed.
+//! - `PastMaxWait`: it was replaced after its maximum wait, so it still gets one attempt.
+//! - `CopiesCancelled`: its copies were cancelled, so a replay must not make new ones.
+//! - `Series`: claims skip the later messages of the series that it started.
 //!
 //! In a database, a replace locks its row in `<table>_replacements`, publishes the new message, and
 //! cancels the previous one by ID. So the outbox table needs no new column or index, and MySQL
@@ -126,12 +132,14 @@ impl MemoryStore {
         let previous_progress = table.progress(old.message_id);
         let past_max_wait_progress = table.progress(old.past_max_wait_id);
 
-        // Decide which message keeps its one attempt: one that is still waiting for it, or else the
-        // previous message if that has just reached its maximum wait.
+        // Decide which message is spared for one attempt. The *previous* message is the one that is
+        // replaced now, and the *earlier* one is the one that was spared before, if any.
         let previous_reached_max_wait = old.is_due_by_max_wait && old.due_at <= now;
         let past_max_wait_id = match past_max_wait_progress {
+            // The earlier message is still waiting for its attempt, so no other gets one.
             Progress::New => old.past_max_wait_id,
             _ if previous_reached_max_wait && previous_progress != Progress::Failed => old.message_id,
+            // The earlier message's attempt has started. Remember it until that is seen to fail.
             Progress::Started => old.past_max_wait_id,
             Progress::Failed => None,
         };
@@ -150,6 +158,7 @@ impl MemoryStore {
             _ => (delayed_until, false),
         };
 
+        // A message without a key gets the replace key as its key.
         let key = message.key.clone().or_else(|| Some(replace_key.into()));
         let id = table.insert(MemoryMessage { key, ..message });
         table.rows.entry(id).and_modify(|row| row.available_at = due_at);
@@ -294,7 +303,8 @@ impl CancellationOperations for MemoryStore {
         Ok(ready.take(limit as usize).collect())
     }
 
-    /// Returns every undelivered message, since the caller checks their ancestors anyway.
+    /// Returns the copies and follow-ups that the cancellations may affect. This store returns
+    /// every undelivered message, since the caller checks their ancestors anyway.
     async fn descendants(&self, _: &[Cancellation], _: Option<i64>) -> Result<Vec<Descendant>, StoreError> {
         let descendant = |(id, row): (&MessageId, &Row)| Descendant {
             topic: row.topic.clone(),
@@ -305,6 +315,8 @@ impl CancellationOperations for MemoryStore {
         Ok(self.table().rows.iter().filter(|(_, row)| row.state != State::Delivered).map(descendant).collect())
     }
 
+    /// Returns the copies in these records' topics that are past their maximum wait, and are still
+    /// waiting for their one attempt.
     async fn replaced_past_max_wait(&self, cancellations: &[Cancellation]) -> Result<Vec<PastMaxWait>, StoreError> {
         let table = self.table();
         let awaits_its_attempt =
@@ -318,6 +330,7 @@ impl CancellationOperations for MemoryStore {
         Ok(waiting.filter_map(convert).collect())
     }
 
+    /// Applies one step of completing the cancellations, and returns how many rows it changed.
     async fn perform(&self, step: Step, cancellations: &[Cancellation]) -> Result<u64, StoreError> {
         let table = &mut *self.table();
         let (now, mut changed) = (table.now(), 0);

@@ -1,4 +1,7 @@
 //! Implements [`OutboxEndpoints`] for the memory store.
+//!
+//! An endpoint's *revision* rises when its URL or its state changes. A relay passes the revision
+//! that it read along with a result, so that a late failure from an old URL changes nothing.
 
 use std::collections::BTreeMap;
 
@@ -24,8 +27,8 @@ pub(super) struct StoredEndpoint {
 }
 
 impl StoredEndpoint {
-    /// Returns the endpoint as of `now_ms`, without the previous secret if its grace period has
-    /// ended.
+    /// Returns the endpoint with its headers and secrets, as of `now_ms`. After a rotation, the
+    /// previous secret is included until its grace period ends.
     fn target_at(&self, now_ms: i64) -> EndpointTarget {
         let mut endpoint = self.endpoint.clone();
         endpoint.header_names = self.headers.keys().cloned().collect();
@@ -131,6 +134,7 @@ impl OutboxEndpoints for MemoryStore {
         let Some(stored) = table.unchanged_endpoint(id, revision) else { return Ok(false) };
         stored.apply(EndpointChange::Disable { reason: reason.into() }, now_ms);
         table.insert(message(notification.clone()));
+        // Wake the relay, to deliver the notification.
         self.signal.raise();
         Ok(true)
     }
@@ -213,6 +217,7 @@ impl OutboxEndpoints for MemoryStore {
         limit: u32,
     ) -> Result<Vec<EndpointDelivery>, StoreError> {
         let table = self.table();
+        // The key of an endpoint's copy is the endpoint's ID.
         let copies = table.rows.iter().rev().filter(|(copy_id, row)| {
             CopyTopic::is_for_endpoints(&row.topic)
                 && row.key.as_deref() == Some(id)

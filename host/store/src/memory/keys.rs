@@ -1,4 +1,13 @@
 //! Per-key slots and pauses in the memory store. `key_slots.rs` explains how slots are assigned.
+//!
+//! In a topic that is ordered or limited by key, a message needs one of its key's slots to be
+//! claimed. To *arrange* a key is to give its free slots to waiting messages, and to hold its other
+//! due ones. A [`StoredKey`] has these fields:
+//!
+//! - `head` is `None` if a slot is free. In an ordered topic, it is otherwise the message that has
+//!   the only slot. In a limited topic, it is one of the key's messages, and marks the key as full.
+//! - `turns` lists the messages that have a slot, in a limited topic.
+//! - `free_at` is the time from which a free slot may be used. Until then, the key is paused.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -39,7 +48,8 @@ impl Row {
 }
 
 impl Table {
-    /// Gives free slots to waiting messages and holds the other due ones. Returns how many keys changed.
+    /// Arranges all keys of the topics in `lanes`, and returns how many changed. A lane is one
+    /// topic's part of a claim. `pick` says whether retries may get slots.
     pub(super) fn arrange(&mut self, lanes: &[Lane], mode: ArrangeMode, pick: Pick) -> u64 {
         lanes.iter().map(|lane| self.arrange_topic(lane, mode, pick, |_| true)).sum()
     }
@@ -95,7 +105,8 @@ impl Table {
         let has_free_slot = stored.head.is_none();
         let has_due = ids.iter().any(|id| self.rows[id].is_due(now));
         // Select the same keys as the databases' statements do: those that can start a message, and
-        // in some modes those with due messages to hold.
+        // those with due messages to hold. An idle relay holds all of those. A busy one doesn't
+        // hold messages behind a running one, because its slot is usually freed soon.
         let can_start = has_free_slot && !is_paused;
         let has_messages_to_hold = match mode {
             ArrangeMode::Idle => has_due,
@@ -129,6 +140,7 @@ impl Table {
             self.rows.entry(*id).and_modify(Row::hold);
         }
         (stored.head, stored.turns) = (arranged.head, arranged.turns);
+        // A key without waiting or running messages needs no row.
         if arranged.is_over {
             self.keys.remove(name);
         }

@@ -1,5 +1,9 @@
 //! Implements [`DeliveryStore`] for the memory store. While a message is `processing`, its
 //! `available_at` is the end of its lease.
+//!
+//! A [`Lane`] is one topic's part of a claim. [`Held`] identifies a lease that a relay holds, and
+//! is unrelated to the state `held`. A *successor* is the next message of an ordered key, which a
+//! settle claims directly.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -75,6 +79,7 @@ impl DeliveryStore for MemoryStore {
         Some(self)
     }
 
+    /// This store has no roles, so the privilege to insert is never missing.
     async fn missing_insert(&self) -> Result<Option<String>, StoreError> {
         Ok(None)
     }
@@ -83,6 +88,7 @@ impl DeliveryStore for MemoryStore {
         self.signal.wait(at_most).await
     }
 
+    /// This store doesn't poll in the background, so the relay has to.
     fn watches(&self) -> bool {
         false
     }
@@ -95,6 +101,7 @@ impl DeliveryStore for MemoryStore {
         let table = self.table();
         let now = table.now();
         let messages = table.rows.values().filter(|row| is_live(row.state)).map(|row| (&row.topic, row.available_at));
+        // A key with a free slot also makes its topic due, since a claim can give that slot away.
         let keys = table.free_keys().map(|(free_at, name)| (&name.0, free_at));
         let mut oldest: BTreeMap<&str, i64> = BTreeMap::new();
         for (topic, due_at) in messages.chain(keys).filter(|(topic, _)| !table.paused.contains(*topic)) {
@@ -217,12 +224,14 @@ impl ClaimOperations for MemoryStore {
         Ok(claims)
     }
 
+    /// Gives the keys' free slots to waiting messages, and marks the other due messages as `held`.
     async fn arrange(&self, lanes: &[Lane], mode: ArrangeMode, pick: Pick, _: &Starts) -> Result<u64, StoreError> {
         let (_, keyed_lanes) = split_by_key_limits(lanes);
         Ok(self.table().arrange(&keyed_lanes, mode, pick))
     }
 
-    /// The memory store always reads every due message, so there is no further window.
+    /// A database reads only some ranges (*windows*) of a large backlog at a time. This store
+    /// always reads every due message, so there is no further window.
     async fn window_start(&self, _: &str, _: Position, _: Edge) -> Result<Option<Position>, StoreError> {
         Ok(None)
     }
@@ -273,8 +282,8 @@ impl MemoryStore {
         Some((Claim { lapsed, order: lane.order, key_failures, ..claim }, previous))
     }
 
-    /// Claims the head of each of these keys as a *successor*, which a settle claims directly. Only a
-    /// first attempt without lease expiries qualifies.
+    /// Claims the first message (`head`) of each of these keys as a successor. Only a first attempt
+    /// without lease expiries qualifies.
     fn claim_successors(&self, table: &mut Table, keys: &[KeyName], successors: &Successors) -> Vec<ClaimedMessage> {
         let terms = ClaimTerms { lease: successors.lease, lapses_max: 0, pick: Pick::FirstAttempts };
         let claim_head = |name: &KeyName| {
@@ -302,6 +311,7 @@ impl MemoryStore {
     ) -> Settled {
         let mut table = self.table();
         let now = table.now();
+        // Effects are the follow-ups and other writes that go with the results.
         table.write_effects(effects);
 
         // The fence: drop the changes whose lease is lost.

@@ -32,7 +32,8 @@ impl OutboxRecords for MemoryStore {
         let is_in_scope = |(id, row): &(&MessageId, &Row)| {
             let time = row.delivered_at.or(row.dead_at).unwrap_or(row.created_at);
             let has_state_and_time = search.takes(row.state) && search.time_ms.contains(&time);
-            // For a wide search, a database reads by ID alone, and so meets messages of every state.
+            // A search is *wide* if it includes delivered messages and has no time range. A
+            // database then reads by ID alone, and so meets messages of every state.
             search.ids.contains(&id.0) && (search.is_wide() || has_state_and_time)
         };
         let mut scope: Vec<_> = table.rows.iter().filter(is_in_scope).collect();
@@ -147,6 +148,7 @@ fn matches(search: &Search, id: MessageId, row: &Row, now: i64) -> bool {
     fn matches_list(list: &[impl AsRef<str>], value: Option<&String>) -> bool {
         list.is_empty() || value.is_some_and(|value| list.iter().any(|listed| listed.as_ref() == value))
     }
+    // A `Needle` is the search text, prepared so that case and JSON escapes are ignored.
     let contains_text = |needle: Needle| {
         let headers_and_payload = [serde_json::json!(row.headers).to_string(), String::from_utf8_lossy(&row.payload).into_owned()];
         let mut parts = headers_and_payload.iter().chain([&row.key, &row.dedup_key, &row.last_error].into_iter().flatten());

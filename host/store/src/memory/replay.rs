@@ -15,6 +15,8 @@ impl OutboxReplay for MemoryStore {
         let facts = |id: &MessageId| {
             let row = table.rows.get(id)?;
             let has_record = |kind| table.cancellations.contains_key(&(*id, kind));
+            // These records say that the message was cancelled while in flight or delivered, that
+            // it was replaced after its maximum wait, or that its copies were cancelled.
             let is_cancelled = [Kind::Started, Kind::PastMaxWait, Kind::CopiesCancelled].into_iter().any(has_record);
             // A cancelled message counts as expired, so that a replay skips it.
             let is_expired = row.expires_at.is_some_and(|at| at <= table.now()) || is_cancelled;

@@ -3,7 +3,8 @@
 //!
 //! `fill!` writes values into a statement as literals, and `fill!("text")` alone makes a fragment of
 //! SQL. A message's `phase` is its state, except that `pending` and `processing` are both `live`.
-//! `session.queue` buffers a statement, which is sent with the next one.
+//! `session.queue` buffers a statement, which is sent with the next one. `admin`, `claims`,
+//! `settles` and `checkpoints` are groups of connections.
 
 use std::time::Duration;
 
@@ -38,6 +39,7 @@ impl Database for MySql {
         self.payload_max.try_into().unwrap_or(i64::MAX)
     }
 
+    /// Returns what purges remember about rows that they cannot delete, and the log for those.
     fn undeletable(&self) -> (&Undeletable, &RefusalLog) {
         (&self.undeletable, &self.refusals)
     }
@@ -100,6 +102,7 @@ impl Database for MySql {
         self.count_messages(rows_max).await
     }
 
+    /// Returns the query for how long each topic's failed and held messages have been waiting.
     async fn waits_query(&self, rows_max: i64) -> Result<Query, StoreError> {
         let (undelivered, _) = self.undelivered_query(Some(rows_max)).await?;
         let sql = fill!(self.sql.topic_waits, undelivered).to_string().into();
@@ -124,6 +127,7 @@ impl Database for MySql {
         reading.await
     }
 
+    /// Returns the first `limit` of the messages that an operation applies to.
     async fn first_eligible(
         &self,
         ids: Vec<MessageId>,
@@ -147,14 +151,17 @@ impl Database for MySql {
                 let locked: Vec<LockedMessage> =
                     session.rows(fill!(session.sql.lock_messages, ids, states, fill!(""))).await?;
                 session.queue(fill!(session.sql.discard, list(locked.iter().map(|message| message.id))));
-                // Free their keys' slots. With no lanes, those are passed on only by a later claim.
-                update_keys(session, &[], &locked, |message| Some(KeyUpdate::discarded(hex(message.id)))).await?;
+                // Free their keys' slots, and leave it to a later claim to pass them on.
+                let topics_to_pass_slots_on = &[];
+                update_keys(session, topics_to_pass_slots_on, &locked, |message| Some(KeyUpdate::discarded(hex(message.id)))).await?;
                 Ok(locked.len() as u64)
             })
         });
         discarded.await
     }
 
+    /// Deletes at most `limit` finished messages that are older than `age`, after the `skip`
+    /// oldest.
     async fn purge_batch(&self, state: Finished, age: Duration, limit: i64, skip: i64) -> Result<u64, StoreError> {
         let state = if state == Finished::Dead { "dead" } else { "delivered" };
         let purged = self.admin.transact(move |session| {
@@ -198,6 +205,8 @@ impl Database for MySql {
         removed.await
     }
 
+    /// Makes the held messages of a topic that is no longer ordered or limited by key pending, and
+    /// then deletes its keys. Returns how many rows it changed.
     async fn unhold_topic(&self, topic: &str, limit: u32) -> Result<u64, StoreError> {
         let topic = topic.to_owned();
         let changed = self.admin.transact(move |session| {
@@ -228,6 +237,7 @@ impl Database for MySql {
         }
     }
 
+    /// Examines `window` messages, and returns the IDs of at most `limit` that match.
     async fn scan_window(
         &self,
         search: &Search,
@@ -263,6 +273,7 @@ impl Database for MySql {
         self.admin.execute(add).await.map(drop)
     }
 
+    /// Makes messages pending again, for a replay.
     async fn requeue_messages(&self, messages: &[Requeue]) -> Result<u64, StoreError> {
         // Rows are locked in the order of their IDs, like everywhere else.
         let mut messages = messages.to_vec();
@@ -287,6 +298,7 @@ impl Database for MySql {
         Some(&self.privileges)
     }
 
+    /// Returns this connection's role if it lacks the privilege that `need` describes.
     async fn role_that_lacks(&self, need: &Need) -> Result<Option<String>, StoreError> {
         let Object::Table { name, column } = need.object else { return Ok(None) };
         let table = self.privileges.table.in_mysql(&self.privileges.name(name));

@@ -1,5 +1,8 @@
 //! Claims messages in two round trips. The first locks and reads the due messages, and the second
 //! leases them and commits.
+//!
+//! A claim has one *lane* per topic, which says how many messages to take from it. `starts` has the
+//! position from which each topic is read, and `pick` says whether retries are taken too.
 
 use async_trait::async_trait;
 use outboxd_core::due_bounds::Starts;
@@ -42,6 +45,7 @@ impl ClaimOperations for MySql {
         Ok(finish_claims(claims.await?, lanes, self.payload_max))
     }
 
+    /// Gives the keys' free slots to their waiting messages, and holds their other due messages.
     async fn arrange(&self, lanes: &[Lane], mode: ArrangeMode, pick: Pick, starts: &Starts) -> Result<u64, StoreError> {
         let (free_from, lanes, starts) = (self.claim_state.bounds_of(lanes), lanes.to_vec(), starts.clone());
         let arranged = self.claims.transact(move |session| {
@@ -50,6 +54,8 @@ impl ClaimOperations for MySql {
         self.refusals.ignore_refusal(arranged.await)
     }
 
+    /// Returns the position of the due message that `edge` names, for example the 500th from the
+    /// end. A claim can start there to reach the keys behind a backlog.
     async fn window_start(&self, topic: &str, start: Position, edge: Edge) -> Result<Option<Position>, StoreError> {
         let ((direction, offset), start) = (edge.order(), from_position(&self.sql, start));
         let mut found: Vec<(i64, Uuid)> =
@@ -62,8 +68,9 @@ impl ClaimOperations for MySql {
     }
 }
 
-/// Claims a settle's successors, which are among the `promoted` messages that have just been given
-/// their key's slot. It only queues their leases, which the caller sends with its commit.
+/// Claims a settle's *successors*: the next messages of the ordered keys that it frees. They are
+/// among the `promoted` messages, which have just been given their key's slot. It only queues their
+/// leases, which the caller sends with its commit.
 pub(super) async fn claim_successors(
     session: &mut Session<'_>,
     successors: &Successors,
@@ -140,8 +147,8 @@ impl LeaseTerms {
         }
     }
 
-    /// Leases messages one by one, and quarantines those that an application's constraint or
-    /// trigger rejects.
+    /// Leases messages one by one. Those that an application's constraint or trigger rejects are
+    /// *quarantined*: they become dead letters or are delayed, so that claims can get past them.
     async fn lease_each(self, session: &mut Session<'_>, claims: Vec<ClaimedMessage>) -> sqlx::Result<Vec<ClaimedMessage>> {
         let (mut leased, mut refused) = (Vec::new(), Vec::new());
         for claim in claims {

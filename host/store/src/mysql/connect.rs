@@ -36,7 +36,8 @@ pub(crate) struct MySql {
     pub(super) sql: Arc<Statements>,
     pub(super) privileges: Privileges,
     pub(super) claims: Arc<Group>,
-    /// For polls that need a longer statement timeout than claims have.
+    /// For polls for due messages that read past many old row versions, and therefore need a longer
+    /// statement timeout than claims have.
     pub(super) long_sweeps: Group,
     pub(super) settles: Group,
     pub(super) checkpoints: Group,
@@ -45,13 +46,18 @@ pub(crate) struct MySql {
     pub(super) idle_timeout: Duration,
     pub(super) payload_max: u64,
     pub(super) on_delivered: OnDelivered,
+    /// Wakes the relay when a message may be due.
     pub(super) signal: Arc<Signal>,
+    /// MySQL has no notifications, so this task polls for new messages and raises `signal`.
     pub(super) new_message_poll: Option<NewMessagePoll>,
-    /// The outbox's membership in the batched poll, if the process has many outboxes.
+    /// Set if the process has many outboxes, and this one shares its poll with others.
     pub(super) member: Option<Arc<Member>>,
+    /// Logs the rows that the database rejects, at most once a minute.
     pub(super) refusals: RefusalLog,
+    /// Lets purges skip the finished messages that the database refuses to delete.
     pub(super) undeletable: Undeletable,
     pub(super) claim_state: ClaimState,
+    /// Rejects binary follow-ups until the outbox's features are enabled.
     pub(super) binary_gate: BinaryGate,
 }
 
@@ -61,10 +67,12 @@ impl MySql {
         let (sql, connector) = (Arc::new(Statements::new(&Names::mysql(&options.table))), connector(options)?);
         let health = ConnectionHealth::for_server(options.connection_age_max, Instant::now());
         let group = |options: &StoreOptions, _: Class| Group::new(options, connector.clone(), &sql, &health);
-        Ok(Self::assemble(options, sql.clone(), None, group))
+        let no_shared_poll = None;
+        Ok(Self::assemble(options, sql.clone(), no_shared_poll, group))
     }
 
-    /// Builds the store. `group` creates the connections for each class of work.
+    /// Builds the store. `group` creates the connections for each [`Class`] of work. The class sets
+    /// a statement's priority, which matters only if outboxes share a server's connections.
     pub(super) fn assemble(
         options: &StoreOptions,
         sql: Arc<Statements>,
@@ -100,7 +108,8 @@ impl MySql {
     }
 }
 
-/// Like a [`Job`](crate::job::Job), but it can run again after a deadlock.
+/// A closure that runs statements on a session. Unlike a [`Job`](crate::job::Job), it can run again
+/// after a deadlock.
 type RepeatableJob = Box<dyn for<'s, 'c> FnMut(&'s mut Session<'c>) -> Work<'s, Output> + Send>;
 
 /// Connections with the same settings.
@@ -226,8 +235,8 @@ impl Group {
     }
 }
 
-/// Returns the SQL that applies a session's settings. The statement timeout is passed twice, since
-/// the network timeouts that follow it take only whole seconds.
+/// Returns the SQL that applies a session's settings. The statement timeout is passed twice: in
+/// milliseconds for itself, and in whole seconds for the server's network timeouts.
 pub(super) fn settings(sql: &Statements, statement_timeout: Duration, lock_timeout: Duration) -> Sql {
     let (statement_s, lock_s) = (whole_seconds(statement_timeout), whole_seconds(lock_timeout));
     fill!(

@@ -12,22 +12,26 @@ use crate::row::StatsRow;
 
 /// How many due and how many future rows are read from a large phase. They supply its oldest
 /// message and its last error, which a sample would miss.
-const ESTIMATED_ROWS: i64 = 2000;
+const LARGE_PHASE_ROWS_READ: i64 = 2000;
 
 /// A topic's live, held or dead messages.
 pub(super) struct Phase {
     topic: Vec<u8>,
+    /// `live`, `held` or `dead`.
     name: Vec<u8>,
 }
 
 impl MySql {
-    /// Counts the messages, and estimates the phases that have more than `rows_max`.
+    /// Counts the messages, and estimates the phases that have more than `rows_max`. With `None`,
+    /// every phase is counted exactly.
     pub(super) async fn count_messages(&self, rows_max: Option<i64>) -> Result<Vec<StatsRow>, StoreError> {
-        let (undelivered, large) = self.undelivered_query(rows_max).await?;
-        let (delivered, first_delivered_seq, first_seq, last_seq): (i64, i64, i64, i64) =
+        let (select_undelivered, large) = self.undelivered_query(rows_max).await?;
+        // `seq` numbers the messages as they are published. The count stops at `COUNTED_MAX`.
+        let (delivered_count, first_delivered_seq, first_seq, last_seq): (i64, i64, i64, i64) =
             self.admin.rows(fill!(self.sql.sample_bounds, COUNTED_MAX)).await?.pop().unwrap_or_default();
-        let has_many_delivered = delivered == COUNTED_MAX;
-        // The sample spans the messages that are estimated. Each one in it stands for `scale` messages.
+        let has_many_delivered = delivered_count == COUNTED_MAX;
+        // Sample the range of `seq` that has the messages to estimate, or nothing if there are
+        // none. `in_sample` is an SQL condition, and each sampled row stands for `scale` messages.
         let (in_sample, scale) = if !large.is_empty() {
             sample(first_seq, last_seq)
         } else if has_many_delivered {
@@ -36,7 +40,7 @@ impl MySql {
             (fill!("false"), 1)
         };
         let is_large = Sql::any(large.iter().map(Phase::condition));
-        let stats = fill!(self.sql.stats, COUNTED_MAX, in_sample, scale, undelivered, has_many_delivered, is_large);
+        let stats = fill!(self.sql.stats, COUNTED_MAX, in_sample, scale, select_undelivered, has_many_delivered, is_large);
         let mut rows: Vec<StatsRow> = self.admin.rows(stats).await?;
         for phase in &large {
             if let Some(row) = rows.iter_mut().find(|row| row.topic.0.as_bytes() == phase.topic) {
@@ -58,13 +62,14 @@ impl MySql {
                 same_size.push(Phase { topic, name });
             }
         }
-        // Histories are read only if there are few messages. The column must be left out of the
-        // statement, since the server fetches every column that it names, even in a branch that
-        // isn't taken.
+        // Each message's last history entry is read only if there are few messages. Otherwise it is
+        // replaced by `null` in the statement's text, since the server fetches every column that a
+        // statement names, even in a branch that isn't taken.
         let undelivered = match self.admin.rows(fill!(self.sql.has_few_undelivered)).await?[..] {
             [(true,)] => self.sql.undelivered_rows.clone(),
             _ => self.sql.undelivered_rows.with([("last_history_entry", "null".into())]),
         };
+        // The index `ended` begins with the phase, and `due` with the topic and the phase.
         let select_by_index = |index: &str, condition: Sql| fill!(undelivered, fill!(index), condition);
         if large.is_empty() {
             return Ok((select_by_index("ended", fill!("m.phase in ('live', 'held', 'dead')")), large));
@@ -75,7 +80,7 @@ impl MySql {
         for phase in &large {
             for operator in ["<=", ">"] {
                 let range = fill!("?1 and m.available_at ?2 utc_timestamp(6)", phase.condition(), fill!(operator));
-                query = fill!("?1 union all (?2 ?3 limit ?4)", query, select_by_index("due", range), order, ESTIMATED_ROWS);
+                query = fill!("?1 union all (?2 ?3 limit ?4)", query, select_by_index("due", range), order, LARGE_PHASE_ROWS_READ);
             }
         }
         Ok((query, large))
@@ -88,12 +93,12 @@ impl Phase {
     }
 
     /// Raises the estimate for this phase to `minimum`, the number of messages that it is known to
-    /// have.
+    /// have, since a sample may find too few.
     fn raise_estimate(&self, row: &mut StatsRow, minimum: i64) {
         match &self.name[..] {
             b"live" => row.pending = row.pending.max(minimum),
             b"held" => row.held = row.held.max(minimum),
-            // The dead messages include the discarded ones, which keep their share.
+            // This is the dead phase. Its count includes the discarded messages, so scale both.
             _ if (1..minimum).contains(&row.dead) => {
                 row.discarded = row.discarded * minimum / row.dead;
                 row.dead = minimum;

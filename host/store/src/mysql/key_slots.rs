@@ -6,6 +6,10 @@
 //! that has its one slot. In a limited topic, `turns` lists the messages that have a slot, and
 //! `head` is set when none is free.
 //!
+//! A *lane* is a topic and the number of messages that a claim wants from it. `mode` says why keys
+//! are arranged: the relay is idle or busy, or slots were just freed. `pick` says whether first
+//! attempts or retries are preferred.
+//!
 //! A settle locks its messages first, and then waits for their keys. To avoid deadlocks, every lock
 //! that is taken after a key's lock uses `skip locked`.
 
@@ -66,9 +70,11 @@ from_row! {
         head: Option<String>,
         /// The IDs of the messages that have a slot, as JSON.
         turns: String,
+        /// When its slot became free or its pause ends, in milliseconds like `now`.
         free_at: i64,
         now: i64,
         failures: i64,
+        /// Why the key was paused.
         cause: Option<String>,
     }
 }
@@ -108,8 +114,7 @@ struct Arranged {
 /// The messages to which a settle has passed a slot, by topic.
 pub(super) type Promoted = BTreeMap<Vec<u8>, Vec<Uuid>>;
 
-/// Reads the first `window` due messages of a lane, each with the state of its key. A *lane* is a
-/// topic and the number of messages that a claim wants from it.
+/// Reads the first `window` due messages of a lane, each with the state of its key.
 pub(super) async fn due_with_keys(
     session: &mut Session<'_>,
     lane: &Lane,
@@ -155,7 +160,8 @@ pub(super) async fn arrange_lanes(
         let lapses_max = u32::MAX;
         for message in due_with_keys(session, lane, window_size(lanes, mode), lapses_max, pick, starts).await? {
             let Some(key) = message.key else { continue };
-            // A key without a free slot only has messages to hold, and a busy relay saves those writes.
+            // A key without a free slot can only have its messages marked as held. Only an idle
+            // relay does that, because it costs two writes and the slot is usually freed soon.
             if !message.is_free && mode != ArrangeMode::Idle {
                 continue;
             }
@@ -384,6 +390,8 @@ impl LockedKey {
     /// Pauses the key if it has been free for a while, and other transactions have locked all
     /// messages that should get its slots. Many such keys would otherwise hide all other free keys.
     /// The pause is longer if the last one had the same cause. Returns whether the key was paused.
+    ///
+    /// `self` is the key as it was read, and `key` is its new state.
     fn pause_if_locked(&self, KeyChange { key, given, .. }: &mut KeyChange, locked_by_us: &HashSet<String>) -> bool {
         if given.is_empty() {
             return false;
@@ -409,6 +417,7 @@ impl LockedKey {
             // `arrange` is given at most one lane.
             lane: 0,
             place: index.to_string(),
+            // Only PostgreSQL needs a version, because it doesn't lock the key.
             version: String::new(),
             head: self.head.clone(),
             turns: self.turns.clone(),

@@ -3,6 +3,13 @@
 //! A migration can't be a transaction here, since each schema change commits by itself. So every
 //! statement is safe to run twice, and the version is recorded last. An interrupted migration
 //! simply starts again.
+//!
+//! The versions table has a row for each migration. Its `works_with` is the oldest schema version
+//! whose relays can still use the outbox. Raising it enables *features* that older relays would
+//! mishandle: 6 enables cancel, replace and binary payloads, and 7 also enables endpoints.
+//!
+//! `fill!` makes SQL to send from a statement and the values for its `?1`, `?2` and so on.
+//! `session.queue` only collects SQL, which is sent with the next statement that is awaited.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -138,9 +145,10 @@ async fn update_schema(
     table: &TableName,
     caller: Caller,
 ) -> Result<(Migrated, Procedures), StoreError> {
+    // Compare the database's objects with those of the migrations, to learn its version.
     let comparison = compare(session, table).await?;
-    // An empty versions table means that a migration was interrupted, since a migration creates
-    // that table first. A restore that is in progress creates it last.
+    // A migration creates the versions table first and fills it last, so an empty one means that
+    // it was interrupted. A missing one doesn't: a restore in progress creates that table last.
     let was_interrupted = !comparison.is_recorded && own_table_exists(session, &Names::mysql(table), VERSIONS_TABLE).await?;
     let may_migrate = caller != Caller::VersionCheck;
     let migrated = if may_migrate && was_interrupted {

@@ -1,5 +1,9 @@
 //! Implements [`DeliveryStore`] for MySQL and MariaDB. These are the operations that a relay uses
 //! to poll, renew and settle. Claims are in `claim.rs`.
+//!
+//! `self.claims`, `settles`, `checkpoints` and `admin` are separate groups of connections. `fill!`
+//! writes values into a statement's `?1`, `?2` and so on. A [`Held`] is a message ID with its lease
+//! ID. A *successor* is the next message of an ordered key, which a settle can claim at once.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
@@ -66,13 +70,15 @@ impl DeliveryStore for MySql {
     }
 
     async fn wait_for_work(&self, at_most: Duration) -> Wake {
-        // One of many outboxes waits for the batched poll, which checks them all in one round trip.
+        // With many outboxes, each is a member of a shared poll that checks them in one round trip.
+        // An outbox that would slow that poll down for the others polls alone instead.
         if let Some(member) = &self.member {
             if self.claim_state.bounds.lock().needs_own_poll() {
                 member.poll_alone();
             }
             return member.wait(at_most).await;
         }
+        // MySQL has no notifications, so a task polls for new messages and raises `signal`.
         if let Some(poll) = &self.new_message_poll {
             poll.ensure_started(&self.claims, fill!(self.sql.latest_seqs), &self.signal);
         }
@@ -137,6 +143,7 @@ impl DeliveryStore for MySql {
         kind.page(self.admin.rows(delayed).await?, page.limit)
     }
 
+    /// Makes these delayed messages due now, unless they are locked or their due time has changed.
     async fn wake(&self, _topic: &str, messages: &[Position]) -> Result<u64, StoreError> {
         let (ids, due_us) = (list(messages.iter().map(|message| message.id.0)), list(messages.iter().map(|message| message.due_us)));
         let lock = fill!(self.sql.lock_delayed, ids, due_us);
@@ -167,8 +174,8 @@ struct Writes {
 impl MySql {
     /// Runs `due_topics.sql`, and returns for how many milliseconds each topic has been due, and its name.
     async fn poll(&self, poll: &Poll) -> Result<Vec<(i64, String)>, StoreError> {
-        // A topic with a start position gets its own subquery, which reads from there. All other
-        // topics are read from their beginning.
+        // A busy topic may have a start position, which skips the old row versions in the index. It
+        // gets its own subquery, which reads from there. The others are read from the beginning.
         let mut subqueries = fill!("");
         for (topic, position) in &poll.starts.0 {
             let is_from_position = from_position(&self.sql, *position);
@@ -183,6 +190,7 @@ impl MySql {
         // An idle relay only reads, so without this check it would stay connected to a primary that
         // was demoted.
         let due = fill!("?1; ?2", fill!(self.sql.require_writable), fill!(self.sql.due_topics, is_other_topic, subqueries));
+        // A long poll needs connections with a longer statement timeout.
         let group = if poll.is_long() { &self.long_sweeps } else { &*self.claims };
         let topics = polling::run(&self.claim_state.bounds, poll, group.rows(due)).await?;
         // No plugin can handle a topic with an invalid name, so its messages become dead letters.

@@ -28,14 +28,15 @@ static OBJECTS: LazyLock<Vec<Object>> = LazyLock::new(|| {
 
 /// Compares the catalog with [`OBJECTS`].
 pub(super) async fn compare(session: &mut Session<'_>, table: &TableName) -> Result<Comparison, StoreError> {
-    let (recorded, wanted) = (read_schema_version(session, table).await?, Comparison::names_to_look_up(&OBJECTS, table));
-    let list = wanted.iter().map(|name| readable_literal(name).to_string()).collect::<Vec<_>>().join(", ");
+    let (recorded_version, wanted_names) = (read_schema_version(session, table).await?, Comparison::names_to_look_up(&OBJECTS, table));
+    let list = wanted_names.iter().map(|name| readable_literal(name).to_string()).collect::<Vec<_>>().join(", ");
+    // `fill!` puts values into a statement. The inner call marks `list` as SQL, so it isn't quoted.
     let found: Vec<CatalogRow> = session.rows(fill!(session.sql.catalog, table.schema().map(readable_literal), fill!(list))).await?;
-    // The catalog omits tables on which the account has no privilege. Only the error of a query
-    // distinguishes such a table from a missing one.
+    // The catalog omits tables on which the account has no privilege, so query each omitted one.
+    // Unless the server says that it doesn't exist, it counts as hidden and not as missing.
     let mut hidden = Vec::new();
     let has_outbox = !found.is_empty();
-    for name in &wanted {
+    for name in &wanted_names {
         let is_in_catalog = found.iter().any(|object| object.name.0 == *name);
         if is_in_catalog || !has_outbox {
             continue;
@@ -47,11 +48,11 @@ pub(super) async fn compare(session: &mut Session<'_>, table: &TableName) -> Res
         }
     }
     let is_visible = |name: &str| !hidden.contains(&name);
-    Ok(Comparison::new(&OBJECTS, (table, &Names::mysql(table)), recorded, &found, &is_visible))
+    Ok(Comparison::new(&OBJECTS, (table, &Names::mysql(table)), recorded_version, &found, &is_visible))
 }
 
-/// Repairs the schema, and returns a description of what was wrong, if anything. A missing version
-/// is recorded by the migration that follows.
+/// Repairs the schema, and returns a description of what was wrong, if anything. If the table
+/// of schema versions lacks a row, the migration that runs after the repair adds it.
 pub(crate) async fn repair(options: &StoreOptions) -> Result<Option<String>, StoreError> {
     let (table, names) = (&options.table, Names::mysql(&options.table));
     with_session(options, async |session| {

@@ -1,5 +1,8 @@
 //! Searches messages for operators. Each call examines one *window*, a limited number of rows in
 //! the order of their IDs. MySQL must be told which index to use, so this module chooses it.
+//!
+//! A search may also match a fan-out copy by the topic and key of its *event*, the message that it
+//! was copied from. [`RecipientSearch`] says which copies count.
 
 use outboxd_core::{State, TopicPattern};
 
@@ -9,8 +12,8 @@ use crate::admin::record_rows::read_scan;
 use crate::{Copies, RecipientSearch, Scanned, Search, StoreError};
 
 impl MySql {
-    /// Scans one window. A search by key may need two scans, one for the delivered messages and one
-    /// for the others.
+    /// Examines `window` rows, and returns at most `limit` matches. A search by key may need two
+    /// scans, one for the delivered messages and one for the others.
     pub(super) async fn scan_by_best_index(
         &self,
         search: &Search,
@@ -18,7 +21,8 @@ impl MySql {
         window: u32,
         limit: u32,
     ) -> Result<Scanned, StoreError> {
-        // These are empty unless the index by key can find all delivered matches.
+        // Every delivered match has one of these keys. If there is no such list, this is empty, and
+        // the index by key can't be used.
         let keys = recipients.delivered_keys(search);
         let undelivered_states =
             Vec::from_iter(State::ALL.into_iter().filter(|state| *state != State::Delivered && search.takes(*state)));
@@ -33,7 +37,8 @@ impl MySql {
         let delivered = Search { states: vec![State::Delivered], ..search.clone() };
         let delivered = self.scan_index(&delivered, recipients, keys, window, limit).await?;
         let undelivered = Search { states: undelivered_states, ..search.clone() };
-        let undelivered = self.scan_index(&undelivered, recipients, &[], window, limit).await?;
+        let any_key = &[];
+        let undelivered = self.scan_index(&undelivered, recipients, any_key, window, limit).await?;
         Ok(merge_scans([delivered, undelivered], search.oldest_first, limit as usize))
     }
 
@@ -49,14 +54,16 @@ impl MySql {
     ) -> Result<Scanned, StoreError> {
         let Search { ids, time_ms, .. } = search;
         let timestamp = |ms: i64| fill!("(timestamp '1970-01-01 00:00:00' + interval ?1 * 1000 microsecond)", ms);
+        let ignores_time = *time_ms == Search::ALWAYS;
         let states_and_time = fill!(
             self.sql.search_scope,
             list(search.state_names()),
-            *time_ms == Search::ALWAYS,
+            ignores_time,
             timestamp(time_ms.start),
             timestamp(time_ms.end)
         );
-        // The index `waiting` begins with the key, and `ended` with the phase.
+        // Despite their names, both indexes have all messages. `waiting` is the index by key, and
+        // `ended` the one by state. `scope` selects the rows to examine, which the SQL calls `s`.
         let (index, scope) = if !indexed_keys.is_empty() {
             ("waiting", fill!("s.`key` in (?1) and (?2)", list(indexed_keys), states_and_time))
         } else if search.is_wide() {
@@ -85,7 +92,7 @@ impl MySql {
         Ok(read_scan(self.admin.rows(scan).await?, window, limit))
     }
 
-    /// Returns the condition that a message must meet to match the search.
+    /// Returns the condition that the row `m` must meet to match the search.
     fn match_condition(&self, search: &Search, recipients: &RecipientSearch) -> Sql {
         let contains_text = match search.needle() {
             None => fill!("true"),

@@ -63,7 +63,10 @@ impl Shared {
     }
 }
 
-/// Returns a group that borrows its connections from the shared pool.
+/// Returns connections that an outbox borrows from the shared pool, with the timeouts of `options`.
+///
+/// The pool limits the connections of each outbox ID, and of each [`Class`] of statements, so that
+/// none can take them all. Work that belongs to no outbox uses a new ID.
 fn borrowing_group(pool: &Pool, options: &StoreOptions, sql: &Arc<Statements>, outbox_id: u64, class: Class) -> Group {
     let settings = settings(sql, options.statement_timeout, options.lock_timeout).to_string();
     let borrower =
@@ -73,6 +76,7 @@ fn borrowing_group(pool: &Pool, options: &StoreOptions, sql: &Arc<Statements>, o
 
 #[async_trait]
 impl SharedDatabase for Shared {
+    /// Creates an outbox's store. `member` represents the outbox in the batched poll.
     fn store(&self, options: &StoreOptions, member: Arc<Member>) -> Result<Store, StoreError> {
         let (outbox_id, sql) = (new_id(), Arc::new(Statements::new(&Names::mysql(&options.table))));
         self.poller.add(&member, sql.batched_poll.clone());
@@ -115,6 +119,8 @@ impl Probe for BatchedPoll {
     /// One outbox's `batched_poll.sql`.
     type Part = Arc<str>;
 
+    /// Returns how often to poll. The configured poll interval applies if it is shorter, so
+    /// `Duration::MAX` selects that.
     fn interval(&self, outboxes: usize) -> Duration {
         // This assumes that the server's other databases have as many outboxes as this one.
         let outboxes_on_server = u32::try_from(outboxes * self.pool.databases()).unwrap_or(u32::MAX);
@@ -128,6 +134,8 @@ impl Probe for BatchedPoll {
         self.pool.throttle_poll_reconnect(RECONNECT_DELAY).await;
     }
 
+    /// Returns a *mark* for each outbox that has work due within `horizon` from now. A mark is a
+    /// number that changes when there is new work.
     async fn probe(&self, parts: &[Arc<str>], horizon: Duration) -> Result<Vec<Option<i64>>, StoreError> {
         let statements = parts.iter().zip(0_i64..).map(|(part, index)| fill!(part, index, milliseconds(horizon)));
         let statements: Vec<Sql> = statements.collect();
@@ -136,8 +144,7 @@ impl Probe for BatchedPoll {
             statements.into_iter().for_each(|statement| session.queue(statement));
             Box::pin(session.send::<(i64, i64)>())
         });
-        // Each outbox that has work returns its index and its highest `seq`. That is its *mark*,
-        // a number that changes when there is new work.
+        // Each outbox that has work returns its index and its highest `seq`, which is its mark.
         let found = polled.await?;
         let mark_of = |index: i64| found.iter().find(|(found_index, _)| *found_index == index).map(|(_, mark)| *mark);
         Ok((0_i64..).take(parts.len()).map(mark_of).collect())

@@ -3,6 +3,10 @@
 //!
 //! Each difference is a [`Damage`]. From the same list, a relay decides whether it can start,
 //! `doctor` makes its findings, and `migrate` decides what to repair.
+//!
+//! A schema has two numbers. Its *version* counts the migrations. Its *revision* counts the changes
+//! of routines and triggers, which need no new version. A name in braces, such as `{keys}`, is a
+//! *slot* that `Names` fills with the object's name in this outbox.
 
 use std::cmp::Ordering;
 
@@ -105,6 +109,7 @@ impl Comparison {
         for object in objects {
             let of_table = unquoted.render(&object.table);
             let name = unquoted.render(&object.name);
+            // The index for endpoints is only expected once endpoints are enabled.
             let is_enabled = object.name != "{endpoint_index}" || schema.has_endpoints;
             let is_expected = !is_citus && object.version <= schema.version && is_enabled;
             let is_hidden = !is_visible(if of_table.is_empty() { &name } else { &of_table });
@@ -278,8 +283,9 @@ fn infer_version(objects: &[Object], catalog: &[CatalogRow], unquoted: &Names) -
     }
     let existing = objects.iter().filter(|object| object.kind.holds_data() && !rows_of(object, catalog, unquoted).is_empty());
     let version = existing.map(|object| object.version).max()?;
-    // Relays of every version record the schema's version. So an outbox without a record has no
-    // older relays to stay compatible with, and `works_with` can enable every feature.
+    // `works_with` is the oldest version whose relays may use the outbox, and features that they
+    // would mishandle stay off. Every relay records the version, so an outbox without a record has
+    // no older relays.
     Some(VersionRow { version, works_with: version })
 }
 
@@ -299,6 +305,8 @@ fn find_problem(
     (table, names): (&TableName, &Names),
 ) -> Option<Problem> {
     if found.is_empty() {
+        // The routines that change with the revision have `REPEATABLE_VERSION`. An older revision
+        // may not have had this one yet.
         let is_of_later_revision =
             revision.is_lt() && object.kind == Kind::Routine && object.version == REPEATABLE_VERSION;
         return Some(if is_of_later_revision { Problem::Outdated } else { Problem::Missing });

@@ -1,5 +1,8 @@
 //! Implements [`Database`] for PostgreSQL. It runs the statements of the shared code in
 //! `database/`, and has the admin operations that work differently on each database.
+//!
+//! `admin`, `claims`, `settles` and `checkpoints` are groups of connections, and a [`Reader`] is
+//! the kind of caller, which selects one. `self.sql.NAME` is the statement in `NAME.sql`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -39,6 +42,7 @@ impl Database for Postgres {
         self.payload_max
     }
 
+    /// Returns what purges remember about rows that they cannot delete, and the log for those.
     fn undeletable(&self) -> (&Undeletable, &RefusalLog) {
         (&self.undeletable, &self.refusals)
     }
@@ -76,6 +80,7 @@ impl Database for Postgres {
         self.signal.raise();
     }
 
+    /// Counts the old row versions that updates and deletes have left, to decide when to vacuum.
     fn count_dead_rows(&self, rows: u64) {
         if let Some(vacuum) = &self.vacuum {
             vacuum.record_dead_rows(rows);
@@ -116,6 +121,8 @@ impl Database for Postgres {
         discarded.await
     }
 
+    /// Deletes at most `limit` finished messages that are older than `age`, after the `skip`
+    /// oldest.
     async fn purge_batch(&self, state: Finished, age: Duration, limit: i64, skip: i64) -> Result<u64, StoreError> {
         let purge = if state == Finished::Dead { &self.sql.purge_dead } else { &self.sql.purge_delivered };
         self.execute(query!(purge, age, limit, skip)).await
@@ -126,6 +133,7 @@ impl Database for Postgres {
         Ok(rows.first().map_or(0, |(changed,)| changed.unsigned_abs()))
     }
 
+    /// Examines `window` messages, and returns the IDs of at most `limit` that match.
     async fn scan_window(
         &self,
         search: &Search,
@@ -137,6 +145,7 @@ impl Database for Postgres {
         Ok(read_scan(self.fetch(Reader::Operator, scan).await?, window, limit))
     }
 
+    /// Like `scan_window`, but also loads each match with its last failure.
     async fn scan_with_failures(
         &self,
         search: &Search,
@@ -161,6 +170,7 @@ impl Database for Postgres {
         Ok(self.sql.set_payload.with([("new_payload", value.into())]))
     }
 
+    /// Adds counts to the current time slot of each chart period.
     async fn write_rollups(&self, tallies: &[Tally]) -> Result<(), StoreError> {
         let add = self.bind_parameters(query!(self.sql.add_rollups)).bind(Period::ALL.map(Period::slot_ms));
         let add = add.bind(Period::ALL.map(Period::slots)).bind(json!(tallies).to_string());
@@ -173,6 +183,7 @@ impl Database for Postgres {
         self.execute(query!(self.sql.requeue, &ids[..], requeue_json(messages))).await
     }
 
+    /// Called after a statement has found no endpoints. Fails if that result cannot be trusted.
     async fn confirm_no_endpoints(&self) -> Result<(), StoreError> {
         let problem = match self.rows_for(Reader::Attempt, query!(self.sql.endpoints_hidden)).await?.pop() {
             None => return Ok(()),
@@ -189,6 +200,7 @@ impl Database for Postgres {
         Some(&self.privileges)
     }
 
+    /// Returns this connection's role if it lacks the privilege that `need` describes.
     async fn role_that_lacks(&self, need: &Need) -> Result<Option<String>, StoreError> {
         let schema = self.privileges.table.schema_or_default();
         let qualified = |suffix| format!("{}.{}", quoted(schema), quoted(&self.privileges.name(suffix)));
@@ -247,9 +259,11 @@ impl Postgres {
         window: u32,
         limit: u32,
     ) -> Result<BoundQuery, StoreError> {
-        // The index by key is optional. `finds_keys` asks whether it exists.
+        // Delivered messages can be found through an optional index by key, if the search names
+        // keys. `finds_keys` asks whether that index exists.
         let keys = recipients.delivered_keys(search);
         let uses_key_index = !keys.is_empty() && self.finds_keys().await?;
+        // A *wide* search includes delivered messages of any age, and so covers most of the table.
         let examines_all_states = search.is_wide() && !uses_key_index;
         // The replacements normalize a message for the text search. They are bound as the array $17.
         let (sql, replacements) = search.statement(scan, |index| format!("($17::text[])[{}]", index + 1));

@@ -18,7 +18,8 @@ const POSTGRES_EPOCH_US: i64 = 946_684_800_000_000;
 /// clamped to this.
 const CREATED_AT_MS_MAX: i64 = 253_402_300_799_999;
 
-/// Decodes a row that begins with the columns of `claimed_columns.sql`.
+/// Decodes a row that begins with the columns of `claimed_columns.sql`. Returns the claim, and what
+/// the row says about the message's earlier attempts.
 pub(super) fn decode(row: &PgRow) -> Result<ClaimedMessage, Error> {
     let headers_json = text(&row.try_get_raw(5)?)?;
     let message = Message {
@@ -48,6 +49,7 @@ pub(super) fn decode(row: &PgRow) -> Result<ClaimedMessage, Error> {
         lapses: count(row.try_get(9)?),
         lapsed: row.try_get(10)?,
         expired: row.try_get(11)?,
+        // The row doesn't have the topic's ordering, so `finish_claims` fills it in later.
         order: Order::None,
         // `claim.sql` doesn't return this column, since its topics are neither ordered nor limited
         // by key.

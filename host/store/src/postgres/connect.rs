@@ -27,23 +27,31 @@ use crate::{OnDelivered, Privileges, StoreError, StoreOptions};
 pub(crate) struct Postgres {
     pub(crate) sql: Statements,
     pub(crate) claims: Group,
-    /// For polls that need a longer statement timeout than claims have.
+    /// For the polls for due messages that read through all dead rows. They need a longer statement
+    /// timeout than claims have.
     pub(crate) long_sweeps: Group,
     pub(crate) settles: Group,
     pub(crate) checkpoints: Group,
     pub(crate) admin: Group,
+    /// Writes the `grant` statements that a role needs for this outbox.
     pub(crate) privileges: Privileges,
     pub(crate) payload_max: i64,
     pub(crate) on_delivered: OnDelivered,
+    /// Wakes the relay when a message may be due.
     pub(crate) signal: Arc<Signal>,
+    /// Receives producers' notifications, and raises `signal`.
     pub(crate) listener: Option<Listener>,
-    /// The outbox's membership in the batched poll, if the process has many outboxes.
+    /// The outbox's entry in the poll that checks many idle outboxes at once, if there are many.
     pub(crate) member: Option<Arc<Member>>,
     pub(super) vacuum: Option<Arc<Vacuum>>,
+    /// Logs what the database has rejected, at most once a minute.
     pub(crate) refusals: RefusalLog,
+    /// Lets purges skip the finished messages that the database refuses to delete.
     pub(crate) undeletable: Undeletable,
     pub(crate) claim_state: ClaimState,
+    /// Rejects binary follow-ups until the outbox's optional features are enabled.
     pub(crate) binary_gate: BinaryGate,
+    /// Whether this relay has recorded that its leases are longer than a producer's cancel assumes.
     pub(crate) long_lease: LongLease,
 }
 
@@ -76,7 +84,9 @@ impl Postgres {
         group: impl Fn(&StoreOptions, Purpose) -> Group,
     ) -> Self {
         let Parts { sql, signal, listener, member, vacuum } = parts;
+        // On Citus, the guard makes each statement lock the outbox's shard.
         let group = |options: &StoreOptions, purpose| group(options, purpose).with_shard_guard(options, purpose);
+        let is_citus = options.shard.is_some();
         Postgres {
             sql,
             claims: group(options, Purpose::Claims),
@@ -84,7 +94,7 @@ impl Postgres {
             settles: group(options, Purpose::Settles),
             checkpoints: group(options, Purpose::Checkpoints),
             admin: group(options, Purpose::Admin),
-            privileges: Privileges::postgres(options, options.shard.is_some()),
+            privileges: Privileges::postgres(options, is_citus),
             payload_max: i64::try_from(options.payload_max).unwrap_or(i64::MAX),
             on_delivered: options.on_delivered,
             signal,

@@ -1,6 +1,6 @@
 //! Writes a settle's *effects* in the same transaction as its results: it publishes copies and
 //! follow-ups, and deletes checkpoints. Each statement is fenced by the leases of the messages that
-//! caused the effects.
+//! caused the effects. A [`Held`] is one such lease: a message ID with its lease ID.
 
 use std::sync::Arc;
 
@@ -42,6 +42,7 @@ impl Postgres {
 
     /// Returns one query for each kind of effect that the settle has.
     fn effect_queries(&self, effects: &Effects) -> Vec<Query> {
+        // The follow-ups include the events that announce dead letters.
         let Effects { copies, drafts: follow_ups, checkpoints } = effects;
         let publish_copies = self.fenced(&self.sql.publish_copies, copies.iter().map(|(held, _)| held)).map(|query| {
             query

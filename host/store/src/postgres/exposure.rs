@@ -33,6 +33,8 @@ pub(super) enum Scope {
 fn names(table: &TableName, scope: Scope) -> Names {
     let mut names = Names::postgres_schema(table);
     let objects = OBJECTS.iter().filter(|object| {
+        // `table` names the table that an object such as an index belongs to. Names are still
+        // templates here, so `{table}` is the outbox table.
         let is_part_of_table = !object.table.is_empty();
         let is_in_scope = scope == Scope::All || object.name != "{table}";
         is_in_scope && !is_part_of_table
@@ -79,7 +81,9 @@ pub(super) async fn revoke_default_privileges(
     Ok(())
 }
 
-/// Wraps printed migrations in statements that do the same as [`revoke_default_privileges`].
+/// Adds the effect of [`revoke_default_privileges`] to a script of migrations that is printed for
+/// an operator to run. A first statement notes whether the outbox is new, and a last one revokes
+/// the privileges if so.
 pub(super) fn wrap_printed(migrations: &str, table: &TableName) -> String {
     let names = names(table, Scope::All);
     let [first, last] =

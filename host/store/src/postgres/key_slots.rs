@@ -2,7 +2,8 @@
 //!
 //! To *arrange* a key is to give its free slots to its waiting messages, and to hold its other due
 //! messages. One statement reads the keys, [`arrange`] decides their changes, and another statement
-//! writes the changes that still apply.
+//! writes the changes that still apply. A key's *head* is set when it has no free slot. In an
+//! ordered topic, it is the message that has the key's one slot.
 //!
 //! There is no transaction around them, so a relay that freezes in between holds no lock. Settles
 //! lock messages first and then keys. `write_key_slots.sql` locks them in the opposite order, and
@@ -25,7 +26,10 @@ use crate::StoreError;
 use crate::key_slots::{ArrangeMode, KeyRow, arrange, keys_max, keys_with_hidden_first_attempts, per_key_max, window_size};
 
 impl Postgres {
-    /// Gives free slots to waiting messages and holds the other due ones. Returns how many keys changed.
+    /// Arranges the keys of the topics in `lanes`, and returns how many keys changed.
+    ///
+    /// `mode` says why this runs: the relay is idle or busy, or slots were just freed. `pick` says
+    /// whether retries count as due. `starts` has the position from which each topic is read.
     pub(super) async fn arrange_keys(
         &self,
         lanes: &[Lane],
@@ -66,7 +70,8 @@ impl Postgres {
         pick: Pick,
         starts: &Starts,
     ) -> Result<Vec<KeyRow>, StoreError> {
-        // Due messages are read from `starts` on, and free keys from the store's own bounds.
+        // Due messages are read from `starts` on. Free keys are read from the position that the
+        // store remembers for each topic, which skips old row versions.
         let (topics, due_us, ids) = start_columns(lanes.iter().map(|lane| &lane.topic), starts);
         let (_, free_from_us, _) = start_columns(lanes.iter().map(|lane| &lane.topic), &self.claim_state.bounds_of(lanes));
         let (due_max, free_keys_max, per_key) = (window_size(lanes, mode), keys_max(lanes), per_key_max(lanes));

@@ -2,6 +2,9 @@
 //!
 //! All pending migrations run in one transaction, under an advisory lock. If the transaction times
 //! out waiting for a lock, it is retried.
+//!
+//! The *routines* are the outbox's SQL functions and triggers. They have their own [`REVISION`],
+//! and are replaced without a new schema version.
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -67,6 +70,8 @@ async fn apply(connection: &mut PgConnection, options: &StoreOptions) -> Result<
     let names = Names::postgres_schema(table);
     let sql = Statements::new(&names);
     let mut transaction = begin_migration(connection, table).await?;
+    // The comparison with the expected schema finds the current version and any damaged objects.
+    // Its `log` warns about that damage.
     let comparison = compare(&mut transaction, table).await?;
     let plan = comparison.plan()?;
     // If the schema is up to date, nothing here may need a privilege, since the relay's role may
@@ -100,7 +105,8 @@ async fn apply(connection: &mut PgConnection, options: &StoreOptions) -> Result<
     for migration in MIGRATIONS.iter().filter(|migration| migration.version > plan.from) {
         execute(&mut transaction, names.render(migration.text)).await?;
     }
-    // An outbox without a recorded version has no older relays, so it gets the features of a new one.
+    // If the versions table was empty, no older relay uses this outbox. So the versions are
+    // recorded with the optional features enabled, as for a new outbox.
     let is_new = !comparison.is_recorded;
     record_versions(&mut transaction, &names, plan.from + 1..=plan.to, is_new).await?;
     install_routines(&mut transaction, table).await?;
@@ -111,6 +117,7 @@ async fn apply(connection: &mut PgConnection, options: &StoreOptions) -> Result<
         // An adopted table may have rows that violate the new check constraint.
         execute(&mut transaction, sql.repair_rows.clone()).await?;
         comparison.log_creation();
+        // Supabase grants every new object to the roles that serve browsers, so revoke that.
         let scope = if is_adopted { exposure::Scope::ExceptAdoptedTable } else { exposure::Scope::All };
         exposure::revoke_default_privileges(&mut transaction, table, scope).await?;
     }

@@ -6,6 +6,9 @@
 //!
 //! Each update or delete leaves an obsolete version of its row, which PostgreSQL calls a
 //! *dead row*. The operations count those, so that `vacuum.rs` knows when to run.
+//!
+//! `self.claims`, `self.settles`, `self.checkpoints` and `self.admin` are groups of connections. A
+//! `Held` identifies a lease that this relay holds, and is unrelated to the state `held`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -79,6 +82,7 @@ impl DeliveryStore for Postgres {
     }
 
     async fn wait_for_work(&self, at_most: Duration) -> Wake {
+        // Producers send notifications only while a relay is idle, so the listener has to know.
         if let Some(listener) = &self.listener {
             listener.on_wait(at_most);
         }
@@ -102,12 +106,14 @@ impl DeliveryStore for Postgres {
         true
     }
 
+    /// Lists the unpaused topics that have a pending or processing message, due or not.
     async fn live_topics(&self, scan: Scan) -> Result<Vec<(i64, String)>, StoreError> {
         self.poll(&polling::prepare_scan(&self.claim_state, self, scan).await).await
     }
 
     async fn claim(&self, lanes: &[Lane], terms: ClaimTerms) -> Result<Claimed, StoreError> {
-        // If the lease is unusually long, record that in the database before the first claim.
+        // A producer's cancel looks for messages in flight by when their lease ends. So an
+        // unusually long lease is recorded in the database before the first claim.
         self.long_lease.announce(terms.lease, async { self.execute(query!(self.sql.record_long_lease)).await }).await?;
         claim(self, lanes, terms).await
     }
@@ -180,6 +186,7 @@ impl DeliveryStore for Postgres {
         lease_statuses(released.iter().map(fence), rows)
     }
 
+    /// Reads a page of a topic's pending messages that are not due yet.
     async fn waiting(&self, kind: Waiting, page: SleeperPage<'_>) -> Result<WaitingPage, StoreError> {
         let query = sqlx::query_as(AssertSqlSafe(self.sql.delayed_messages.clone()));
         let query = query.bind(page.topic.to_owned()).bind(page.start().due_us).bind(page.start().id.0);
@@ -225,12 +232,16 @@ impl ClaimOperations for Postgres {
 
     /// Gives the free slots of keys to waiting messages, and holds the other due messages.
     async fn arrange(&self, lanes: &[Lane], mode: ArrangeMode, pick: Pick, starts: &Starts) -> Result<u64, StoreError> {
+        // If the database rejects a row, `with_repair` repairs the table and retries. A rejection
+        // that remains is only logged, so that other messages can still be claimed.
         let changed = self.with_repair(|| self.arrange_keys(lanes, mode, pick, starts)).await;
         let changed = self.refusals.ignore_refusal(changed)?;
         self.count_dead_rows(changed);
         Ok(changed)
     }
 
+    /// Returns where a *window* starts, which is the run of due messages that one claim reads.
+    /// `edge` places it after a number of due messages, or that many before the last one.
     async fn window_start(&self, topic: &str, start: Position, edge: Edge) -> Result<Option<Position>, StoreError> {
         let (direction, offset) = edge.order();
         let sql = AssertSqlSafe(self.sql.window_start.with([("direction", direction.into())]));
@@ -273,6 +284,7 @@ impl Postgres {
         let is_by_key = lanes.iter().any(|lane| lane.order != Order::None);
         let ordered_flags = is_by_key.then(|| are_ordered(lanes));
         let (sql, lease_ms, payload_max) = (AssertSqlSafe(sql.clone()), lease_ms(terms.lease), self.payload_max);
+        // A claim by key reads at most this many due messages of each topic.
         let window = window_size(lanes, ArrangeMode::Idle);
         self.claims
             .run(move |connection| {
@@ -287,7 +299,8 @@ impl Postgres {
                     // `claim_by_key.sql` has three more parameters.
                     Some(flags) => query.bind(window).bind(i64::from(KEY_FAILURES_MAX)).bind(flags),
                 };
-                Box::pin(query.bind(terms.only_first()).bind(due_us).bind(ids).fetch_all(connection))
+                let only_first_attempts = terms.only_first();
+                Box::pin(query.bind(only_first_attempts).bind(due_us).bind(ids).fetch_all(connection))
             })
             .await
     }

@@ -1,5 +1,8 @@
 //! Handles rows that the database rejects, for example because of an application's constraint. One
 //! such row would otherwise fail the claim or the settle of all messages in the same statement.
+//!
+//! Such a rejection is a `StoreError::Refused`. `self.claims` and `self.settles` are the
+//! connections for those two kinds of statement.
 
 use std::sync::Arc;
 
@@ -36,7 +39,8 @@ impl Postgres {
     }
 
     /// Like [`Postgres::claim_lanes`], but if the database rejects the claim, this claims each
-    /// topic separately and quarantines the messages that are rejected.
+    /// topic separately and quarantines the messages that are rejected. A *lane* is one topic's
+    /// part of the claim, and `starts` has the position from which each topic is read.
     pub(super) async fn claim_skipping_rejected(
         &self,
         lanes: &[Lane],
@@ -62,7 +66,9 @@ impl Postgres {
         Ok(rows)
     }
 
-    /// Dead-letters or delays the messages of a topic that cannot be claimed. The next claim takes the others.
+    /// Dead-letters or delays the messages of a topic that cannot be claimed. They are only delayed
+    /// if none of its messages can be claimed, since none is then at fault. The next claim takes
+    /// the others.
     async fn quarantine_unclaimable(&self, lane: &Lane, error: &str) -> Result<(), StoreError> {
         let (topic, sql) = (lane.topic.to_string(), AssertSqlSafe(self.sql.quarantine_unclaimable.clone()));
         warn!("a message of topic {topic:?} cannot be claimed and is set aside: {error}");

@@ -1,5 +1,8 @@
 //! Compares the schema with the objects that its version should have, and recreates those that are
 //! missing or damaged.
+//!
+//! An *object* is a table, column, index, routine or the like that a migration creates. Its name
+//! and SQL have placeholders such as `{table}`, which `Names::render` fills in for this outbox.
 
 use std::collections::BTreeSet;
 use std::time::Instant;
@@ -26,12 +29,13 @@ pub(super) async fn compare(connection: &mut PgConnection, table: &TableName) ->
     let catalog = sqlx::query_as(AssertSqlSafe(Statements::new(&names).catalog.clone())).persistent(false);
     let catalog = catalog.bind(table.schema_or_default()).bind(Comparison::names_to_look_up(&OBJECTS, table));
     let rows = catalog.fetch_all(connection).await?;
+    // Unlike MySQL's, this catalog also shows the tables on which the role has no privilege.
     let is_visible = |_table: &str| true;
     Ok(Comparison::new(&OBJECTS, (table, &names), recorded, &rows, &is_visible))
 }
 
 from_row! {
-    /// A row of `schema_defects.sql`.
+    /// A row of `schema_defects.sql`: a description of what is wrong, and the SQL that fixes it.
     pub(super) struct Defect {
         pub(super) found: String,
         fix: String,
@@ -52,7 +56,8 @@ pub(super) async fn install_routines(connection: &mut PgConnection, table: &Tabl
     let query = sqlx::query_scalar(AssertSqlSafe(Statements::new(&names).routine_settings.clone())).persistent(false);
     let query = query.bind(table.schema_or_default()).bind(Comparison::names_to_look_up(&OBJECTS, table));
     let restore_settings: Vec<String> = query.fetch_all(&mut *connection).await?;
-    // Most routines are in `REPEATABLE`. The others come from the numbered migrations.
+    // Most routines are in the script `REPEATABLE`, which belongs to no schema version and can be
+    // run again. The others come from the numbered migrations.
     let others =
         OBJECTS.iter().filter(|object| object.kind == Kind::Routine && !REPEATABLE.contains(&object.definition));
     let routines = String::from_iter(others.map(|routine| format!("{};\n", routine.definition))) + REPEATABLE;
@@ -64,7 +69,7 @@ pub(crate) async fn repair(options: &StoreOptions) -> Result<Option<String>, Sto
     let (table, names) = (&options.table, Names::postgres_schema(&options.table));
     let (mut connection, started) = (within_a_minute(open(options)).await?, Instant::now());
     // Try again for a while if a table is locked.
-    let (description, after) = loop {
+    let (description, remaining) = loop {
         let result = within_a_minute(repair_in_transaction(&mut connection, table, &names)).await;
         let should_retry = wait_to_retry(&result, started).await;
         if !should_retry {
@@ -73,7 +78,7 @@ pub(crate) async fn repair(options: &StoreOptions) -> Result<Option<String>, Sto
     };
     // Building an index reads the whole table, so it runs concurrently and producers continue. An
     // interrupted build leaves an invalid index, which is dropped first.
-    for index in after.to_repair()?.iter().map(|damage| damage.object).filter(|object| object.kind == Kind::Index) {
+    for index in remaining.to_repair()?.iter().map(|damage| damage.object).filter(|object| object.kind == Kind::Index) {
         execute(
             &mut connection,
             names.render(&format!("drop index concurrently if exists {{schema}}.{}", index.name)),
@@ -99,7 +104,8 @@ async fn repair_in_transaction(
         damage.iter().filter(|damage| damage.problem == Problem::Missing).map(|damage| damage.object).collect();
     recreate_data_objects(&mut transaction, names, &missing).await?;
     // If the versions table was empty, the version was inferred from the objects. No older relay
-    // uses such an outbox, so it is recorded like a new one, with its features enabled.
+    // uses such an outbox, so it is recorded like a new one. That enables the features that older
+    // relays don't support, such as cancel and replace.
     if !before.is_recorded
         && let Some(inferred) = before.applied
     {
@@ -113,7 +119,8 @@ async fn repair_in_transaction(
             install_routines(&mut transaction, table).await?;
         }
         recreate_triggers_and_constraints(&mut transaction, names, &missing).await?;
-        // Restore the columns' defaults, since dropping a function also drops those that call it.
+        // Restore the columns' defaults. If someone dropped a function, the defaults that called it
+        // were dropped with it.
         let problems = adopt::column_problems(&mut transaction, names).await?;
         for problem in problems.into_iter().filter(|problem| problem.fixed_by == adopt::FixedBy::Migration) {
             execute(&mut transaction, names.render(&problem.fix)).await?;
@@ -137,8 +144,9 @@ async fn recreate_data_objects(
     missing: &[&Object],
 ) -> Result<(), StoreError> {
     // Most are recreated by running their migration again. That is safe, and also restores their
-    // grants and defaults. But it would not add a part of `create table` to a table that exists,
-    // and no numbered migration creates the versions table.
+    // grants and defaults. Two kinds need their own statement: an *inline* object, which is part of
+    // a `create table` that is skipped if the table exists, and the versions table, which no
+    // numbered migration creates.
     let mut versions_to_rerun = BTreeSet::new();
     for object in missing {
         if !object.kind.holds_data() {

@@ -17,9 +17,9 @@ pub(super) enum Purpose {
     Checkpoints,
     Admin,
     Vacuum,
-    /// The batched poll of many outboxes.
+    /// The poll for due messages that many outboxes share.
     Polls,
-    /// Registering the relay as idle in many outboxes (`shared_listener.rs`).
+    /// Registering the relay as idle in many outboxes, so that their producers send notifications.
     IdleRegistrations,
 }
 

@@ -1,4 +1,7 @@
 //! Chooses the cheapest statement that can write a batch of results, and binds its parameters.
+//!
+//! A result's *effects*, such as its follow-ups, are written in the same transaction. A *successor*
+//! is the next message of an ordered key, which the same statement may claim.
 
 use outboxd_core::{Order, Settlement};
 use sqlx::postgres::{PgArguments, PgRow};

@@ -42,6 +42,7 @@ pub(crate) struct Shared {
     /// The connections that bypass a pooler in transaction mode, if there are any.
     direct: Option<Pool>,
     poller: Poller<BatchedPoll>,
+    /// Receives the notifications of all outboxes on one connection, unless the relay only polls.
     listener: Option<SharedListener>,
 }
 
@@ -83,6 +84,7 @@ impl Shared {
             pool: poll_pool,
         };
         let listener = if options.listens() {
+            // Producers notify only while a relay is registered as idle in their outbox.
             let registrations = group(&pool, options, new_id(), Purpose::IdleRegistrations);
             Some(SharedListener::new(options, listen_pool, registrations)?)
         } else {
@@ -98,13 +100,17 @@ impl Shared {
     }
 }
 
-/// Like [`borrow`], but returns a [`Group`], which also applies the settings behind a pooler.
+/// Like [`borrow`], but returns a [`Group`]. Behind a pooler, that applies the settings in each
+/// transaction.
 fn group(pool: &Pool, options: &StoreOptions, outbox_id: u64, purpose: Purpose) -> Group {
     Group::with_connections(borrow(pool, options, outbox_id, purpose), options, purpose)
 }
 
-/// Returns connections that an outbox borrows from the shared pool, with the settings for `purpose`.
-/// The pool limits each ID's share, so work that belongs to no outbox uses a new ID.
+/// Returns connections that an outbox borrows from the shared pool, with the session settings
+/// (such as timeouts) for `purpose`.
+///
+/// The pool limits the connections of each outbox ID, and of each [`Class`] of statements, so that
+/// none can take them all. Work that belongs to no outbox uses a new ID.
 fn borrow(pool: &Pool, options: &StoreOptions, outbox_id: u64, purpose: Purpose) -> Connections<Session> {
     let class = match purpose {
         Purpose::Claims => Class::Claim,
@@ -128,6 +134,8 @@ fn borrow(pool: &Pool, options: &StoreOptions, outbox_id: u64, purpose: Purpose)
 
 #[async_trait]
 impl SharedDatabase for Shared {
+    /// Creates an outbox's store. `member` represents the outbox in the batched poll, which wakes
+    /// it through `member.signal`.
     fn store(&self, options: &StoreOptions, member: Arc<Member>) -> Result<Store, StoreError> {
         let (outbox_id, sql) = (new_id(), Statements::of(options));
         self.poller.add(&member, sql.batched_poll.clone());
@@ -157,6 +165,7 @@ impl SharedDatabase for Shared {
         self.pool.responds(limit).await
     }
 
+    /// Names the database, the table and the shard, whichever URL leads to them.
     async fn identity(&self, options: &StoreOptions) -> Result<String, StoreError> {
         let connections = self.startup_connections(options);
         let query = sqlx::raw_sql(include_str!("sql/connection/database_identity.sql"));
@@ -226,6 +235,7 @@ impl Probe for BatchedPoll {
         self.pool.throttle_poll_reconnect(RECONNECT_DELAY).await;
     }
 
+    /// Returns `Some` for each outbox that has work due within `horizon` from now.
     async fn probe(&self, parts: &[Arc<str>], horizon: Duration) -> Result<Vec<Option<i64>>, StoreError> {
         // The array has one boolean for each outbox, and a last one that says whether the server is
         // writable.
@@ -247,8 +257,8 @@ impl Probe for BatchedPoll {
                 }
             })
         });
-        // The poll expects a number that changes with new work. This statement can't tell new work
-        // from old, so the number is always 0.
+        // The number in `Some` may change to tell the poller that the work is new. This statement
+        // can't tell new work from old, so the number is always 0.
         Ok(polled.await?.into_iter().map(|is_due| is_due.then_some(0)).collect())
     }
 }

@@ -54,7 +54,7 @@ pub(super) struct SharedListener {
 
 /// The state that the listening task shares with the outboxes' tasks.
 struct SharedState {
-    /// The signals to raise for each notification channel.
+    /// For each notification channel, the signals that wake its outboxes' delivery loops.
     signals: Mutex<HashMap<String, Vec<Weak<Signal>>>>,
     /// Wakes the listening task when an outbox has added its channel.
     channel_added: Notify,
@@ -65,6 +65,7 @@ struct SharedState {
     /// The database and its server, for the log.
     description: String,
     client_timeout: Duration,
+    /// How long a listening connection is used before it is replaced.
     age_max: Duration,
 }
 
@@ -113,6 +114,8 @@ impl SharedState {
         self.channel_added.notified().await;
         let mut backoff = BACKOFF_MIN;
         loop {
+            // The server's connection budget limits both the listeners and all connections
+            // together.
             let listener_permit = pool.budget().listeners.acquire().await;
             let connection_slot = pool.reserve_slot(Class::Listen).await;
             // A connection that reaches its maximum age is replaced at once.
@@ -134,8 +137,8 @@ impl SharedState {
     }
 
     /// Listens on one connection until it reaches its maximum age. The next connection doesn't
-    /// subscribe to the channels of outboxes that were removed. `spare` is the lock for the second
-    /// connection that connecting may briefly need.
+    /// subscribe to the channels of outboxes that were removed. Connecting may briefly need a
+    /// second connection, and `spare` is the lock on the one that the budget keeps for that.
     async fn listen_until_max_age(&self, spare: &tokio::sync::Mutex<()>) -> Result<(), StoreError> {
         let opening = Subscription::connect(&self.connector, "outboxd listener", spare);
         let mut subscription = with_timeout(self.client_timeout, opening).await?;
@@ -207,7 +210,9 @@ struct Registration {
     shared: Arc<SharedState>,
     channel: String,
     signal: Arc<Signal>,
+    /// Identifies the relay in the registration.
     relay: Uuid,
+    /// The SQL statements that write and delete the registration.
     register: Arc<str>,
     unregister: Arc<str>,
 }

@@ -34,10 +34,13 @@ pub(super) async fn run(connection: &mut PgConnection, options: &StoreOptions) -
     let mut transaction = connection.begin().await?;
     let hidden_rows = row_security(&mut transaction, &names).await?;
     let column_problems = adopt::column_problems(&mut transaction, &names).await?;
+    // These are lost grants, keys and defaults, and disabled triggers.
     let defects = repair::schema_defects(&mut transaction, &Names::postgres_schema(&options.table)).await?;
     let current_schema: Option<String> =
         sqlx::query_scalar("select current_schema()::text").persistent(false).fetch_one(&mut *transaction).await?;
+    // The database may have Citus although the outbox isn't configured for it.
     let citus_finding = citus::doctor::examine(&mut transaction, options).await?;
+    // On Supabase, the roles that serve browsers get access to every new table by default.
     let exposure_finding = exposure::examine(&mut transaction, &options.table).await?;
     let unpublished = unpublished_columns(&mut transaction, &names).await?;
     transaction.rollback().await?;
@@ -131,8 +134,8 @@ fn row_security_finding(secured: &[SecuredTable]) -> Option<Finding> {
     ))
 }
 
-/// Reports problems with the outbox table's columns. A table that was adopted before this check
-/// existed may have some.
+/// Reports columns whose type or default is not what the statements expect. An application's own
+/// table may have some, if outboxd took it over as the outbox before this check existed.
 fn columns(column_problems: &[adopt::ColumnProblem], names: &Names) -> Finding {
     const CHECK: &str = "columns";
     if column_problems.is_empty() {

@@ -20,18 +20,21 @@ pub(super) struct Subscription {
 }
 
 impl Subscription {
+    /// Connects and listens on `channel`, for a relay with a single outbox. `name` becomes the
+    /// connection's `application_name`.
     pub(super) async fn open(connector: &PgConnector, name: &str, channel: &str) -> Result<Self, StoreError> {
-        // A single outbox has no connection budget, so nobody else needs the lock.
+        // No other outbox competes for the spare connection, so a private lock is enough.
         let mut subscription = Self::connect(connector, name, &Mutex::default()).await?;
         subscription.listener.listen(channel).await?;
         Ok(subscription)
     }
 
-    /// Connects without listening on a channel yet. Behind a pooler the check briefly needs a
-    /// second connection, and holds the lock `spare` while it does.
-    pub(super) async fn connect(connector: &PgConnector, name: &str, spare: &Mutex<()>) -> Result<Self, StoreError> {
+    /// Connects without listening on a channel yet. Behind a pooler, [`check_can_listen`] briefly
+    /// needs a second connection. Outboxes that share a server's connection limit keep one spare
+    /// connection for that, and `spare_lock` guards it.
+    pub(super) async fn connect(connector: &PgConnector, name: &str, spare_lock: &Mutex<()>) -> Result<Self, StoreError> {
         let (mut session, options) = Session::probe(connector, application_name()).await?;
-        let checked = check_can_listen(&mut session, &options, spare).await;
+        let checked = check_can_listen(&mut session, &options, spare_lock).await;
         session.close_without_waiting();
         checked?;
         let options = options.application_name(name);
@@ -52,14 +55,14 @@ impl Subscription {
 
 /// Fails if listening would be useless, because the server is read-only or behind a pooler in
 /// transaction mode. Such a pooler would pass the notifications to other clients.
-async fn check_can_listen(session: &mut Session, options: &PgConnectOptions, spare: &Mutex<()>) -> Result<(), StoreError> {
+async fn check_can_listen(session: &mut Session, options: &PgConnectOptions, spare_lock: &Mutex<()>) -> Result<(), StoreError> {
     if !session.is_writable().await? {
         return Err(StoreError::Unavailable(READ_ONLY.into()));
     }
     if session.is_direct {
         return Ok(());
     }
-    let _spare = spare.lock().await;
+    let _spare = spare_lock.lock().await;
     if session.is_shared(options).await? { Err(StoreError::Broken(TRANSACTION_POOLER_ERROR.into())) } else { Ok(()) }
 }
 

@@ -1,7 +1,8 @@
 //! The queue for a server's connections.
 //!
 //! A statement acquires a [`Slot`] before it uses a connection. `admission.rs` decides whether it
-//! gets one now. If not, it waits here until another slot is dropped.
+//! gets one now, from its [`Request`]: its database, its outbox and its class, such as a claim or a
+//! settle. If not, it waits here until another slot is dropped.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -24,8 +25,8 @@ pub(crate) struct Budget {
     /// Outboxes are opened and migrated a few at a time, so that a thousand new ones don't fill the queue.
     pub(super) opens: Semaphore,
     pub(super) migrations: Semaphore,
-    /// Lets one health check of an unresponsive database keep its slot until it ends, so that a
-    /// database that is merely slow passes eventually.
+    /// One health check of an unresponsive database at a time may keep its slot until it ends, even
+    /// if others wait for it. So a database that is merely slow passes eventually.
     pub(super) uninterrupted_check: Semaphore,
 }
 

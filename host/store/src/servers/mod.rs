@@ -2,8 +2,9 @@
 //!
 //! There are three levels. A *server* is a host and port, and has a budget of connections
 //! (`budget.rs`, `admission.rs`). A *database* is one URL on that server. Its *outboxes* share its
-//! connections (`pool.rs`), its poll (`poll.rs`) and its listener. The databases of one server can
-//! still hang independently (`pool/check.rs`).
+//! connections (`pool.rs`), its listener, and its *poll*, which checks all idle outboxes for due
+//! messages at once (`poll.rs`). A [`Member`] is one outbox's entry in that poll. The databases of
+//! one server can still hang independently (`pool/check.rs`).
 //!
 //! A database may have only one connection, so a connection is switched between purposes, such as
 //! claims and settles, with `set` statements. Statements always name their schema, so no
@@ -83,6 +84,7 @@ struct Registry {
     postgres: WeakCache<ServerPool<crate::postgres::Session>>,
     mysql: WeakCache<ServerPool<MySqlConnection>>,
     sqlite: WeakCache<sqlite::Files>,
+    /// The databases, by their URL and settings. The three caches above have their servers.
     databases: WeakCache<DatabaseEntry>,
     /// The outbox of each table that is open, by the table's identity.
     by_identity: Mutex<HashMap<String, Arc<NamedOutbox>>>,
@@ -113,7 +115,8 @@ pub(crate) trait SharedDatabase: Send + Sync {
 
     fn budget(&self) -> &Budget;
 
-    /// Waits for a slot for a connection that the caller opens itself.
+    /// Waits until the budget has room for a connection that the caller opens itself. `class` is
+    /// the kind of work, which decides its priority. Dropping the [`Slot`] frees the room.
     async fn reserve_slot(&self, class: Class) -> Slot;
 
     /// Waits until a new database has responded for the first time, or an unresponsive one responds
@@ -150,7 +153,9 @@ pub(crate) trait SharedDatabase: Send + Sync {
 /// A database that has open outboxes.
 struct DatabaseEntry {
     database: Box<dyn SharedDatabase>,
+    /// The addresses that the URL's servers resolved to when the first outbox was added.
     addresses: OnceCell<Arc<[SocketAddr]>>,
+    /// Every address that the server has had. SSRF protection keeps plugins away from them.
     seen_addresses: SeenAddresses,
 }
 
@@ -207,6 +212,7 @@ impl Servers {
     pub async fn connect_as(&self, name: &str, options: &StoreOptions) -> Result<Store, StoreError> {
         let entry = self.entry(options)?;
         entry.database.responds(options.client_timeout()).await?;
+        // Only a few outboxes per server are opened at a time.
         let _permit = entry.database.budget().opens.acquire().await;
         self.add_named_outbox(name, &entry, options).await
     }
@@ -269,8 +275,8 @@ impl Servers {
         let identity = entry.database.identity(options).await?;
         // A restart or a failover changes identities, so a duplicate would no longer match the stored
         // one. If this name was rejected before, read the identity of the other outbox again.
-        let duplicated = self.0.duplicate_of.lock().get(name).cloned();
-        if let Some(other) = duplicated
+        let other_with_same_table = self.0.duplicate_of.lock().get(name).cloned();
+        if let Some(other) = other_with_same_table
             && other.is_open()
             && let Some(other_entry) = other.entry.upgrade()
         {

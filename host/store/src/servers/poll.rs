@@ -44,21 +44,24 @@ pub(crate) trait Probe: Send + Sync + 'static {
         Duration::MAX
     }
 
-    /// Waits until the next round may start.
+    /// Waits until the next round may start. A probe can use this to slow its reconnections.
     async fn wait_before_round(&self) {}
 
-    /// Returns a *mark* for each outbox that has work within `horizon`, and `None` for the others.
-    /// A mark is any number that changes when there is new work, so an unchanged mark may stand for
-    /// the same work. With no parts, this only checks that the database is writable.
+    /// Returns a *mark* for each outbox that has work that is due now or within `horizon` from now,
+    /// and `None` for the others. A mark is any number that changes when there is new work, so an
+    /// unchanged mark may stand for the same work. With no parts, this only checks that the
+    /// database is writable.
     async fn probe(&self, parts: &[Self::Part], horizon: Duration) -> Result<Vec<Option<i64>>, StoreError>;
 }
 
 /// An outbox that shares a poll.
 pub(crate) struct Member {
+    /// Wakes the outbox's delivery loop. `nudge` makes that loop look for due topics.
     pub(crate) signal: Arc<Signal>,
     poll_interval: Duration,
     state: Mutex<PollState>,
-    /// Keeps the poll and the listener running.
+    /// What the outboxes of one database share. Holding it keeps the shared poll and the listener
+    /// for notifications running.
     _database: Arc<dyn Send + Sync>,
 }
 
@@ -100,7 +103,8 @@ impl Member {
         self.signal.wait(if is_polled { at_most } else { at_most.min(self.poll_interval) }).await
     }
 
-    /// Keeps the outbox out of the shared poll for its next wait.
+    /// Keeps the outbox out of the shared poll for its next wait, because checking it would slow
+    /// the poll for the others.
     pub(crate) fn poll_alone(&self) {
         let mut state = self.state.lock();
         let until = Instant::now() + self.poll_interval;
@@ -217,6 +221,7 @@ async fn poll_batch<P: Probe>(
         members.iter().zip(marks).for_each(|(member, mark)| member.wake_if_work(mark));
         return Ok(());
     }
+    // Probe no outbox at all, to check the database itself.
     probe.probe(&[], horizon).await?;
     for (index, member) in members.iter().enumerate() {
         match probe.probe(&parts[index..=index], horizon).await {

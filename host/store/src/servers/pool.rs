@@ -6,6 +6,10 @@
 //! A statement first gets a *slot*, the right to use one connection, from the server's budget. It
 //! then takes an idle connection to its database, or opens a new one. Before a new connection is
 //! opened, idle ones are closed until it fits into the budget.
+//!
+//! An outbox has a borrower for each *purpose*, such as claims or settles, with its own session
+//! settings. The budget prioritizes statements by their [`Class`], so that settles go first. A
+//! *poll* looks for due messages, and all outboxes of a database share it.
 
 mod check;
 
@@ -56,7 +60,7 @@ struct Pooled<C> {
     database: u64,
     /// The `set` statements that were last run on it.
     settings: Arc<str>,
-    /// Whether its last statement was a shared poll.
+    /// Whether its last statement was a poll.
     last_ran_poll: bool,
     times: ConnectionTimes,
 }
@@ -165,9 +169,10 @@ impl<C: DatabaseConnection> DatabasePool<C> {
         let is_ours = |pooled: &Pooled<C>| pooled.database == self.id;
         idle.extract_if(.., |pooled| is_ours(pooled) && !self.health.is_usable(pooled.times, now))
             .for_each(|pooled| pooled.connection.close_without_waiting());
-        // A connection that switches to other settings has to plan other statements, so opening a
-        // new one is better until half of the budget is open. A poll's connection has a plan for
-        // every outbox, so it is switched only if the budget has no room for a new one.
+        // A connection that switches to another purpose's settings needs new query plans for that
+        // purpose's statements, so opening a new one is better until half of the budget is open. A
+        // poll's connection has a query plan for every outbox, so it is switched only if the budget
+        // has no room for a new one.
         let (open_count, slots) = (idle.len() + self.server.budget.in_use(), self.server.budget.slots);
         let may_switch = |pooled: &Pooled<C>| {
             let threshold = if pooled.last_ran_poll { slots } else { slots / 2 };
@@ -266,8 +271,9 @@ impl<C: DatabaseConnection> Borrower<C> {
     /// Runs `work` in a task that owns its connection.
     pub(crate) async fn run(self: &Arc<Self>, work: Job<C>) -> Result<Output, StoreError> {
         let (pool, class) = (&self.pool, self.usual_request.class);
-        // Get a slot, and pass a health check if one is needed. Start over if the database stops
-        // responding during the wait, or if the check has to give up its slot.
+        // Get a slot. If the database might hang and so block the server's other databases, first
+        // run a trivial query as a health check. Start over if the database stops responding during
+        // the wait, or if a slow check gives up its slot to another database and returns `None`.
         let (reservation, checked) = loop {
             pool.wait_until_ready(class).await?;
             let reservation = self.wait_for_slot().await?;
@@ -313,6 +319,8 @@ impl<C: DatabaseConnection> Borrower<C> {
         })
     }
 
+    /// Returns the request for the next slot. After a slow statement, it is in [`Class::Slow`],
+    /// where the statements of slow outboxes only wait for each other.
     fn next_request(&self) -> Request {
         match self.usual_request.class {
             Class::Claim | Class::Checkpoint | Class::Admin if self.was_slow.load(Relaxed) => {

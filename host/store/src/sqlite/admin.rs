@@ -52,8 +52,8 @@ impl Database for Sqlite {
         Ok(self.write(move |connection| Box::pin(query.execute(connection))).await?.rows_affected())
     }
 
-    /// All writes share one connection, since SQLite has one writer at a time. Searches don't use
-    /// it, so they can't delay an attempt.
+    /// Runs a write that an attempt waits for. It needs no connection of its own here: all writes
+    /// share one, since SQLite has one writer at a time, and searches don't use it.
     async fn execute_for_attempt(&self, query: Query) -> Result<u64, StoreError> {
         Database::execute(self, query).await
     }
@@ -98,7 +98,8 @@ impl Database for Sqlite {
                 let mut transaction = connection.begin_with("begin immediate").await?;
                 let rows = discard.fetch_all(&mut *transaction).await?;
                 let ids: Vec<String> = rows.iter().map(|row| row.try_get(0)).collect::<Result<_, _>>()?;
-                // Free the key slots that the discarded messages had.
+                // Free the key slots that the discarded messages had. The empty slice names no
+                // topic to read due messages from, so only the updates are applied.
                 let updates = ids.iter().map(|id| (id.clone(), KeyUpdate::discarded(id.clone()))).collect();
                 arrange_keys(
                     &mut transaction,
@@ -141,6 +142,7 @@ impl Database for Sqlite {
         // If every delivered match has one of these keys, the optional index of keys can find them.
         let delivered_keys = recipients.delivered_keys(search);
         let uses_key_index = !delivered_keys.is_empty() && crate::OutboxAdmin::finds_keys(self).await?;
+        // A wide search includes delivered messages of any age, and so covers most of the table.
         let scans_all_states = search.is_wide() && !uses_key_index;
         let has_time_range = search.time_ms != Search::ALWAYS;
         // A text search makes some replacements in each message first. They are parameter 17.

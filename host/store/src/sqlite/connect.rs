@@ -29,8 +29,8 @@ use crate::{Notify, OnDelivered, SqliteSynchronous, StoreError, StoreOptions};
 /// is locked.
 const ROW_BUFFER_SIZE: usize = 1024;
 
-/// The size in bytes to which the WAL is truncated after a checkpoint. Otherwise it would keep the
-/// largest size that it ever had.
+/// The size in bytes to which the WAL is truncated after SQLite has copied it into the file.
+/// Otherwise it would keep the largest size that it ever had.
 const WAL_SIZE_LIMIT: &str = "8388608";
 
 /// An outbox in an SQLite file, with three connections.
@@ -46,14 +46,20 @@ pub(crate) struct Sqlite {
     file: DatabaseFile,
     pub(crate) payload_max: i64,
     pub(crate) on_delivered: OnDelivered,
+    /// Wakes the relay when a message may be due.
     pub(crate) signal: Arc<Signal>,
+    /// Raises `signal` when any process writes to the WAL.
     pub(crate) watch: Option<WalWatch>,
-    /// The outbox's membership in the shared poll, if the process has many outboxes.
+    /// Set if the process has many outboxes, which then share one poll for due messages.
     pub(crate) member: Option<Arc<Member>>,
+    /// Logs the rows that the database rejects, at most once a minute.
     pub(crate) refusals: RefusalLog,
+    /// The finished messages that the database refuses to delete, which purges skip.
     pub(crate) undeletable: Undeletable,
     pub(crate) claim_state: ClaimState,
+    /// Rejects binary follow-ups until the outbox has enabled that feature.
     pub(crate) binary_gate: BinaryGate,
+    /// Whether this relay has recorded that its leases are longer than producers expect.
     pub(crate) long_lease: LongLease,
     /// Held while a handler's checkpoint is written, so that a settle waits behind at most one such
     /// write.
@@ -67,12 +73,14 @@ impl Sqlite {
         let connect = connect_options(options)?;
         // The connections don't share their health, since an error on one connection to a file says
         // little about the others.
-        let connections_for = |_: Class| Connections::new(opener(&connect), ConnectionHealth::for_file(), 1, options.client_timeout());
+        let connections_max = 1;
+        let connections_for = |_: Class| Connections::new(opener(&connect), ConnectionHealth::for_file(), connections_max, options.client_timeout());
         Self::assemble(options, connect.get_filename(), None, connections_for)
     }
 
-    /// Creates the store from connections that are either its own or borrowed from a shared pool.
-    /// `member` is the outbox's membership in the shared poll, if there is one.
+    /// Creates the store from connections that are either its own or borrowed from a shared pool. A
+    /// `Class` tells that pool which kind of statement needs them. `member` is the outbox's
+    /// membership in the shared poll, if there is one.
     pub(super) fn assemble(
         options: &StoreOptions,
         path: &Path,

@@ -3,6 +3,9 @@
 //! To *arrange* a key is to give its free slots to its waiting messages, and to hold its other due
 //! messages. This module reads the keys, lets [`arrange`] decide their changes, and writes them.
 //! SQLite has a single writer, so nothing changes between the statements of a transaction.
+//!
+//! A *lane* is one topic's part of a claim. Its `slots` are the most messages to claim, and have
+//! nothing to do with a key's slots.
 
 use std::collections::HashMap;
 
@@ -19,7 +22,9 @@ use crate::key_slots::{ArrangeMode, KeyChange, KeyRow, arrange, keys_max, keys_w
 /// Applies results to their keys, gives free slots to waiting messages, and holds the other due ones. Returns the
 /// changed keys. It must run before a finished message is updated or deleted.
 ///
-/// `updates` has the results by message ID. `pick` and `starts` select the due messages to read.
+/// `mode` says why this runs: the relay is `Idle` or `Busy`, or slots were just freed. `pick` says
+/// whether retries count as due, and `starts` has the position from which each topic's queue is
+/// read. `updates` has the results by message ID.
 pub(super) async fn arrange_keys(
     connection: &mut SqliteConnection,
     sql: &Statements,
@@ -28,21 +33,22 @@ pub(super) async fn arrange_keys(
     (pick, starts): (Pick, &Starts),
     updates: HashMap<String, KeyUpdate<String>>,
 ) -> sqlx::Result<Vec<KeyChange>> {
-    let (lanes_parameter, window, only_first) = (lanes_json(lanes, starts), window_size(lanes, mode), pick == Pick::FirstAttempts);
+    let (lanes_parameter, due_messages_max, only_first_attempts) = (lanes_json(lanes, starts), window_size(lanes, mode), pick == Pick::FirstAttempts);
     // Give each due message's key a row. After freeing slots, only existing keys matter.
     if mode != ArrangeMode::SlotsFreed {
-        let add = sqlx::query(AssertSqlSafe(sql.add_keys.clone())).bind(&lanes_parameter).bind(window).bind(only_first);
+        let add = sqlx::query(AssertSqlSafe(sql.add_keys.clone())).bind(&lanes_parameter).bind(due_messages_max).bind(only_first_attempts);
         add.execute(&mut *connection).await?;
     }
     // Read the keys with their messages. A settle arranges only the keys that it updates.
     let free_keys_max = if updates.is_empty() { keys_max(lanes) } else { 0 };
-    let read = sqlx::query_as(AssertSqlSafe(sql.read_key_slots.clone())).bind(&lanes_parameter).bind(window).bind(free_keys_max);
+    let read = sqlx::query_as(AssertSqlSafe(sql.read_key_slots.clone())).bind(&lanes_parameter).bind(due_messages_max).bind(free_keys_max);
+    // An idle relay also reads keys without a free slot, to hold their due messages.
     let includes_full_keys = mode == ArrangeMode::Idle;
     let read = read
         .bind(includes_full_keys)
         .bind(per_key_max(lanes))
         .bind(json!(updates.keys().collect::<Vec<_>>()).to_string())
-        .bind(only_first);
+        .bind(only_first_attempts);
     let mut rows: Vec<KeyRow> = read.fetch_all(&mut *connection).await?;
     // That read only a key's oldest held messages, so it may have missed first attempts that should
     // get a slot.
@@ -50,6 +56,7 @@ pub(super) async fn arrange_keys(
         // How many of the oldest and newest held first attempts to read. While a key's circuit
         // breaker is open, only the newest may start, as a probe.
         let (oldest, newest) = if key.is_circuit_open() { (0, 1) } else { (per_key_max(lanes), 0) };
+        // `place` identifies the key's row.
         let read = sqlx::query_as(AssertSqlSafe(sql.held_first_attempts.clone())).bind(&key.place);
         let held: Vec<(String, Option<i64>)> = read.bind(oldest).bind(newest).fetch_all(&mut *connection).await?;
         rows.extend(held.into_iter().map(|(id, seq)| key.with_first_attempt(id, seq)));

@@ -16,6 +16,7 @@ use crate::schema::{Migrated, Migration, REVISION, version_inserts};
 use crate::statement::Names;
 use crate::{StoreError, StoreOptions};
 
+/// `works_with` is the oldest schema version whose binaries still work after the migration.
 pub(super) const MIGRATIONS: &[Migration] = &[
     Migration { version: 1, works_with: 1, text: include_str!("../../../../migrations/sqlite/0001_outbox.sql") },
     Migration { version: 2, works_with: 1, text: include_str!("../../../../migrations/sqlite/0002_keys.sql") },
@@ -35,7 +36,8 @@ pub(super) const MIGRATIONS: &[Migration] = &[
     Migration { version: 8, works_with: 1, text: include_str!("../../../../migrations/sqlite/0008_limits.sql") },
 ];
 
-/// The objects that hold no data. Older ones are replaced without a new schema version.
+/// The objects that hold no data, such as triggers. They are replaced without a new schema
+/// version whenever the installed ones are older than this binary's `REVISION`.
 pub(super) const REPEATABLE: &str = concat!(
     include_str!("../../../../migrations/sqlite/repeatable_publish.sql"),
     "\n",
@@ -64,11 +66,13 @@ async fn apply(connection: &mut SqliteConnection, options: &StoreOptions) -> Res
     let sql = Statements::new(&names);
     // This takes the write lock, so other migrations wait.
     let mut transaction = connection.begin_with("begin immediate").await?;
+    // The comparison has the installed version and any *damage*: objects that are missing or differ
+    // from what the migrations create. Its `log` method warns about the damage.
     let comparison = compare(&mut transaction, table).await?;
     let plan = comparison.plan()?;
     if plan.from == plan.to {
-        // The version is current, but the triggers and views may be of an older revision. The
-        // trigger `on_endpoint_call` contains the installed one.
+        // The version is current, but the triggers may be of an older revision. The
+        // trigger `on_endpoint_call` states the installed revision in a comment.
         let query =
             sqlx::query_scalar(AssertSqlSafe(sql.routines_outdated.clone())).bind(table.derived("on_endpoint_call"));
         let is_outdated: bool = query.bind(REVISION).fetch_one(&mut *transaction).await?;
@@ -117,6 +121,7 @@ pub(super) async fn execute(
     Ok(sqlx::raw_sql(AssertSqlSafe(statements.into())).execute(connection).await.map(drop)?)
 }
 
+/// Adds `versions` to the versions table. With `is_new`, it also enables all features.
 pub(super) async fn record_versions(
     connection: &mut SqliteConnection,
     names: &Names,
@@ -126,6 +131,8 @@ pub(super) async fn record_versions(
     execute(connection, version_inserts(&Statements::new(names).record_migration, MIGRATIONS, versions, is_new)).await
 }
 
+/// Builds the index of endpoint deliveries, and enables the features that older binaries lack.
+/// Those binaries refuse to start afterwards.
 pub(crate) async fn enable_features(options: &StoreOptions) -> Result<(), StoreError> {
     let sql = Statements::new(&Names::sqlite(&options.table).map_err(StoreError::Broken)?);
     let mut connection = connect_options(options)?.connect().await?;
@@ -135,6 +142,7 @@ pub(crate) async fn enable_features(options: &StoreOptions) -> Result<(), StoreE
     Ok(())
 }
 
+/// Builds the optional index that finds delivered messages by key.
 pub(crate) async fn index_keys(options: &StoreOptions) -> Result<(), StoreError> {
     let sql = Statements::new(&Names::sqlite(&options.table).map_err(StoreError::Broken)?);
     let mut connection = connect_options(options)?.connect().await?;
@@ -154,7 +162,8 @@ pub(crate) async fn check_version(options: &StoreOptions) -> Result<Migrated, St
     Ok(plan)
 }
 
-/// The columns that identify outboxd's tables, by the suffix of the table's name.
+/// The columns that identify outboxd's tables, by the suffix of the table's name. The empty suffix
+/// stands for the outbox table itself.
 type RequiredColumns = &'static [(&'static str, &'static [&'static str])];
 
 /// The tables that every supported version has. They are checked whenever the version is read.

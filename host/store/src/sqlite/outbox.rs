@@ -3,6 +3,8 @@
 //!
 //! A *lane* is one topic's part of a claim, and `starts` has the position from which each topic is
 //! read. A *successor* is the next message of an ordered key, which a settle may claim.
+//!
+//! [`Held`] and `held` refer to leases that the relay holds, and not to the message state `held`.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -52,6 +54,7 @@ impl DeliveryStore for Sqlite {
     async fn save(&self, held: Held, checkpoint: &Checkpoint) -> Result<LeaseStatus, StoreError> {
         let query = sqlx::query(AssertSqlSafe(self.sql.save_checkpoint.clone()));
         let query = query.bind(held.id.to_string()).bind(lease_text(held.lease_id)).bind(checkpoint.to_column());
+        // Write one checkpoint at a time, so that a settle waits behind at most one of them.
         let _guard = self.checkpoint_lock.lock().await;
         Ok(lease_status(self.write(move |connection| Box::pin(query.execute(connection))).await?.rows_affected()))
     }
@@ -80,6 +83,7 @@ impl DeliveryStore for Sqlite {
         if let Some(member) = &self.member {
             return member.wait(at_most).await;
         }
+        // `signal` wakes the relay, and `watch` watches the database's WAL file for writes.
         let Some(watch) = &self.watch else { return self.signal.wait(at_most).await };
         watch.ensure_started();
         // A commit becomes visible some time after its write to the WAL, so look again soon after one.
@@ -87,15 +91,18 @@ impl DeliveryStore for Sqlite {
         self.signal.wait(at_most.min(recheck_after)).await
     }
 
-    /// Only the shared poll looks for work in the background.
+    /// Returns whether the store polls in the background, which only the shared poll does.
     fn watches(&self) -> bool {
         self.member.is_some()
     }
 
+    /// Returns whether [`Self::wake`] is supported.
     fn can_wake(&self) -> bool {
         true
     }
 
+    /// Lists the unpaused topics that have a pending or processing message, each with the
+    /// milliseconds for which it has been due.
     async fn live_topics(&self, _: Scan) -> Result<Vec<(i64, String)>, StoreError> {
         let sql = AssertSqlSafe(self.sql.due_topics.clone());
         let rows: Vec<(Vec<u8>, i64)> =
@@ -111,7 +118,8 @@ impl DeliveryStore for Sqlite {
     }
 
     async fn claim(&self, lanes: &[Lane], terms: ClaimTerms) -> Result<Claimed, StoreError> {
-        // If the lease is unusually long, record that in the database before the first claim.
+        // If the lease is unusually long, record that in the database before the first claim. A
+        // producer's cancel by key would otherwise miss messages with such a lease.
         self.long_lease.announce(terms.lease, async { self.execute(query!(self.sql.record_long_lease)).await }).await?;
         claim(self, lanes, terms).await
     }
@@ -153,8 +161,8 @@ impl DeliveryStore for Sqlite {
                 self.refusals.log("a delivered message cannot be deleted and is kept", &error);
                 written
             }
-            // A permanent error becomes `Refused` if the
-            // results publish messages. The relay then writes the other results without them.
+            // If the results publish messages, a permanent error such as a missing table becomes
+            // `Refused`. The relay then isolates those results, and writes the others.
             written => written.map_err(|error| effects.refusal(error))?,
         };
         let settled = Settled {
@@ -211,14 +219,16 @@ impl ClaimOperations for Sqlite {
         Ok(self.read_claims(rows, lanes))
     }
 
-    /// Gives the free slots of keys to waiting messages, and holds the other due messages.
+    /// Gives the free slots of keys to waiting messages, and puts the other due messages in the
+    /// state `held`. Returns the number of changed keys.
     async fn arrange(&self, lanes: &[Lane], mode: ArrangeMode, pick: Pick, starts: &Starts) -> Result<u64, StoreError> {
         let (sql, lanes, starts) = (self.sql.clone(), lanes.to_vec(), starts.clone());
         self.write(move |connection| {
             Box::pin(async move {
                 let mut transaction = connection.begin_with("begin immediate").await?;
+                let no_key_updates = HashMap::new();
                 let changed =
-                    arrange_keys(&mut transaction, &sql, &lanes, mode, (pick, &starts), HashMap::new()).await?;
+                    arrange_keys(&mut transaction, &sql, &lanes, mode, (pick, &starts), no_key_updates).await?;
                 transaction.commit().await?;
                 Ok(changed.len() as u64)
             })
@@ -226,6 +236,9 @@ impl ClaimOperations for Sqlite {
         .await
     }
 
+    /// A claim by key reads only a *window* of a topic's due messages. This finds where one starts:
+    /// a number of messages after `start`, or before the end, as `edge` says. Returns `None` if too
+    /// few messages are due.
     async fn window_start(&self, topic: &str, start: Position, edge: Edge) -> Result<Option<Position>, StoreError> {
         let ((direction, offset), (due_ms, id)) = (edge.order(), start_columns(start));
         let query = sqlx::query_as(AssertSqlSafe(self.sql.window_start.with([("direction", direction.into())])));
@@ -264,7 +277,8 @@ impl Sqlite {
         self.write(move |connection| {
             let query = sqlx::query_as(sql).bind(lanes).bind(slots_max).bind(lease_ms).bind(payload_max);
             let query = query.bind(i64::from(terms.lapses_max));
-            // `claim_by_key.sql` has two more parameters.
+            // `claim_by_key.sql` has two more parameters: how many due messages it reads per lane,
+            // and how many failures in a row open a key's circuit breaker.
             let query = if by_key { query.bind(window).bind(FAILURES_MAX) } else { query };
             Box::pin(query.bind(terms.only_first()).fetch_all(connection))
         })

@@ -21,6 +21,7 @@ static OBJECTS: LazyLock<Vec<Object>> = LazyLock::new(|| {
     // Each SQL file is paired with the schema version from which its objects must exist.
     let versions_table = (1, include_str!("sql/schema/create_versions_table.sql"));
     let migrations = MIGRATIONS.iter().map(|migration| (migration.version, migration.text));
+    // The repeatable files have objects without data, which are replaced without a new version.
     let repeatable =
         [REPEATABLE, include_str!("sql/schema/create_endpoint_index.sql")].map(|text| (REPEATABLE_VERSION, text));
     let mut objects = objects::read([versions_table].into_iter().chain(migrations).chain(repeatable));
@@ -29,11 +30,13 @@ static OBJECTS: LazyLock<Vec<Object>> = LazyLock::new(|| {
     objects
 });
 
+/// Reads SQLite's catalog, and returns the schema's version and its missing or damaged objects.
 pub(super) async fn compare(connection: &mut SqliteConnection, table: &TableName) -> Result<Comparison, StoreError> {
     let names = Names::sqlite(table).map_err(StoreError::Broken)?;
     let recorded = read_schema_version(connection, table, &names).await?;
     let catalog = sqlx::query_as(AssertSqlSafe(Statements::new(&names).catalog.clone()));
     let found = catalog.bind(json!(Comparison::names_to_look_up(&OBJECTS, table)).to_string()).fetch_all(connection).await?;
+    // Unlike MySQL, SQLite hides no table from its catalog.
     let is_visible = |_table: &str| true;
     Ok(Comparison::new(&OBJECTS, (table, &names), recorded, &found, &is_visible))
 }
@@ -53,7 +56,8 @@ pub(crate) async fn repair(options: &StoreOptions) -> Result<Option<String>, Sto
         execute(&mut transaction, names.render(&object.definition)).await?;
     }
     // If the versions table was empty, the version was inferred from the objects. No older relay
-    // uses such an outbox, so it is recorded like a new one, with its features enabled.
+    // uses such an outbox, so it is recorded like a new one: with the features enabled that older
+    // relays lack.
     if !comparison.is_recorded
         && let Some(inferred) = comparison.applied
     {

@@ -70,28 +70,33 @@ impl Shared {
 
 #[async_trait]
 impl SharedDatabase for Shared {
+    /// Creates an outbox's store. `member` is the handle through which the poll wakes that outbox.
     fn store(&self, options: &StoreOptions, member: Arc<Member>) -> Result<Store, StoreError> {
         self.files.poller.add(&member, Arc::new(Mutex::new(FileChanges::of(&self.path))));
         let outbox_id = new_id();
-        // The store uses one connection for each class of statement, and needs no session settings.
+        // Each class of statement, such as claims or settles, borrows at most one connection from
+        // the file's pool. The empty string means that it needs no session settings.
         let connections_for =
             |class| Connections::Shared(Borrower::new(&self.pool, outbox_id, class, "".into(), 1, options.client_timeout()));
         Ok(Store::from_backend(Arc::new(Sqlite::assemble(options, &self.path, Some(member), connections_for)?)))
     }
 
+    /// Returns the limit on open connections.
     fn budget(&self) -> &Budget {
         self.pool.budget()
     }
 
+    /// Waits until that limit has room for a connection that the caller opens itself.
     async fn reserve_slot(&self, class: Class) -> Slot {
         self.pool.reserve_slot(class).await
     }
 
-    /// SQLite waits for a lock for as long as the statement timeout.
+    /// Returns the option that limits a wait for a lock. On SQLite, that is the statement timeout.
     fn lock_timeout<'a>(&self, options: &'a mut StoreOptions) -> &'a mut Duration {
         &mut options.statement_timeout
     }
 
+    /// Returns a string that is the same for every path that leads to this table.
     async fn identity(&self, options: &StoreOptions) -> Result<String, StoreError> {
         Ok(format!("sqlite {:?}", (resolve_links(&self.path), options.table.table().to_ascii_lowercase())))
     }
@@ -153,6 +158,7 @@ impl Probe for FilePoll {
         INTERVAL_PER_OUTBOX.saturating_mul(u32::try_from(outboxes).unwrap_or(u32::MAX)).max(INTERVAL_MIN)
     }
 
+    /// Checks each outbox's files, and returns a new mark for the outboxes that should be woken.
     async fn probe(&self, parts: &[Self::Part], _horizon: Duration) -> Result<Vec<Option<i64>>, StoreError> {
         let parts = parts.to_vec();
         let check_all = move || parts.iter().map(|changes| changes.lock().check(Instant::now())).collect::<Vec<_>>();

@@ -67,12 +67,14 @@ pub async fn messages(Extension(selection): Extension<SelectedOutboxes>, fields:
     let limit = ui::messages::PAGE_SIZE;
     let found = across
         .search(limit, |admin: Admin| async move {
+            // Search only one range of each outbox's messages, even if that doesn't fill the page.
             let time_to_fill_page = Duration::ZERO;
             find::page_of(find::Rows::Events, &*admin.store, filter, after, limit, time_to_fill_page).await
         })
         .await?;
     let events = Event::across(&mut across, found.messages, &selection.event_types()).await?;
-    // Matches beyond this page are previewed, so that a busy outbox does not hide a quiet one's.
+    // A search examines a limited number of messages, so a busy outbox can end the page early.
+    // Preview some matches beyond that, or an older match in a quiet outbox would be hidden.
     let older = Event::across(&mut across, found.older, &selection.event_types()).await?;
     let known_topics: BTreeSet<String> =
         selection.opened().flat_map(|(_, admin)| topics::by_name(admin)).map(|topic| topic.stats.topic).collect();
@@ -127,7 +129,8 @@ pub async fn failures(Extension(selection): Extension<SelectedOutboxes>, fields:
     let mut found = across
         .causes(|admin: Admin| async move { topics::causes(&admin, period, filter).await.map(|(causes, _)| causes) })
         .await?;
-    // Only the times of the period's slots are needed here, so an empty activity is enough.
+    // `at` selects one interval of the period's chart, and only causes with failures in it are
+    // kept. That needs only the intervals' times, so an empty chart (`Activity`) is enough.
     ui::failures::retain_failed_at(&mut found.groups, &Activity::empty(period), at);
     let terms = fields.terms();
     let body = html! {

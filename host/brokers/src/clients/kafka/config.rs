@@ -1,4 +1,4 @@
-//! The settings of librdkafka.
+//! Converts a broker's options, which its [`Route`] has, to the settings of librdkafka.
 
 use std::sync::Arc;
 
@@ -17,6 +17,7 @@ const ENVELOPE_BYTES: u64 = 128 << 10;
 #[derive(Clone)]
 pub(super) struct Config {
     pub(super) properties: ClientConfig,
+    /// Keeps an OAuth token fresh. It is set if the broker logs in with a named credential.
     pub(super) tokens: Option<Arc<Tokens>>,
 }
 
@@ -47,7 +48,7 @@ fn properties(route: &Route) -> Result<ClientConfig, SendError> {
         .set("compression.codec", options.kafka.compression)
         .set("acks", "all")
         .set("enable.idempotence", "true")
-        // The partitioner of Java's client.
+        // This assigns a key to the same partition as Java's client does.
         .set("partitioner", "murmur2_random")
         // Each caller waits for its confirmation, so a longer wait gathers no more messages.
         .set("linger.ms", "0")
@@ -60,11 +61,12 @@ fn properties(route: &Route) -> Result<ClientConfig, SendError> {
         .set("request.timeout.ms", &socket_timeout_ms)
         .set("reconnect.backoff.max.ms", "1000")
         .set("enable.metrics.push", "false")
-        // Only the statistics have the throttle time.
+        // The statistics are the only way to learn for how long Kafka throttles this client.
         .set("statistics.interval.ms", "500")
         .set("message.max.bytes", (options.message_bytes_max + ENVELOPE_BYTES).to_string())
         .set("message.timeout.ms", message_timeout.as_millis().to_string())
-        // `topics.rs` asks for a missing topic, and waits for it.
+        // Otherwise this client would bring back deleted topics when it refreshes their metadata.
+        // `topics.rs` has a missing topic created through another client, and waits for it.
         .set("allow.auto.create.topics", "false")
         .set("topic.metadata.propagation.max.ms", "0")
         // Some failures of a connection appear only in the log.

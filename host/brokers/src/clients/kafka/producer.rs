@@ -40,8 +40,8 @@ pub(super) struct Producer {
     /// `None` only while the producer is being dropped.
     client: Option<FutureProducer<Callbacks>>,
     status: watch::Sender<ClientStatus>,
-    /// The cluster has forgotten or fenced this producer's ID. librdkafka does not always ask for a new one, and every
-    /// later message would fail.
+    /// The cluster has forgotten this producer's ID, or no longer accepts it. librdkafka does not
+    /// always ask for a new one, and every later message would fail.
     is_fenced: AtomicBool,
     /// The client logs in with SASL, and no metadata has been requested yet.
     awaits_login: AtomicBool,
@@ -63,6 +63,7 @@ struct ClientStatus {
     all_down: bool,
     /// The last time that a request or a handshake got no response.
     silent_at: Option<Instant>,
+    /// The last time that Kafka throttled the client, and for how long.
     throttle: Option<Throttle>,
     /// The client's latest statistics, as JSON.
     statistics: Arc<[u8]>,
@@ -111,9 +112,9 @@ impl Producer {
         };
         let wait_if_queue_is_full = Duration::ZERO;
         match self.client().send(kafka_record, wait_if_queue_is_full).await {
-            // librdkafka reports a failed batch as stored, without an offset, once the next batch succeeds: it assumes
-            // that Kafka accepts no gap in the sequence. But a partition that does not know the producer yet accepts
-            // one. So without an offset, the record may not have been stored.
+            // A success without an offset is only a guess. If batch 1 fails and batch 2 succeeds,
+            // librdkafka reports both as stored, since Kafka normally accepts no gap in their
+            // sequence numbers. But a partition that does not know the producer yet accepts one.
             Ok(delivery) if Offset::from_raw(delivery.offset) == Offset::Invalid => {
                 Err(Failure::Other(SendError::Unknown("Kafka acknowledged a later record, but not this one".into())))
             }
@@ -132,6 +133,7 @@ impl Producer {
         self.is_fenced.load(Ordering::Relaxed) || self.client().client().fatal_error().is_some()
     }
 
+    /// Whether a request or a handshake has gone without a response since `instant`.
     pub(super) fn fell_silent_after(&self, instant: Instant) -> bool {
         self.status.borrow().silent_at.is_some_and(|at| at > instant)
     }
@@ -140,7 +142,7 @@ impl Producer {
         self.status.borrow().throttle
     }
 
-    /// Returns the broker to which the client sends each partition of a topic.
+    /// Maps each partition of a topic to the ID of the broker that the client sends it to.
     pub(super) fn leaders(&self, topic: &str) -> BTreeMap<i32, i32> {
         let statistics = self.status.borrow().statistics.clone();
         leaders(&statistics, topic)
@@ -187,29 +189,30 @@ impl Producer {
 
     /// Fetches the metadata of one topic, or of all. librdkafka's call blocks, and shutdown must
     /// not wait for it, so it runs on a thread outside the runtime.
-    pub(super) async fn metadata(&self, topic: Option<String>, limit: Duration) -> Result<Metadata, SendError> {
+    pub(super) async fn metadata(&self, topic: Option<String>, time_limit: Duration) -> Result<Metadata, SendError> {
         let (producer, (sender, response)) = (self.client().clone(), oneshot::channel());
         let awaits_login = self.awaits_login.swap(false, Ordering::Relaxed);
-        // The channel is closed once the caller has given up.
+        // Before its first request, a client with SASL gets half of the time to connect. The
+        // channel is closed once the caller has given up.
         let fetch = move || {
             let started = std::time::Instant::now();
             if awaits_login {
-                wait_for_connection(&producer, || sender.is_closed() || started.elapsed() > limit / 2);
+                wait_for_connection(&producer, || sender.is_closed() || started.elapsed() > time_limit / 2);
             }
             if !sender.is_closed() {
-                let time_left = limit.saturating_sub(started.elapsed());
+                let time_left = time_limit.saturating_sub(started.elapsed());
                 sender.send(producer.client().fetch_metadata(topic.as_deref(), time_left)).ok();
             }
         };
         std::thread::Builder::new().spawn(fetch).map_err(|error| SendError::Unavailable(error.to_string()))?;
-        let deadline = Instant::now() + limit;
+        let deadline = Instant::now() + time_limit;
         if let Ok(Ok(metadata)) = response.await {
             return Ok(metadata);
         }
         // The request's own error says little, so wait briefly for a callback to report the cause.
         let mut status = self.status.subscribe();
-        let is_explained = status.wait_for(|status| status.recent_error().is_some());
-        timeout_at(deadline.min(Instant::now() + CAUSE_FOLLOWS_WITHIN), is_explained).await.ok();
+        let cause_reported = status.wait_for(|status| status.recent_error().is_some());
+        timeout_at(deadline.min(Instant::now() + CAUSE_FOLLOWS_WITHIN), cause_reported).await.ok();
         Err(self.last_cause())
     }
 

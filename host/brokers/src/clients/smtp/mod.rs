@@ -6,7 +6,8 @@
 //! 2. It sends the content and waits for the confirmation. In practice, only the plugin's deadline
 //!    limits this wait.
 //!
-//! A *deferral* is a 4xx reply, which means "try later". A *rejection* is a 5xx reply.
+//! A *deferral* is a 4xx reply, which means "try later". A *rejection* is a 5xx reply. A *slot*
+//! here is the permit to use one of the pool's connections.
 //!
 //! lettre encodes the MIME, but the protocol is implemented here. lettre's client keeps bytes that
 //! arrived before STARTTLS, and would read them as the server's replies.
@@ -75,7 +76,8 @@ impl Smtp {
             if mail.needs_utf8() && !pooled.connection.supports_utf8 {
                 self.pool.put_back(pooled);
                 let why = "an address has non-ASCII characters before its @, and the server does not support SMTPUTF8";
-                // An operator can change the sender, but other addresses are part of the message.
+                // `Denied` means that an operator can fix it, here by changing the sender. Other
+                // addresses are part of the message, and `Refused` means that a retry can't help.
                 if !mail.sender.user().is_ascii() {
                     return Err(SendError::Denied(why.into()));
                 }
@@ -147,8 +149,8 @@ impl Smtp {
 }
 
 /// Names the recipients and sends `DATA`. If one recipient must be retried, nobody gets the email yet, because the
-/// retry would be a duplicate for the others. Returns the errors of the recipients that are
-/// skipped.
+/// retry would be a duplicate for the others. With `may_skip`, the email is sent without the
+/// recipients that the server rejects, and their errors are returned as one string.
 async fn send_recipients(connection: &mut SmtpConnection, recipients: &[Address], may_skip: bool) -> Result<Option<String>, SendError> {
     let wire = &mut connection.wire;
     let mut replies = Recipients::new(may_skip);
@@ -182,6 +184,7 @@ async fn send_recipients(connection: &mut SmtpConnection, recipients: &[Address]
 #[async_trait]
 impl Connection for Smtp {
     async fn send(&self, message: &Outgoing) -> Result<(), SendError> {
+        // The first phase gets half of the timeout.
         let (mail, limit) = (Mail::of(message)?, self.route.options.timeout / 2);
         let not_ready = |_| {
             let limit = humantime::format_duration(limit);

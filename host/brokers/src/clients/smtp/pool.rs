@@ -24,8 +24,10 @@ pub(super) struct Pool {
     /// The number of slots, free or not. It shrinks while the server accepts fewer connections than are configured.
     size: AtomicUsize,
     size_max: usize,
-    /// Set when no connection can be opened. The supervisor then reconnects, with its backoff.
+    /// Set when no connection can be opened. The *supervisor*, which is the task that keeps a
+    /// broker connected, then reconnects with a backoff.
     is_lost: AtomicBool,
+    /// Makes connections log in one at a time, so that they don't all try a revoked password.
     login_gate: LoginGate,
 }
 

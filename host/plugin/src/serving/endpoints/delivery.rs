@@ -24,7 +24,7 @@ pub(crate) struct EndpointDelivery {
     version: Arc<Version>,
     policy: EndpointPolicy,
     /// What this relay has seen of the endpoints that are failing.
-    failing: Mutex<FailingEndpoints>,
+    failing_endpoints: Mutex<FailingEndpoints>,
 }
 
 #[async_trait]
@@ -45,7 +45,8 @@ impl Handler for EndpointDelivery {
             return result;
         }
         let CallResult { handled, contacts, .. } = &mut result;
-        // `contact` is the result of the call's last request to the endpoint. `contacts` lists what the call depended on.
+        // `contact` is the result of the call's last request to the endpoint. `contacts` is
+        // unrelated: it lists the dependencies that the call used, whose failures the relay counts.
         let contact = *endpoint.contact.lock();
         // A request that the SSRF protection refused is unanswered too, but has not marked the target
         // as failed. Do that here, so that the circuit breaker opens as for any unreachable endpoint.
@@ -54,9 +55,12 @@ impl Handler for EndpointDelivery {
             handled.target = Target::Failed;
             contacts.add(Dependency::endpoint(&endpoint.id));
         }
+        // Two durations decide whether to disable the endpoint. `failing_for`, from its row, is the
+        // time since its failures began. The second is how much of that time this relay has kept
+        // calling it, so that one failure weeks ago and another now don't look like a long outage.
         let attempt = EndpointAttempt { claim, outcome: &handled.outcome, contact, failing_for: endpoint.failing_for };
-        let (seen_failing, max_attempts) = (self.note_call(&endpoint), self.version.manifest.retry.max_attempts);
-        let change = attempt.health_change_after(seen_failing, self.policy.disable_after, max_attempts);
+        let (observed_by_this_relay, max_attempts) = (self.observe_failing_time(&endpoint), self.version.manifest.retry.max_attempts);
+        let change = attempt.health_change_after(observed_by_this_relay, self.policy.disable_after, max_attempts);
         if let Some(change) = change.or_else(|| self.change_for_new_error(&endpoint, attempt)) {
             self.record(&*endpoints, &endpoint, change, &mut handled.outcome).await;
         }
@@ -72,7 +76,7 @@ impl EndpointDelivery {
     /// Returns `inner` itself if the version has no `endpoints`.
     pub(crate) fn around(inner: Arc<dyn Handler>, version: &Arc<Version>) -> Arc<dyn Handler> {
         let Some(policy) = version.manifest.endpoints.clone() else { return inner };
-        Arc::new(EndpointDelivery { inner, version: version.clone(), policy, failing: Mutex::default() })
+        Arc::new(EndpointDelivery { inner, version: version.clone(), policy, failing_endpoints: Mutex::default() })
     }
 
     /// Loads the copy's endpoint anew for each attempt, so that a new URL, a rotation and a deletion apply to waiting copies.
@@ -100,19 +104,20 @@ impl EndpointDelivery {
     }
 
     /// Records a call to the endpoint, and returns for how long this relay has seen it fail.
-    fn note_call(&self, endpoint: &Recipient) -> Duration {
-        self.failing.lock().called(&endpoint.id, endpoint.failing_for, Instant::now())
+    fn observe_failing_time(&self, endpoint: &Recipient) -> Duration {
+        self.failing_endpoints.lock().called(&endpoint.id, endpoint.failing_for, Instant::now())
     }
 
     /// Returns the change that stores this attempt's error, if it differs from the endpoint's last
     /// one. The row of a failing endpoint is written again only then.
     fn change_for_new_error(&self, endpoint: &Recipient, attempt: EndpointAttempt<'_>) -> Option<HealthChange> {
-        // The change for a first failure is the one that stores the error. Such a failure disables
-        // no endpoint for failing too long, so the two limits for that don't matter.
+        // Treat the attempt as a first failure, because that change, `StartsFailing`, stores the
+        // error. A first failure ignores `disable_after` and `max_attempts`, so any values will do.
         let as_first_failure = EndpointAttempt { failing_for: None, ..attempt };
-        let change = as_first_failure.health_change(None, u32::MAX)?;
+        let (disable_after, max_attempts) = (None, u32::MAX);
+        let change = as_first_failure.health_change(disable_after, max_attempts)?;
         let (_, error, _) = attempt.outcome.parts();
-        let is_new_error = self.failing.lock().has_new_error(&endpoint.id, error.unwrap_or_default());
+        let is_new_error = self.failing_endpoints.lock().has_new_error(&endpoint.id, error.unwrap_or_default());
         is_new_error.then_some(change)
     }
 

@@ -1,4 +1,6 @@
 //! Copies a message for each matching endpoint of its tenant.
+//!
+//! No plugin code runs here. The copies are returned as follow-ups, and are delivered later.
 
 use std::sync::Arc;
 
@@ -17,6 +19,7 @@ use crate::serving::version::Version;
 /// Delivers a message by publishing its endpoint copies.
 pub(crate) struct EndpointFanOut {
     pub(crate) version: Arc<Version>,
+    /// Where the manifest says that a message names its tenant: in its key or in a header.
     pub(crate) tenant: TenantSource,
 }
 
@@ -38,6 +41,7 @@ impl EndpointFanOut {
             let response_excerpt = Some("a dead-letter event is never sent to customer endpoints".into());
             return Handled { response_excerpt, ..Handled::new(Outcome::Success) };
         }
+        // If this message is a subscriber's copy, this is the topic of its original.
         let topic = self.version.code.setup.shown_topic(message);
 
         // Find the tenant. A replay or a test event is for one endpoint. A test event cannot know
@@ -81,8 +85,8 @@ impl EndpointFanOut {
             _ => (Original { id: &own_id, topic, key }, None),
         };
         // For a test event, put the tenant where other messages have it, since the plugin's settings
-        // may refer to it there. Never replace a tenant that the message already names there:
-        // `TenantSource::owns` detects a forged copy by that difference.
+        // may refer to it there. If the message already names a tenant there, keep it. Any producer
+        // can forge a test event, and `TenantSource::owns` rejects a copy that names two tenants.
         let mut tenant_header = None;
         if tenant_in_usual_place.is_none() {
             match &self.tenant {
@@ -97,7 +101,8 @@ impl EndpointFanOut {
         };
         let types = self.version.extras.event_types.as_ref();
         let event_type = types.and_then(|types| types.of(topic, &message.headers)).unwrap_or(topic);
-        // Disabled endpoints get copies too. They become dead letters, which can be resent however short the retention is.
+        // Disabled endpoints get copies too. Those become dead letters, so they can be resent even
+        // after retention has deleted the delivered original.
         let follow_ups: Vec<FollowUp> = endpoints
             .iter()
             .filter(|endpoint| only_endpoint.is_none_or(|only_endpoint| only_endpoint == endpoint.id))

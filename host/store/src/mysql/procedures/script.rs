@@ -1,4 +1,7 @@
-//! The statements that create and replace a procedure. `outboxd migrate` runs the same ones that it prints.
+//! The statements that create and replace a stored procedure on MySQL and MariaDB. `outboxd
+//! migrate` runs the same ones that it prints.
+//!
+//! `fill!(template, a, b)` builds SQL by writing `a` and `b` in place of `?1` and `?2`.
 
 use std::sync::Arc;
 
@@ -12,7 +15,8 @@ use crate::statement::Names;
 pub(super) struct Procedure {
     /// The end of its name, after the table's.
     suffix: &'static str,
-    /// The number in its comment. A new or changed procedure takes the next number that no procedure has had.
+    /// Its version, which its definition states as `comment 'outboxd revision 29'`. A new or
+    /// changed procedure takes the next number that no procedure has had.
     pub(super) revision: u32,
     definition: &'static str,
 }
@@ -90,6 +94,7 @@ impl<'a> Script<'a> {
     /// grant them fails before the drop, and a second run completes an interrupted one.
     pub(super) fn replace_keeping_grants(&self) -> Sql {
         let (name, backup) = (self.procedure.name(self.table), self.procedure.backup(self.table));
+        // The backup only holds grants. Its body, `do 0`, does nothing.
         let create_backup =
             fill!("create procedure /*!80029 if not exists */ ?1() sql security invoker do 0", self.quoted(&backup));
         // Copying builds the list of accounts with `group_concat`, whose default limit is too short.
@@ -129,7 +134,8 @@ pub(super) fn comment_of(sql: &Statements, table: &TableName, name: &str) -> Sql
     fill!(sql.procedure_comment.trim_end(), table.schema().map(readable_literal), readable_literal(name))
 }
 
-/// Records a procedure's revision if it is installed.
+/// Records a procedure's revision in the versions table, if that revision is installed. This is for
+/// accounts that may not see procedures.
 pub(super) fn record_revision(sql: &Statements, table: &TableName, procedure: &Procedure) -> Sql {
     fill!(sql.record_revision, comment_of(sql, table, &procedure.name(table)), procedure.revision)
 }

@@ -1,4 +1,7 @@
-//! Detects Citus set-ups that can lose messages or stop their delivery.
+//! Detects Citus set-ups that can lose messages or stop their delivery, for `outboxd doctor`.
+//!
+//! Citus splits a *distributed* table into shards on its workers. If two tables are *co-located*, a
+//! tenant's rows of both are on the same worker, so a business row and its message commit together.
 
 use outboxd_core::TableName;
 use sqlx::postgres::PgConnection;
@@ -23,6 +26,7 @@ pub async fn examine_cluster(options: &StoreOptions, colocate_with: &TableName) 
         row
     })
     .await?;
+    // There is no row if the outbox is missing, and a null if `colocate_with` is not distributed.
     let (is_colocated,) = row.ok_or_else(|| StoreError::Broken(format!("there is no distributed table {table}")))?;
     Ok(match is_colocated {
         Some(true) => Finding::ok(CHECK, format!("{table} is co-located with {colocate_with}")),
@@ -56,28 +60,29 @@ pub(crate) async fn examine(
         return Ok(None);
     }
     let tables = sqlx::query_as(AssertSqlSafe(names.render(include_str!("sql/distributed_tables.sql"))));
-    let (distributed, manages_outbox) = tables.persistent(false).fetch_one(connection).await?;
-    Ok(Some(plain_outbox_finding(distributed, manages_outbox)))
+    let (distributed_tables, manages_outbox) = tables.persistent(false).fetch_one(connection).await?;
+    Ok(Some(plain_outbox_finding(distributed_tables, manages_outbox)))
 }
 
-/// Reports a plain outbox in a database with `distributed` distributed tables.
+/// Reports an outbox that isn't configured for Citus. `manages_outbox` says that Citus lists the
+/// outbox table as one of its own all the same.
 ///
 /// A transaction that writes to one worker and to a local table gets no two-phase commit. The
 /// worker commits first, so if the coordinator crashes in between, the business row is kept and its
 /// message is lost.
-fn plain_outbox_finding(distributed: i64, manages_outbox: bool) -> Finding {
+fn plain_outbox_finding(distributed_tables: i64, manages_outbox: bool) -> Finding {
     if manages_outbox {
         let found = "Citus manages the outbox table, and relays cannot claim from it through the coordinator";
         return Finding::fail(CHECK, found, "configure it with the citus key; see docs/guides/citus.md");
     }
-    if distributed == 0 {
+    if distributed_tables == 0 {
         return Finding::ok(CHECK, "no table is distributed");
     }
-    let tables = if distributed == 1 { "table" } else { "tables" };
+    let tables = if distributed_tables == 1 { "table" } else { "tables" };
     Finding::warn(
         CHECK,
         format!(
-            "Citus has {distributed} distributed {tables} and the outbox is local: they commit separately, so a crash of the \
+            "Citus has {distributed_tables} distributed {tables} and the outbox is local: they commit separately, so a crash of the \
              coordinator can keep a row and lose its message"
         ),
         "distribute the outbox too; see docs/guides/citus.md",

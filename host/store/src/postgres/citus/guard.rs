@@ -28,13 +28,15 @@ pub(crate) type Connect = Box<dyn Fn(&StoreOptions) -> Result<Connections<Sessio
 type Pool = Arc<Connections<Session>>;
 
 pub(crate) struct Guard {
-    /// The SQL that begins a transaction on a connection that isn't direct.
+    /// The SQL that begins a transaction and applies the settings. It is used on connections that
+    /// may pass through a pooler, and so have no session settings.
     begin: Arc<str>,
     /// The SQL that locks the shard. It returns a host and a port if another node has the shard.
     lock: Arc<str>,
     options: StoreOptions,
     connect: Connect,
-    /// Connections to the node that the shard has moved to. They are outside that server's budget.
+    /// Connections to the node that the shard has moved to. They don't count toward the relay's
+    /// limit on connections to that server.
     moved: Mutex<Option<(Node, Pool)>>,
     /// Whether the next statement tries home first, even though the shard has moved. It flips
     /// whenever a node is unavailable, since either the old or the new one may have been shut down.
@@ -63,13 +65,14 @@ impl Guard {
     /// Runs `work` as one transaction. `home` leads to the node where the shard was discovered.
     pub(crate) async fn run(&self, home: &Connections<Session>, work: Job<PgConnection>) -> Result<Output, StoreError> {
         let starts_at_home = self.starts_at_home.load(Relaxed);
-        let away = match &*self.moved.lock() {
+        let new_node_connections = match &*self.moved.lock() {
             Some((_, connections)) if !starts_at_home => Some(connections.clone()),
             _ => None,
         };
-        let is_at_home = away.is_none();
-        let result = self.try_on(away.as_deref().unwrap_or(home), work).await;
-        // If the node is unavailable, the next statement tries the other one.
+        let is_at_home = new_node_connections.is_none();
+        let result = self.try_on(new_node_connections.as_deref().unwrap_or(home), work).await;
+        // If the node is unavailable, flip the flag, so that the next statement tries the other
+        // node. Any other result clears it.
         let is_unavailable = matches!(result, Err(StoreError::Unavailable(_)));
         self.starts_at_home.store(is_unavailable && !starts_at_home, Relaxed);
         let (node, work) = match result? {
@@ -82,7 +85,8 @@ impl Guard {
             }
             NodeResult::Moved(node, work) => (node, work),
         };
-        // If the shard has left the node that it had moved to, it may have come home again.
+        // Another node has the shard, so run the work there. If this is a second move, it may have
+        // been back home, so the next statement checks there first.
         self.starts_at_home.store(!is_at_home, Relaxed);
         let connections = self.connections_to(node)?;
         match self.try_on(&connections, work).await? {

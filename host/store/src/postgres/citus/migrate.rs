@@ -16,7 +16,7 @@ use crate::{Migrated, Printed, StoreError, StoreOptions};
 const MIGRATION: &str = include_str!("../../../../../migrations/citus/0007_outbox.sql");
 
 /// The migration for shared limits. Relays reach them through the coordinator, so their table isn't
-/// distributed.
+/// distributed. `works_with` records that binaries for schema 7 can still use schema 8.
 const LIMITS: &str = concat!(
     include_str!("../../../../../migrations/postgres/0008_limits.sql"),
     "\ninsert into {versions} (version, works_with) values (8, 7);\n"
@@ -62,7 +62,7 @@ async fn apply(
     }
     let plan = plan(read_schema_version(&mut transaction, &names).await?, table)?;
     if plan.from < plan.to {
-        let statements = format!("{}{}", settings(), migrations_after(plan.from, names));
+        let statements = format!("{}{}", transaction_settings(), migrations_after(plan.from, names));
         sqlx::raw_sql(AssertSqlSafe(statements)).execute(&mut *transaction).await?;
     }
     transaction.commit().await?;
@@ -73,18 +73,19 @@ async fn apply(
 pub fn print_migration(table: &TableName, colocate_with: &TableName, printed: Printed) -> String {
     let statements = migrations_after(0, names_with_colocation(table, colocate_with));
     match printed {
-        Printed::Transaction => format!("begin;\n\n{}{statements}\ncommit;\n", settings()),
+        Printed::Transaction => format!("begin;\n\n{}{statements}\ncommit;\n", transaction_settings()),
         Printed::Statements => statements,
     }
 }
 
 /// Returns the SQL of the migrations after `version`, which is 0 if there is no outbox yet.
 fn migrations_after(version: i64, mut names: Names) -> String {
+    // A migration's `{is_new}` marks steps that are only safe if no older relay uses the outbox.
     names.set("is_new", (version == 0).to_string());
     let missing = [(7, MIGRATION), (8, LIMITS)].into_iter().filter(|(migration_version, _)| *migration_version > version);
     Vec::from_iter(missing.map(|(_, text)| names.render(text))).join("\n")
 }
 
-fn settings() -> String {
+fn transaction_settings() -> String {
     format!("set local client_min_messages = warning;\nset local lock_timeout = '{LOCK_TIMEOUT}';\n\n")
 }

@@ -26,18 +26,19 @@ const SLOTS: [(&str, &str, &str); 15] = [
     ("published_key", "m.key", "substr(m.key, strpos(m.key, '/') + 1) as key"),
     // Follow-ups and copies belong to the tenant of the message that caused them.
     ("tenant_and_seq", "", "tenant, seq, "),
-    // A draft is a follow-up. The function `tenant_key` puts the tenant in front of a key.
+    // The keys of a follow-up, which the statements call a draft, and of a copy. The function
+    // `tenant_key` puts the tenant in front of a key.
     ("draft_key", "n.key", "{tenant_key}(c.tenant::text, n.key)"),
     ("original_dedup_key", "o.dedup_key", "{tenant_key}(o.tenant::text, o.dedup_key)"),
     // Rows of the audit log and the rollups need a tenant, and any tenant of the shard will do.
     // They reuse that of the existing rows, so that their upserts find those rows.
     ("audit_tenant", "", "coalesce((select tenant from {interventions} where id = $1 limit 1), {any_tenant}), "),
     ("rollup_tenant", "", "(select coalesce((select tenant from {tallies} limit 1), {any_tenant})), "),
-    // A shard move waits only for WAL that has been written, so it could miss a claim that
-    // committed asynchronously.
+    // On a shard, `true` replaces the SQL that makes a claim commit asynchronously. A shard move
+    // waits only for WAL that has been written, so it could miss such a claim.
     ("async_commit", include_str!("../sql/fragments/async_commit.sql"), "true"),
-    // The control table is a reference table, with a copy on each node. Writes go through Citus,
-    // which updates all copies.
+    // The control table as writes name it. It is a reference table, with a copy on each node.
+    // `{control}` is the local copy, and `{distributed_control}` makes Citus update all copies.
     ("control_everywhere", "{control}", "{distributed_control}"),
 ];
 
@@ -84,9 +85,10 @@ fn shard_names(table: &TableName, shard: &Shard) -> Names {
     names.set("shard", shard.id.to_string());
     // Producers can't cancel messages on Citus.
     names.set("not_cancelled", "true");
-    // Two arguments for `coalesce`: the tenant of a message, or else one that belongs in this shard.
+    // Two arguments for `coalesce`: the tenant of any message, or else one that the function
+    // `tenant_in` finds for this shard.
     names.set_fragment("any_tenant", "(select tenant from {table} limit 1), {tenant_in}({shard})");
-    // The table of a shard has the shard's ID appended to its name.
+    // Each table has its own shard ID, which is appended to its name, as in `outbox_keys_102040`.
     for (slot, name, id) in [
         ("table", table.table().to_owned(), shard.id),
         ("keys", table.derived("keys"), shard.keys),
@@ -113,7 +115,8 @@ fn shard_names(table: &TableName, shard: &Shard) -> Names {
     names
 }
 
-/// The names of a shard's indexes, given those of a plain outbox. Citus adds the index `last`.
+/// The names of a shard's indexes, given those of a plain outbox. On Citus there is also the index
+/// `last`, which finds a key's highest `seq`.
 pub(crate) fn indexes(table: &TableName, shard: &Shard, plain: Vec<String>) -> Vec<String> {
     plain.into_iter().chain([table.derived("last")]).map(|name| format!("{name}_{}", shard.id)).collect()
 }
@@ -127,6 +130,7 @@ pub(crate) fn of_shard(table: &TableName, shard: &Shard) -> Statements {
     for statement in [&mut sql.record_long_lease, &mut common.purge_replace_keys, &mut common.erase_replace_keys] {
         statement.replace("select where false");
     }
+    // The function `unsupported` raises an error that names the feature.
     for statement in [&mut common.list_schedules, &mut common.register_schedule, &mut common.record_tick] {
         statement.replace("select {unsupported}('schedules')");
     }

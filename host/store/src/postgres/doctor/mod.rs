@@ -40,6 +40,7 @@ from_row! {
         version_number: i32,
         standby: bool,
         read_only: bool,
+        /// False if the encoding is `SQL_ASCII`, which accepts invalid UTF-8.
         checks_encoding: bool,
         fsync: bool,
         full_page_writes: bool,
@@ -51,6 +52,7 @@ from_row! {
         notify_queue: f64,
         /// Whether this role can see the details of other roles' sessions.
         sees_all: bool,
+        /// How many connections of relays listen for notifications in this database.
         listeners: i64,
         now_ms: i64,
     }
@@ -80,7 +82,9 @@ enum RelayVacuum {
     Unknown,
 }
 
-pub(crate) async fn examine(options: &StoreOptions, snapshot_max: Duration) -> Vec<Finding> {
+/// Runs all checks. They warn if a session has held a snapshot for longer than `snapshot_age_max`,
+/// since that keeps vacuum from removing dead rows.
+pub(crate) async fn examine(options: &StoreOptions, snapshot_age_max: Duration) -> Vec<Finding> {
     let started = Instant::now();
     let opening = async { Session::probe(&connector(options)?, application_name()).await };
     let (mut session, connect_options) = match crate::error::with_timeout(options.client_timeout(), opening).await {
@@ -91,7 +95,7 @@ pub(crate) async fn examine(options: &StoreOptions, snapshot_max: Duration) -> V
         }
     };
     let mut findings = Vec::new();
-    if let Err(error) = run_checks(&mut session, &connect_options, options, snapshot_max, started, &mut findings).await {
+    if let Err(error) = run_checks(&mut session, &connect_options, options, snapshot_age_max, started, &mut findings).await {
         findings.push(Finding::fail("database", error.to_string(), "the remaining checks were skipped"));
     }
     // The findings are complete, so an error while closing is ignored.
@@ -102,7 +106,9 @@ pub(crate) async fn examine(options: &StoreOptions, snapshot_max: Duration) -> V
 /// Checks the privilege on the connection that relays use for vacuums, since the URL that bypasses
 /// a pooler may name another role.
 async fn may_vacuum(direct: PgConnector, options: &StoreOptions, vacuum_pages: Arc<str>) -> Result<RelayVacuum, StoreError> {
-    let group = Group::new(options, direct, &ConnectionHealth::for_server(Duration::MAX, Instant::now()), Purpose::Vacuum);
+    // A group is a set of connections with the same settings. This one runs a single query.
+    let connection_age_max = Duration::MAX;
+    let group = Group::new(options, direct, &ConnectionHealth::for_server(connection_age_max, Instant::now()), Purpose::Vacuum);
     let query = sqlx::query_as(AssertSqlSafe(vacuum_pages));
     let (_pages, allowed): (i64, bool) = group.run(|connection| Box::pin(query.fetch_one(connection))).await?;
     Ok(if allowed { RelayVacuum::Yes } else { RelayVacuum::NotAllowed })
@@ -114,7 +120,7 @@ async fn run_checks(
     session: &mut Session,
     connect_options: &PgConnectOptions,
     options: &StoreOptions,
-    snapshot_max: Duration,
+    snapshot_age_max: Duration,
     started: Instant,
     findings: &mut Vec<Finding>,
 ) -> Result<(), StoreError> {
@@ -151,6 +157,8 @@ async fn run_checks(
     findings.push(evaluate::notify_queue(&server));
     findings.push(probes::listener(connection, options, server.listeners).await);
 
+    // Compare the database with the migrations. That gives a finding about the schema, followed by
+    // one about its indexes if they could be checked.
     let mut compared = comparison_findings(with_check_timeout(inspect_schema(connection, &options.table)).await).into_iter();
     let schema_finding = compared.next();
     let indexes_finding = compared.next();
@@ -165,7 +173,7 @@ async fn run_checks(
         Ok(Some(table)) => {
             findings.extend(check_sequence(connection, options, &sql).await);
             if options.shard.is_some() {
-                // The comparison of the schema doesn't cover a shard's indexes.
+                // The comparison of the schema doesn't cover a Citus shard's indexes.
                 findings.push(shard_indexes(&table.missing_indexes));
             } else {
                 findings.extend(indexes_finding);
@@ -185,7 +193,7 @@ async fn run_checks(
     }
 
     let holder = read_snapshot_holder(connection, &sql).await?;
-    findings.push(evaluate::snapshot(holder.as_ref(), server.sees_all, snapshot_max));
+    findings.push(evaluate::snapshot(holder.as_ref(), server.sees_all, snapshot_age_max));
     Ok(())
 }
 
@@ -218,7 +226,8 @@ async fn check_sequence(connection: &mut PgConnection, options: &StoreOptions, s
     let name = Names::postgres(&options.table).render("{seq}");
     match with_check_timeout(session::fetch_in_transaction(connection, sql.sequence_position.clone())).await {
         Ok(Some((last_value, highest))) => Some(sequence::finding(last_value, highest, &name)),
-        // Citus has no sequence, and a relay's role doesn't have to read it.
+        // Citus has no sequence. `Broken` includes a missing privilege, and a relay's role doesn't
+        // need the one to read the sequence.
         Ok(None) | Err(StoreError::Broken(_)) => None,
         Err(error) => Some(Finding::unknown("sequence", &error)),
     }

@@ -19,6 +19,9 @@ use crate::{Notify, Pooler, StoreError, StoreOptions};
 const NOTIFICATION_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Detects a pooler and its mode, and compares that with the configuration.
+///
+/// A pooler in transaction or statement mode *shares* a server connection among clients. In session
+/// mode, the connection is neither shared nor direct.
 pub(super) async fn pooler(session: &mut Session, server: &PgConnectOptions, options: &StoreOptions) -> Finding {
     const CHECK: &str = "pooler";
     let detecting = async {
@@ -65,7 +68,7 @@ async fn can_begin_transaction(server: &PgConnectOptions) -> Result<bool, StoreE
 }
 
 /// Sends a notification like a producer, and waits for it like a relay. It uses its own channel, so
-/// no relay is woken.
+/// no relay is woken. `listeners` is the number of relays that listen now, and is only reported.
 pub(super) async fn listener(connection: &mut PgConnection, options: &StoreOptions, listeners: i64) -> Finding {
     const CHECK: &str = "wake-up";
     let relays = match listeners {

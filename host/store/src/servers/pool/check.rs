@@ -4,6 +4,11 @@
 //! statement can't be abandoned safely once it is sent, but opening a connection and running a
 //! trivial query can. So a database that has not responded lately must first pass that *check*.
 //!
+//! The databases of a server share its *slots*, each of which is the right to use one connection.
+//! A request for a slot has a [`Class`], which is the kind of statement, such as `Settle` or
+//! `Poll`. Checks have three classes: `Check` for a new database, `Recheck` for one that has failed
+//! to respond once, and `Unresponsive` for one that has failed repeatedly.
+//!
 //! If a check is slow and another database is waiting, the check gives up its slot. That counts as
 //! a *miss*, and so does a timeout. After a miss, the database's statements wait without holding a
 //! slot, while one check at a time waits for it to recover.
@@ -57,7 +62,8 @@ impl Responses {
         }
     }
 
-    /// The class of the check that the database has to pass before its statements queue for slots.
+    /// The class of the check that the database has to pass before its statements queue for slots,
+    /// or `None` if it is responding.
     fn next_check(self) -> Option<Class> {
         match self.misses {
             0 if self.responded_at.is_some() => None,
@@ -227,8 +233,8 @@ impl<C: DatabaseConnection> DatabasePool<C> {
                     Some(slot) => slot,
                     None => self.reserve_slot(class).await,
                 };
-                // A check needs no settings.
-                let idle = self.take_idle("", Instant::now());
+                let no_session_settings = "";
+                let idle = self.take_idle(no_session_settings, Instant::now());
                 if let Some(pooled) = self.check(&slot, idle).await? {
                     self.put_back(pooled);
                     if let Some(checks) = &self.server.checks {

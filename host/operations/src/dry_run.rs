@@ -317,7 +317,10 @@ async fn call_as_recorded(
         return Ok((first_run, positions));
     };
     let mut replies = with_last_repeated(vec![json!({ "status": 200 })]);
-    replies[index] = reply;
+    let Some(replaced) = replies.get_mut(index) else {
+        return Ok((first_run, positions));
+    };
+    *replaced = reply;
     let (position, _) = allowed_requests[index];
     let positions = RecordedPositions::from([(position, recording.has_whole_response())]);
     Ok((call(plugin, id, recording, Responses::InOrder(&replies)).await?, positions))

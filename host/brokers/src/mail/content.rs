@@ -97,7 +97,7 @@ impl File {
         let is_short = |text: &str| (1..=NAME_BYTES_MAX).contains(&text.len());
         let is_id = |id: &str| is_short(id) && id.bytes().all(|byte| byte.is_ascii_graphic() && !b"<>".contains(&byte));
         if content_id.as_deref().is_some_and(|id| !is_id(id)) {
-            return Err(invalid("content_id must be ASCII, without spaces and angle brackets"));
+            return Err(invalid("content_id must have 1 to 255 ASCII characters, without spaces and angle brackets"));
         }
         let content_type = single_line(content_type.as_deref().unwrap_or("application/octet-stream"));
         let content_type = ContentType::parse(&content_type).ok().filter(|_| is_short(&content_type));

@@ -46,8 +46,7 @@ pub async fn pump<B>(
             // The guest dropped its body without ending it, or ended it at another length than it announced.
             return fail(EgressError::BodyLength).await;
         };
-        // Trailers are not forwarded, and neither are empty frames (see the security advisory
-        // GHSA-f8mm).
+        // Trailers are not forwarded, and neither are empty frames.
         let Ok(data) = frame.into_data() else { continue };
         if data.is_empty() {
             continue;

@@ -45,7 +45,7 @@ pub struct ReplayFacts {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Requeue {
     pub id: MessageId,
-    /// The state that the message is expected to be in: delivered or dead.
+    /// The state that the message is expected to be in.
     pub state: State,
     /// Whether to clear the dedup key. A copy needs that, or it would suppress the copy of a newer
     /// message while it waits.
